@@ -279,7 +279,7 @@ class DatagramCipher:
         parts = _cut_introduction(body)
         if parts is None:
             return _MALFORMED
-        record = self._open_record(now, parts[0])
+        record = self._open_record(now, parts[0], lambda: self._is_known_sender(sender, header, nonce, parts[1]))
         if not isinstance(record, Record):
             return record
         if record.id != sender:
@@ -297,14 +297,25 @@ class DatagramCipher:
         pair.introduction_size = 0 if pair.answered else len(datagram)
         return opened._replace(introduction=record)
 
-    def _open_record(self, now: float, raw: bytes) -> Record | Dropped:
+    def _is_known_sender(self, sender: MemberId, header: bytes, nonce: bytes, inner: bytes) -> bool:
+        """Return whether a known peer made the inner seal of an introduction; the replay window is not touched."""
+        public_key = self._lookup_key(sender)
+        try:
+            key = None if public_key is None else self._pair(sender, public_key).receive_key(header[2:_KEY_ID_END])
+        except MalformedMessage:
+            return False
+        return key is not None and open_sealed(inner, header, nonce, key) is not None
+
+    def _open_record(self, now: float, raw: bytes, is_known_sender: Callable[[], bool]) -> Record | Dropped:
         """Verify an introduction's record; one seen before costs nothing of the budget.
 
+        Nor is a known peer's refused for the budget: it could send the same record in a sealed datagram. (A flood of
+        newcomers had the refutations of a member dropped, and with them its answers to final probes.)
         A bad signature here mutes nobody: an insider can write any sender's id.
         """
         statement = self._verifier.recall(raw)
         if statement is None:
-            if not self._newcomers.take(now):
+            if not self._newcomers.take(now) and not is_known_sender():
                 return DROPPED[DropReason.INTRODUCTION_BUDGET]
             try:
                 statement = self._verifier.open_statement(raw)

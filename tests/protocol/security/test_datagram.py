@@ -223,6 +223,21 @@ def test_datagram_known_introductions_cost_no_budget() -> None:
     assert opened(receiver, fresh[-1].seal(receiver), now=1.0 / NEWCOMERS_PER_SECOND).sender == fresh[-1].id
 
 
+def test_datagram_of_a_member_with_a_new_record_passes_a_flood_of_newcomers() -> None:
+    """Its refutation is not dropped for the budget; a stranger's datagram under its id is."""
+    receiver, known = Node("receiver"), Node("known")
+    receiver.learn(known)
+    for number in range(NEWCOMERS_BURST):
+        opened(receiver, Node(f"n{number}").seal(receiver))
+    stranger = Node("stranger")
+    stranger.record = known.record
+    stranger.gate._id = known.id
+    assert reason(receiver, stranger.seal(receiver)) is DropReason.INTRODUCTION_BUDGET
+    datagram = known.seal(receiver)
+    assert opened(receiver, datagram).introduction == known.record
+    assert reason(receiver, datagram) is DropReason.REPLAYED
+
+
 def test_datagram_of_a_muted_sender_is_dropped_until_the_end() -> None:
     """A muted sender's datagrams and introductions are dropped until the mute ends."""
     one, other = make_pair()
