@@ -8,9 +8,10 @@ from shoal.protocol.address import Address
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import Cloned, Dial, Effect, Send, StreamClose, StreamVerdict, TwinFound
+from shoal.protocol.swim.effects import Cloned, Contact, Dial, Effect, Send, StreamClose, StreamVerdict, TwinFound
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.own_record import REFUSED_PAUSE, RESERVE_STEP, TWINS_BURST
+from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.swim.twin import ASKS, QUESTIONS_MAX
 from shoal.protocol.wire.message import Ack, Packet, Ping, TwinPing
@@ -31,7 +32,7 @@ from tests.protocol.swim.bench import (
     statements_to,
     status,
 )
-from tests.protocol.wire.sample import HOME
+from tests.protocol.wire.sample import HOME, author
 
 ELSEWHERE = Address("10.9.9.9", 1)
 HELD = SUBJECT.record(FIRST)
@@ -328,19 +329,45 @@ def test_machine_restored_from_a_snapshot_gets_a_new_start() -> None:
     assert engine.local.process.start != 1
 
 
-@pytest.mark.parametrize("is_answered", [False, True])
-def test_node_refused_for_its_id_ends_unless_a_member_answers_it(is_answered: bool) -> None:
-    """A node refused with ID_IN_USE ends, unless a member answers its pings."""
-    engine = started(ME, None, PEER.record(FIRST))
-    engine.handle_stream_closed(0.0, engine.streams.dial_join(ELSEWHERE), Refusal.ID_IN_USE, "")
-    effects: list[Effect] = []
-    for step in range(10 * (REFUSED_PAUSE + 1)):
+def refused_until(engine: Engine, since: float, until: float, *, is_answered: bool) -> list[Effect]:
+    """Refuse an engine with ID_IN_USE and run it; PEER answers its pings, or nobody does."""
+    effects = engine.handle_stream_closed(since, engine.streams.dial_join(ELSEWHERE), Refusal.ID_IN_USE, "")
+    for step in range(round(10 * since), round(10 * until)):
         news = advance(engine, step / 10)
         effects += news
         for ping in messages_to(news, PEER.id):
             if is_answered and isinstance(ping, Ping):
                 deliver_message(engine, step / 10, Ack(ping.number, 0))
+    return effects
+
+
+@pytest.mark.parametrize("is_answered", [False, True])
+@pytest.mark.parametrize("where", ["list", "address book"])
+@pytest.mark.parametrize("made_up_count", [0, 15])
+def test_node_refused_for_its_id_ends_unless_a_member_answers_it(
+    is_answered: bool, where: str, made_up_count: int
+) -> None:
+    """A node refused with ID_IN_USE ends once it has asked all whom it knows, unless one of them has answered.
+
+    Silent members that the liar made up are asked, too, and may come first.
+    """
+    records = [*(author(100 + number).record(FIRST) for number in range(made_up_count)), PEER.record(FIRST)]
+    if where == "list":
+        engine = started(ME, Settings.lan(lha_probe=False), *records)
+    else:
+        engine = make_engine()
+        engine.start(0.0, [Contact.of(record, 0.0) for record in records])
+    effects = refused_until(engine, 0.0, 16 * REFUSED_PAUSE, is_answered=is_answered)
     assert only(Cloned, effects) == ([] if is_answered else [Cloned(None)])
+
+
+def test_node_that_was_answered_once_is_not_ended_by_a_refusal() -> None:
+    """A member that is cut off from all but a liar goes on when that one refuses its sync with ID_IN_USE."""
+    engine = started(ME, None, PEER.record(FIRST))
+    effects = refused_until(engine, 0.0, 2 * REFUSED_PAUSE, is_answered=True)
+    effects += refused_until(engine, 2 * REFUSED_PAUSE, 16 * REFUSED_PAUSE, is_answered=False)
+    assert status(engine, PEER) is Status.FAILED
+    assert only(Cloned, effects) == []
 
 
 def test_node_that_refuses_a_twin_does_not_end_itself() -> None:
