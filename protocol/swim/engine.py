@@ -6,6 +6,7 @@ effects. `next_deadline()` returns when `handle_timer` has to be called. Equal i
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from math import inf
 from random import Random
 from types import MappingProxyType
 
@@ -107,7 +108,12 @@ class Engine:
     def _build_reactions(self) -> Reactions:
         """Return what follows from each member event, in order."""
         return {
-            MemberEvent.ALIVE: (self.reconnector.handle_alive, self.prober.watch, self.streams.handle_alive),
+            MemberEvent.ALIVE: (
+                self.reconnector.handle_alive,
+                self.prober.watch,
+                self.streams.handle_alive,
+                self.seat_conflict.handle_alive,
+            ),
             MemberEvent.SUSPECTED: (self.corroborator.begin,),
             MemberEvent.FAILED: (self.updates.handle_failed,),
             MemberEvent.UNREACHABLE: (self.reconnector.handle_failed,),
@@ -223,6 +229,8 @@ class Engine:
             self.streams.arm_slow_sync(now)
         self.reconnector.waits = left and not self.local.has_left
         self.reconnector.restore(contacts)
+        if not left and (contacts or self.membership.live_count > 1):
+            self.membership.admission.note_among_others(-inf)
         self.keys.restore(contacts)
         if contacts and not self.context.silent and not left:
             self.reconnector.seek(now)
@@ -252,6 +260,7 @@ class Engine:
         self.leave_sequence.cancel(now)
         self.context.silent = False
         self.membership.admission.note_heal(now)  # its list may be old, and full of those that are gone
+        self.membership.admission.note_returned()
         self.local.publish_return(now)
         self.context.persist_first(PersistPresence(left=False))
         self.reconnector.waits = False

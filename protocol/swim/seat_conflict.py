@@ -2,8 +2,8 @@
 
 They came in through different members, each of which saw a free seat. A member that lists both sends the one of the
 larger id a `NoSeat` that names one of a smaller id, with the records of all of smaller ids. The receiver steps down
-only on its own evidence: it joined lately, sees that one alive, and more members than seats. A node that is joining, or
-has just joined, does not know who was there before it, and judges nobody smaller.
+only on its own evidence: it was no member before, joined lately, sees that one alive, and more members than seats. A
+node that is joining, or has just joined, does not know who was there before it, and judges nobody smaller.
 """
 
 from shoal.protocol.swim.context import Context
@@ -33,6 +33,11 @@ class SeatConflict:
         self._leave_sequence = leave_sequence
         self._announced: MemberId | None = None
         """A winner that this node was sent while its own join was under way."""
+
+    def handle_alive(self, now: float, id: MemberId) -> None:
+        """Note that this node is among others."""
+        del id
+        self._context.membership.admission.note_among_others(now)
 
     def settle(self, now: float, id: MemberId) -> None:
         """Send every newcomer that has to step down who goes before it, as others were listed."""

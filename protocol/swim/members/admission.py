@@ -14,6 +14,7 @@ members that see different halves of a cluster must come to one view:
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
+from math import inf
 
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.settings import Settings
@@ -61,6 +62,8 @@ class Admission:
         self._promised: OrderedDict[MemberId, float] = OrderedDict()
         self._healed_at = float("-inf")
         self._joined_at = float("-inf")
+        self._member_since = inf
+        """Since when this node is among others, without a leave."""
 
     # --- what happened --------------------------------------------------------------------------
 
@@ -72,11 +75,24 @@ class Admission:
         if len(self._recent) > RECENT_MAX:
             self._recent.popitem(last=False)
 
-    def note_joined(self, now: float, own_id: MemberId) -> None:
-        """Remember that this node itself has just joined: for a while it steps down for a rival."""
-        self._joined_at = now
+    def note_among_others(self, since: float) -> None:
+        """Remember that this node has been among other members since a time, at the latest."""
+        self._member_since = min(self._member_since, since)
+
+    def note_returned(self) -> None:
+        """Remember that this node had left, and so has given up its seat."""
+        self._member_since = inf
+
+    def note_joined(self, now: float, own_id: MemberId, began_at: float) -> None:
+        """Remember that this node itself has just joined: for a while it steps down for a rival.
+
+        A node that was a member before that join began keeps its seat: it joins its seeds again after each restart, and
+        an insider can make up a rival.
+        """
         self._recent.clear()  # all in the lists that it got by joining were there before it
-        self.note_newcomer(now, own_id)
+        if began_at - self._member_since <= self._race_s:
+            self._joined_at = now
+            self.note_newcomer(now, own_id)
 
     def promise(self, now: float, id: MemberId) -> None:
         """Remember who passed the door: where another took the seat before its record came, the two are rivals."""

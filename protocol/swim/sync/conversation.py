@@ -54,6 +54,8 @@ class Conversation:
     was_live: bool = False
     comes_in: bool = False
     """Whether this node is the newcomer: it asked to join, or was alone when it invited or was invited."""
+    opened_at: float = 0.0
+    """When hands were shaken."""
     has_joined: bool = False
     """Whether the join is over: members are known, and what follows is a sync like any other."""
 

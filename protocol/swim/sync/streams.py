@@ -217,9 +217,11 @@ class Streams:
             if is_given_up or len(self._streams) >= STREAMS_MAX or self.accepted()[peer] >= PEER_STREAMS_MAX:
                 context.emit(StreamClose(stream))
                 return
-            self._streams[stream] = Conversation(Purpose.SYNC, Expecting.REQUEST, peer, judged_for=purpose)
+            self._streams[stream] = Conversation(
+                Purpose.SYNC, Expecting.REQUEST, peer, judged_for=purpose, opened_at=now
+            )
             return
-        held.peer = peer
+        held.peer, held.opened_at = peer, now
         if held.address is not None:
             self._gossip.proofs.prove(peer, held.address)
         if held.purpose in JOINS:
@@ -402,7 +404,7 @@ class Streams:
         """End a join, as this side knows the members; their facts may still be on the way."""
         held.has_joined = True
         if held.comes_in:
-            self._context.membership.admission.note_joined(now, self._context.own_id)
+            self._context.membership.admission.note_joined(now, self._context.own_id, held.opened_at)
             self._local.announce(now)
         if held.purpose in JOINS:
             self._end_join(stream, held)

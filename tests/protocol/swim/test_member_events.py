@@ -5,7 +5,7 @@ from shoal.protocol.ulid import MemberId
 from tests.protocol.swim.bench import ME, PEER, started
 
 TABLE = {
-    "ALIVE": "Reconnector.handle_alive, Prober.watch, Streams.handle_alive",
+    "ALIVE": "Reconnector.handle_alive, Prober.watch, Streams.handle_alive, SeatConflict.handle_alive",
     "SUSPECTED": "Corroborator.begin",
     "FAILED": "UpdateHandler.handle_failed",
     "UNREACHABLE": "Reconnector.handle_failed",

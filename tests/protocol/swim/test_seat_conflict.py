@@ -4,7 +4,7 @@ import pytest
 
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import Effect, LeaveEnded, PersistPresence, Send, SteppedDown
+from shoal.protocol.swim.effects import Contact, Effect, LeaveEnded, PersistPresence, Send, SteppedDown
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.admission import RACE_EXCESS_MAX
 from shoal.protocol.swim.members.membership import MergeOutcome
@@ -173,14 +173,19 @@ def joined(seats: int, who: Author = ME, *others: Record) -> Engine:
     """Return an engine that has just joined through PEER, and learnt of others."""
     engine = make_engine(who, Settings.lan(seats=seats))
     engine.start(LATE)
-    stream, _ = engine.join(LATE, PEER.record(FIRST).address)
-    engine.handle_stream_opened(LATE, stream, PEER.id)
-    engine.handle_stream_message(LATE, stream, JoinAnswer(Claim(PEER.record(FIRST)), True))
-    engine.handle_stream_message(LATE, stream, SyncEnd())
+    join(engine, LATE)
     for record in others:
         engine.handle_packet(LATE, PEER.id, Packet((), (Claim(record),)))
     engine.context.drain()
     return engine
+
+
+def join(engine: Engine, now: float) -> None:
+    """Have an engine join through PEER."""
+    stream, _ = engine.join(now, PEER.record(FIRST).address)
+    engine.handle_stream_opened(now, stream, PEER.id)
+    engine.handle_stream_message(now, stream, JoinAnswer(Claim(PEER.record(FIRST)), True))
+    engine.handle_stream_message(now, stream, SyncEnd())
 
 
 def no_seat(engine: Engine, *winners: Author, now: float = LATE + 1) -> list[Effect]:
@@ -214,6 +219,27 @@ def test_leave_is_on_disk_before_a_datagram_that_was_due_before_it() -> None:
     asked = next(effect for effect in effects if isinstance(effect, Send) and effect.introduce)
     assert asked.to == Y.id
     assert effects.index(PersistPresence(left=True)) < effects.index(asked) < effects.index(SteppedDown())
+
+
+@pytest.mark.parametrize(
+    ("past", "steps_down"),
+    [("member", False), ("restarted", False), ("left", True), ("left and restarted", True), ("alone", True)],
+)
+def test_member_that_joins_again_keeps_its_seat(past: str, steps_down: bool) -> None:
+    """An insider makes up a rival of one that joins a seed again; only a node that had no seat before steps down."""
+    engine = make_engine(Z, Settings.lan(seats=2))
+    contacts = [Contact.of(PEER.record(FIRST), 0.0)] if "restarted" in past else []
+    engine.start(0.0, contacts, left="left " in past)
+    if past in ("member", "left"):
+        join(engine, 0.0)
+    if past == "left":
+        engine.leave(0.0)
+    now = RACE_S + 1
+    engine.context.timers.postpone(now, 0.0)
+    join(engine, now)
+    engine.membership.admission.note_heal(now)  # as any accusation does: the rival is listed beyond the seats
+    assert bool(only(SteppedDown, no_seat(engine, X, now=now))) is steps_down
+    assert engine.membership.admission.excess == 1 or steps_down
 
 
 def test_newcomer_that_lost_leaves_once() -> None:
