@@ -8,6 +8,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 
 from shoal.protocol.address import Address
+from shoal.protocol.budget import Budget
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import Send
@@ -31,6 +32,9 @@ FACT_RETRANSMITS = 6
 change a second in a hundred members cost each of them 5,400 B/s."""
 FACT_BROADCAST_SIZE_MAX = 1_150
 """Bytes. A larger fact does not fit one datagram: a sync brings it."""
+PIGGYBACKS_BURST = 3
+"""Pings and answers at once whose piggybacked claims count as sent, before one per round of gossip. Members that ping
+without end would else get all transmissions of a claim, and others none."""
 FORMER_KEYS_MAX = 512
 """Keys of the last revoked peers, kept until what was sent to them is sealed; no one message revokes more."""
 
@@ -63,6 +67,7 @@ class Gossiper:
         self.quiet_since = 0.0
         """When the queue last ran empty."""
         self._last_round_at = float("-inf")
+        self._piggybacks = Budget(context.settings.gossip_interval_s, PIGGYBACKS_BURST)
         self._former_keys: OrderedDict[MemberId, bytes] = OrderedDict()
 
     # --- sending --------------------------------------------------------------------------------
@@ -141,14 +146,15 @@ class Gossiper:
         if piggyback and self.has_broadcasts:
             room -= sum(map(encoded_claim_size, chosen))
             packed = {claim.statement.raw for claim in chosen}
-            chosen += [claim for claim in self._dequeue(now, to, room) if claim.statement.raw not in packed]
+            queued = self._dequeue(now, to, room, is_round=not message_count)
+            chosen += [claim for claim in queued if claim.statement.raw not in packed]
         return tuple(chosen)
 
-    def _dequeue(self, now: float, to: MemberId, room: int) -> list[Claim]:
+    def _dequeue(self, now: float, to: MemberId, room: int, *, is_round: bool) -> list[Claim]:
         """Return the broadcasts that fit so many bytes; what is sent to a member that is not alive is not counted."""
         membership = self._context.membership
         member = membership.get(to)
-        counts = member is not None and member.status is Status.ALIVE
+        counts = member is not None and member.status is Status.ALIVE and (is_round or self._piggybacks.take(now))
         limit = retransmit_limit(self._context.settings.retransmit_mult, membership.live_count)
         had = len(self.queue)
         chosen = self.queue.take(room, limit if counts else None)

@@ -1,0 +1,38 @@
+"""What counts as a transmission of a claim."""
+
+import pytest
+
+from shoal.protocol.swim.effects import Send
+from shoal.protocol.swim.gossip.broadcast_queue import RETRANSMITS_MIN
+from shoal.protocol.swim.gossip.gossiper import PIGGYBACKS_BURST
+from shoal.protocol.swim.settings import Settings
+from shoal.protocol.wire.message import Claim, Ping, PingReq
+from tests.protocol.swim.bench import ACCUSER, FIRST, ME, PEER, SUBJECT, advance, deliver_message, only, started
+
+QUIET_AT = 0.9
+"""All earlier claims have been sent, and no probe has failed yet."""
+
+
+@pytest.mark.parametrize("question", [Ping(7), PingReq(7, ME.id, 500), PingReq(7, PEER.id, 500)])
+def test_member_that_asks_without_end_takes_no_news_from_others(question: Ping | PingReq) -> None:
+    """Each answer to it carries a new record, which a round of gossip still brings to the others."""
+    settings = Settings.lan(piggyback_probe=False)
+    engine = started(ME, settings, *(who.record(FIRST) for who in (PEER, SUBJECT, ACCUSER)))
+    advance(engine, QUIET_AT)
+    engine.set_tags(QUIET_AT, {"colour": "green"}, ())
+    for _ in range(3 * RETRANSMITS_MIN):
+        deliver_message(engine, QUIET_AT, question)
+    sends = only(Send, advance(engine, QUIET_AT + settings.gossip_interval_s / 2))
+    assert {SUBJECT.id, ACCUSER.id} <= {send.to for send in sends if Claim(engine.local.record) in send.packet.claims}
+
+
+def test_answers_count_as_transmissions_at_the_pace_of_rounds() -> None:
+    """Where a member asks seldom, the queue runs empty by the answers alone."""
+    engine = started(ME, Settings.lan(piggyback_probe=False), PEER.record(FIRST))
+    for _ in range(PIGGYBACKS_BURST):
+        deliver_message(engine, 0.0, Ping(7))
+    for step in range(RETRANSMITS_MIN - PIGGYBACKS_BURST):
+        engine.context.timers.postpone(0.2, 0.0)  # no round runs
+        assert engine.gossip.has_broadcasts
+        deliver_message(engine, 0.2 * (step + 1), Ping(7))
+    assert not engine.gossip.has_broadcasts
