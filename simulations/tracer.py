@@ -39,7 +39,7 @@ from shoal.protocol.swim.effects import (
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.key_change import KeyChange
-from shoal.protocol.wire.message import Claim, Forgotten, Message, Packet, PingReq
+from shoal.protocol.wire.message import Claim, Forgotten, Message, Packet, PingReq, RecordReq
 from shoal.protocol.wire.statement import Accusation, Eviction, Record, Revocation
 from shoal.simulations.checkers import ALL_CHECKERS, Checker
 from shoal.simulations.faults import Fault
@@ -155,6 +155,8 @@ class Tracer:
         match message:
             case PingReq(target=target):
                 return f"req:{self._name(target)}"
+            case RecordReq(target=target):
+                return f"record-req:{self._name(target)}"
             case Forgotten(subject=subject):
                 return f"forgotten:{self._name(subject)}"
         return type(message).__name__.lower()

@@ -18,6 +18,7 @@ _TEXTS = {
     "member-reap": "was taken off the list",
     "member-conflict": "bears a name that another live member has",
     "probe-failed": "did not answer a probe of this node's",
+    "hearsay": "was alive only by the word of a relay: it neither answered this node nor signed a new record",
     "corroborated": "did not answer this node, which asked it when it received the accusation",
     "confirmed": "was accused by another member independently",
     "evicted": "was evicted: once failed it counts as left",

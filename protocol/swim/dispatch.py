@@ -25,10 +25,14 @@ from shoal.protocol.wire.message import (
     NoSeat,
     Ping,
     PingReq,
+    RecordReq,
     ShowKeys,
     TwinPing,
     Unknown,
 )
+
+QUESTIONS = frozenset((Ping, PingReq, RecordReq, ShowKeys, TwinPing))
+"""What one packet may hold one of."""
 
 
 class Dispatcher:
@@ -60,7 +64,17 @@ class Dispatcher:
         self._datagram_check = datagram_check
         self._keys = keys
 
-    def handle(self, now: float, sender: MemberId, message: Message) -> None:
+    def handle_all(self, now: float, sender: MemberId, messages: tuple[Message, ...]) -> None:
+        """Handle the messages of one packet; of its questions the first alone."""
+        asked = False
+        for message in messages:
+            if type(message) in QUESTIONS:
+                if asked:  # no honest packet has two; 64 would send 64 answers to whatever address its record names
+                    continue
+                asked = True
+            self.handle(now, sender, message)
+
+    def handle(self, now: float, sender: MemberId, message: Message) -> None:  # noqa: PLR0912  # one for each kind
         """Handle one message of an authenticated sender."""
         match message:
             case Ping():
@@ -73,6 +87,10 @@ class Dispatcher:
                     self._streams.consider_hash(now, sender, message.view_hash)
             case PingReq():
                 self._pinger.relay(now, sender, message)
+            case RecordReq() if message.target == self._context.own_id:
+                self._local.answer_record_req(now, message.incarnation)
+            case RecordReq():
+                self._pinger.relay_record_req(now, sender, message)
             case Nack():
                 self._prober.handle_nack(sender, message.number)
                 self._corroborator.handle_nack(sender, message.number)

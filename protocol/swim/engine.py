@@ -17,6 +17,7 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.context import Context, Counters, Sign
 from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
+from shoal.protocol.swim.detector.hearsay import HearsayCheck
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober, SettleProbe
 from shoal.protocol.swim.detector.stall import StallDetector
@@ -46,11 +47,8 @@ from shoal.protocol.swim.twin import TwinCheck
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange, KeyStep
-from shoal.protocol.wire.message import Claim, Packet, Ping, PingReq, ShowKeys, StreamMessage, TwinPing
-from shoal.protocol.wire.statement import VERSION_MAX, Record, Revocation
-
-QUESTIONS = frozenset((Ping, PingReq, ShowKeys, TwinPing))
-"""What one packet may hold one of."""
+from shoal.protocol.wire.message import Claim, Packet, StreamMessage
+from shoal.protocol.wire.statement import Record, Revocation
 
 
 class Engine:
@@ -81,8 +79,10 @@ class Engine:
         self.facts = facts = FactPublisher(context, gossip, local, sign)
         self.keys = keys = KeySharing(context, gossip, local)
         self.coordinates = CoordinateTracker(context, gossip, facts)
+        measure = self.coordinates.measure
         self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, sign)
-        self.prober = prober = Prober(context, gossip, suspicions.accuse, self.coordinates.measure, settle_probe)
+        self.hearsay = hearsay = HearsayCheck(context, gossip, pinger, suspicions.accuse)
+        self.prober = prober = Prober(context, gossip, hearsay, suspicions.accuse, measure, settle_probe)
         self.corroborator = corroborator = Corroborator(context, gossip, pinger, suspicions)
         self.datagram_check = check = DatagramCheck(context, pinger)
         self.updates = updates = UpdateHandler(context, gossip, local, facts, keys, suspicions)
@@ -132,6 +132,7 @@ class Engine:
             Timer.PING: self.pinger.handle_timer,
             Timer.SUSPICION: self.suspicions.handle_timer,
             Timer.CORROBORATION: self.corroborator.handle_timer,
+            Timer.HEARSAY: self.hearsay.handle_timer,
             Timer.REAP: self.updates.handle_reap_timer,
             Timer.PROBE: self.prober.handle_timer,
             Timer.PROBE_TIMEOUT: self.prober.handle_timeout,
@@ -211,10 +212,7 @@ class Engine:
         """
         self.gossip.quiet_since = now
         for revocation in revocations:
-            self.membership.revocations.merge(revocation, former_members.get(revocation.subject))
-            member = self.membership.get(revocation.subject)
-            if member is not None and self.membership.revocations.is_revoked(member.id):  # the shared view had it
-                self.membership.drop(member)
+            self.membership.restore_revocation(revocation, former_members.get(revocation.subject))
         self.local.enter(now)
         own = self.context.census.rows.get(self.context.own_id)
         if own is not None:  # of an earlier start, or above us after a disk was lost
@@ -280,12 +278,7 @@ class Engine:
         Raises:
             InvalidRequest: the id is this node's own, or nothing can follow what is held.
         """
-        version = self.membership.revocations.next_version(id, unix_ms)
-        if id == self.context.own_id:
-            raise InvalidRequest("a node cannot revoke itself: it leaves")
-        if version > VERSION_MAX:
-            raise InvalidRequest("what is held about this id carries a time that nothing can follow")
-        return self.local.sign_revocation(id, version, revoked=revoked)
+        return self.local.sign_revocation(id, self.membership.revocations.next_version(id, unix_ms), revoked=revoked)
 
     def take_revocation(self, now: float, revocation: Revocation) -> list[Effect]:
         """Merge and broadcast a verified revocation, this node's own or one signed with the operator's key."""
@@ -382,13 +375,7 @@ class Engine:
         self._observe(now)
         if packet.claims:
             self.updates.accept_gossip(now, sender, packet.claims)
-        asked = False
-        for message in packet.messages:
-            if type(message) in QUESTIONS:
-                if asked:  # no honest packet has two; 64 would send 64 answers to whatever address its record names
-                    continue
-                asked = True
-            self.dispatcher.handle(now, sender, message)
+        self.dispatcher.handle_all(now, sender, packet.messages)
         if answers := self.updates.take_answers():
             self.gossip.send(now, sender, (), answers, piggyback=False)
         return context.drain()

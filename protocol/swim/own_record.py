@@ -28,6 +28,7 @@ from shoal.protocol.wire.statement import (
     OTHER_STATEMENTS,
     RECORD_SIZE_MAX,
     SIGNATURE_SIZE,
+    VERSION_MAX,
     Accusation,
     Process,
     Record,
@@ -54,6 +55,8 @@ its worst, and have it find a crash after half a minute."""
 RECORD_GROWTH_MAX = 27
 """Bytes that the incarnation, its rise since the start and a twin's start take in a record at most, 9 each. Room is
 kept for them, so that every refutation fits."""
+PROOF_PAUSE = 10
+"""Probe intervals between two records that prove on request that this node lives: honest members ask after thirty."""
 TWINS_BURST = 4
 """Twins reported by others that are answered with a new record at once, before one per probe interval: reports prove
 nothing."""
@@ -112,6 +115,7 @@ class OwnRecord:
         self._twin = 0
         """The start of the last other process of this identity; that process reads here that it has to end."""
         self._twins = Budget(context.settings.probe_interval_s, TWINS_BURST)
+        self._proofs = Budget(PROOF_PAUSE * context.settings.probe_interval_s, 1)
         self._has_asked_all = False
         """Whether this node had asked all whom it knows, when it last looked after a refusal of its id."""
         self._refutation_pause_s = context.settings.probe_interval_s * REFUTATION_PAUSE
@@ -219,7 +223,15 @@ class OwnRecord:
         return record
 
     def sign_revocation(self, subject: MemberId, version: int, *, revoked: bool) -> bytes:
-        """Return this node's signed revocation of an id, or its reinstatement; nothing changes yet."""
+        """Return this node's signed revocation of an id, or its reinstatement; nothing changes yet.
+
+        Raises:
+            InvalidRequest: the id is this node's own, or the version is beyond the largest.
+        """
+        if subject == self.profile.id:
+            raise InvalidRequest("a node cannot revoke itself: it leaves")
+        if version > VERSION_MAX:
+            raise InvalidRequest("what is held about this id carries a time that nothing can follow")
         body = encode_revocation(self.profile.id, self.profile.public_key, subject, version, revoked)
         return self._sign(body) + body
 
@@ -255,6 +267,11 @@ class OwnRecord:
         if notice.incarnation != self.incarnation or self.has_left:
             return False
         return self._refute(now)
+
+    def answer_record_req(self, now: float, incarnation: int) -> None:
+        """Rise above an incarnation at which a member cannot reach this node, and does not believe its relays."""
+        if incarnation == self.incarnation and not self.has_left and self._proofs.take(now):
+            self._publish(now, self.profile, self.incarnation + 1, has_left=False)
 
     def _answer_record(self, now: float, record: Record) -> bool:
         """Rise above another record of this id, or end where a process that goes before this one signed it.

@@ -45,6 +45,7 @@ from shoal.protocol.wire.message import (
     Packet,
     Ping,
     PingReq,
+    RecordReq,
     ShowKeys,
     StreamMessage,
     StreamPing,
@@ -102,6 +103,7 @@ BUCKET_COUNT = 256
 KIND_MAX = 255
 """A larger number is no kind of message, of whatever version."""
 PING, ACK, PING_REQ, NACK, FORGOTTEN, SHOW_KEYS, NO_SEAT, TWIN_PING, KEYS_SHOWN = range(1, 10)
+RECORD_REQ = 11
 STREAM_PING, STREAM_PONG, JOIN, JOIN_ANSWER = range(16, 20)
 SYNC_ROOT, SYNC_BUCKETS, SYNC_SUMMARIES, SYNC_CLAIMS, SYNC_END, KEYRING_OFFER = range(20, 26)
 
@@ -116,7 +118,7 @@ def encoded_claim_size(claim: Claim) -> int:
     return len(claim.statement.raw) + 3 + (6 if claim.age_s else 0)
 
 
-def encode_message(message: Message) -> tuple[object, ...]:
+def encode_message(message: Message) -> tuple[object, ...]:  # noqa: PLR0911  # one for each kind
     """Return a message as the array that stands in a packet's array."""
     match message:
         case Ping(number):
@@ -125,6 +127,8 @@ def encode_message(message: Message) -> tuple[object, ...]:
             return (ACK, number) if view_hash is None else (ACK, number, view_hash)
         case PingReq(number, target, budget_ms):
             return (PING_REQ, number, target, budget_ms)
+        case RecordReq(target, incarnation):
+            return (RECORD_REQ, target, incarnation)
         case Nack(number):
             return (NACK, number)
         case Forgotten(subject, incarnation):
@@ -239,6 +243,11 @@ def _read_ping_req(item: tuple[Any, ...]) -> Message:
     return PingReq(_u32(number), _id(target), take_int(budget_ms, "budget", BUDGET_MS_MAX))
 
 
+def _read_record_req(item: tuple[Any, ...]) -> Message:
+    _, target, incarnation = take_fields(item, "record-req", 3)
+    return RecordReq(_id(target), _incarnation(incarnation))
+
+
 def _read_nack(item: tuple[Any, ...]) -> Message:
     _, number = take_fields(item, "nack", 2)
     return Nack(_u32(number))
@@ -270,6 +279,7 @@ def _read_keys_shown(item: tuple[Any, ...]) -> Message:
 
 _PACKET_READERS: dict[int, Callable[[tuple[Any, ...]], Message]] = {
     PING_REQ: _read_ping_req,
+    RECORD_REQ: _read_record_req,
     NACK: _read_nack,
     FORGOTTEN: _read_forgotten,
     SHOW_KEYS: lambda _: ShowKeys(),

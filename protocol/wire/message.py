@@ -56,6 +56,14 @@ class PingReq:
 
 
 @dataclass(frozen=True, slots=True)
+class RecordReq:
+    """Have `target` prove that it lives, by a record above this incarnation. A relay passes it on to the target."""
+
+    target: MemberId
+    incarnation: int
+
+
+@dataclass(frozen=True, slots=True)
 class Nack:
     """I, the relay, am alive, but your target did not answer me."""
 
@@ -119,7 +127,7 @@ class Unknown:
     kind: int
 
 
-Message = Ping | Ack | PingReq | Nack | Forgotten | ShowKeys | KeysShown | NoSeat | TwinPing | Unknown
+Message = Ping | Ack | PingReq | RecordReq | Nack | Forgotten | ShowKeys | KeysShown | NoSeat | TwinPing | Unknown
 
 
 @light_value

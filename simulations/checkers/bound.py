@@ -6,6 +6,7 @@ from shoal.protocol.budget import HOLDERS_MAX, Budget
 from shoal.protocol.swim.detector.corroboration import CORROBORATIONS_MAX
 from shoal.protocol.swim.detector.datagram_check import CHECKS_MAX as DATAGRAM_CHECKS_MAX
 from shoal.protocol.swim.detector.evidence import EVIDENCE_MAX
+from shoal.protocol.swim.detector.hearsay import ROUNDS as HEARSAY_ROUNDS
 from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_EACH_MAX, RELAYS_MAX
 from shoal.protocol.swim.detector.suspicion_table import CHECKS_MAX
 from shoal.protocol.swim.facts.beside import BESIDE_SIZE_MAX, BESIDE_TOTAL_MAX
@@ -81,6 +82,7 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "SLIGHTED_MAX", len(engine.streams.pace.slighted), SLIGHTED_MAX
     yield "CHECKS_MAX", len(suspicions._checks), CHECKS_MAX
     yield "CORROBORATIONS_MAX", len(engine.corroborator), CORROBORATIONS_MAX
+    yield "ROUNDS * awareness_max", len(engine.hearsay), HEARSAY_ROUNDS * max(2, node.settings.awareness_max)
     yield "PEERS_MAX", len(engine.coordinates._read), PEERS_MAX
     yield "the list and the address book (times)", len(context.times), len(membership) + len(context.book)
     yield "CHECKS_MAX (of datagrams)", len(engine.datagram_check), DATAGRAM_CHECKS_MAX

@@ -191,6 +191,7 @@ PACKET: Final[Table] = {
     7: ("no seat", fields("winner:b16")),
     8: ("twin ping", fields("number:u32 incarnation:version start:u64 host:host port:port")),
     9: ("keys shown", fields("key_ids:key_ids view_hash:u64")),
+    11: ("record-req", fields("target:b16 incarnation:version")),
 }
 STREAM: Final[Table] = {
     16: ("stream ping", fields("number:u32")),

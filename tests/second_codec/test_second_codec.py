@@ -43,6 +43,7 @@ MEANINGS: Final[dict[str, dict[str, Any]]] = {
     "ack": {"number": 7, "view_hash": 0xAABBCCDDEEFF0011},
     "ping-req": {"number": 7, "target": NODE, "budget": 500},
     "nack": {"number": 7},
+    "record-req": {"target": NODE, "incarnation": 5},
     "forgotten": {"subject": NODE, "incarnation": 5},
     "show keys": {},
     "no seat": {"winner": NODE},

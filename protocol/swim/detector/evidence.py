@@ -64,7 +64,7 @@ class Evidence:
     at: float
     """Seconds of the engine's clock."""
     event: str
-    """The change's kind, or `accused`, `confirmed`, `probe-failed`, `corroborated`, `evicted`."""
+    """The change's kind, or `accused`, `confirmed`, `probe-failed`, `hearsay`, `corroborated`, `evicted`."""
     incarnation: int
     status: Status
     """Of the member, after it."""

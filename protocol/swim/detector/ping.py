@@ -13,7 +13,7 @@ from shoal.protocol.swim.effects import Send
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.message import Ack, Claim, Message, Nack, Packet, Ping, PingReq
+from shoal.protocol.wire.message import Ack, Claim, Message, Nack, Packet, Ping, PingReq, RecordReq
 
 PINGS_MAX = 512
 """Pings outstanding at once; beyond it the newest counts as unanswered, and relays answer nack."""
@@ -159,6 +159,16 @@ class Pinger:
         wait_s = min(request.budget_ms / 1000, context.settings.probe_timeout_s) * NACK_SHARE
         claims = self._gossip.buddy_claims(now, request.target)
         self.ask(now, request.target, wait_s, done, claims=claims, is_brief=True)
+
+    def relay_record_req(self, now: float, origin: MemberId, request: RecordReq) -> None:
+        """Pass a request for a record on to its target, in as many bytes; or answer it with a newer record."""
+        member = self._context.membership.get(request.target)
+        if member is None or self._context.silent or not self._askers.take(now, origin):
+            return
+        if member.record.incarnation > request.incarnation:
+            self._gossip.send(now, origin, (), member.claims(now), piggyback=False)
+        elif member.is_live:
+            self._context.emit(Send(member.id, member.address, Packet((request,)), is_plain=True))
 
     def _end_relay(self, origin: MemberId) -> None:
         self._relay_count -= 1

@@ -5,7 +5,7 @@
                  and a stream
 
 Both times stretch with awareness. An ack from the target or from an asked relay, or a pong on the stream, ends the
-probe well; silence until the interval ends it with an accusation.
+probe well; silence until the interval ends it with an accusation. A relay's ack alone is checked (`hearsay`).
 
 Each interval has one probe. It begins at the interval's end at the latest, and earlier where the node is awake anyway,
 because another has just pinged it (`piggyback_probe`, ours): to wake up costs an idle process more than the probe. So a
@@ -16,12 +16,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import PathResult, PathTried
+from shoal.protocol.swim.detector.evidence import PathResult
+from shoal.protocol.swim.detector.hearsay import Accuse, HearsayCheck
 from shoal.protocol.swim.detector.inquiry import Inquiry
 from shoal.protocol.swim.detector.probe_ring import ProbeRing
 from shoal.protocol.swim.detector.suspicion import suspicion_shortest_s
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ping
@@ -29,7 +29,6 @@ from shoal.protocol.wire.message import Ping
 ANSWERED_INTERVALS = 3
 """Probe intervals within which somebody must have answered, for one that did not to be taken for silent itself."""
 
-Accuse = Callable[[float, Member, tuple[PathTried, ...]], None]
 Measure = Callable[[float, MemberId, float], None]
 SettleProbe = Callable[[float, MemberId], float | None]
 """Returns the round trip of a probe whose answer a simulated world knows; None: send it."""
@@ -51,17 +50,24 @@ class Prober:
     """Runs probes while there is anybody to probe; its timer is armed only then."""
 
     def __init__(
-        self, context: Context, gossip: Gossiper, accuse: Accuse, measure: Measure, settle: SettleProbe | None = None
+        self,
+        context: Context,
+        gossip: Gossiper,
+        hearsay: HearsayCheck,
+        accuse: Accuse,
+        measure: Measure,
+        settle: SettleProbe | None = None,
     ) -> None:
         """`measure` gets the round trip of each answered probe."""
         self._settle = settle
         self._context = context
         self._gossip = gossip
+        self._hearsay = hearsay
         self._accuse = accuse
         self._measure = measure
         self._ring = ProbeRing(context.rng, context.census, context.own_id)
         self._probe: Probe | None = None
-        self._dialled: set[int] = set()
+        self._dialled: dict[int, Probe] = {}
         """Streams dialled for probes, until the shell reports how that ended: a probe may be over sooner."""
 
     @property
@@ -163,7 +169,7 @@ class Prober:
         )
         probe.ask_relays(now, context, self._gossip, left_s)
         if context.settings.stream_fallback and probe.dial(context) is not None and probe.stream is not None:
-            self._dialled.add(probe.stream)
+            self._dialled[probe.stream] = probe
 
     def handle_ack(self, now: float, sender: MemberId, number: int) -> bool:
         """Handle an ack of the target itself or of a relay that was asked."""
@@ -180,6 +186,9 @@ class Prober:
             self._context.counters.answered_by_relay += 1
             self._context.trace("probe", probe.subject, result="answered through another member")
             self._succeed(probe, 0)
+            probe.relays[sender] = PathResult.ACK
+            if probe.stream_result is not PathResult.ACK:
+                self._hearsay.begin(now, probe, sender)
             return True
         return False
 
@@ -198,17 +207,19 @@ class Prober:
             self._succeed(probe, 0)
 
     def take_opened(self, stream: int) -> bool:
-        """Return whether a stream that opened was dialled for a probe."""
-        if stream not in self._dialled:
+        """Return whether a stream that opened was dialled for a probe; its subject has then signed the handshake."""
+        probe = self._dialled.pop(stream, None)
+        if probe is None:
             return False
-        self._dialled.remove(stream)
+        probe.stream_result = PathResult.ACK
+        self._hearsay.end(probe.subject)
         return True
 
     def handle_stream_failed(self, stream: int, reason: str, *, refused: bool) -> None:
         """Note why the stream gave no answer; the datagrams may still. `refused`: nobody listens at that port."""
-        self._dialled.discard(stream)
-        if self._probe is not None and self._probe.stream == stream:
-            self._probe.handle_stream_failed(reason, refused=refused)
+        probe = self._dialled.pop(stream, self._probe)
+        if probe is not None and probe.stream == stream:
+            probe.handle_stream_failed(reason, refused=refused)
 
     def _take_rtt(self, now: float, probe: Probe) -> None:
         context, subject, began_at = self._context, probe.subject, probe.began_at

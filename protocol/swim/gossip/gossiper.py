@@ -18,7 +18,18 @@ from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.codec import encode_packet, encoded_claim_size
 from shoal.protocol.wire.fact import Fact
-from shoal.protocol.wire.message import Ack, Claim, Forgotten, Message, Packet, Ping, PingReq, ShowKeys, TwinPing
+from shoal.protocol.wire.message import (
+    Ack,
+    Claim,
+    Forgotten,
+    Message,
+    Packet,
+    Ping,
+    PingReq,
+    RecordReq,
+    ShowKeys,
+    TwinPing,
+)
 from shoal.protocol.wire.statement import Statement
 
 MESSAGE_SIZE_MAX = 48
@@ -113,7 +124,7 @@ class Gossiper:
         """Send a question of this node's, or an answer of no more bytes than came; either asks for a proof."""
         context, proofs = self._context, self.proofs
         asked = next((message for message in messages if isinstance(message, Ping | PingReq | TwinPing)), None)
-        if asked is not None or any(type(message) is ShowKeys for message in messages):
+        if asked is not None or any(type(message) in (ShowKeys, RecordReq) for message in messages):
             packed = self._pack(now, to, len(messages), claims, introduce=introduce, piggyback=False) if claims else ()
             if asked is not None:
                 proofs.note_question(to, asked.number, address)

@@ -27,6 +27,8 @@ class Member:
     gone_at: float
     """When the accusation, or the leave, first stood anywhere, as far as this node knows."""
     first_seen: float
+    record_at: float = 0.0
+    """When the record of its present incarnation came."""
     failed_incarnation: int = NEVER
     """The incarnation at which this node's own suspicion ran out."""
     listed_accused_incarnation: int = NEVER

@@ -178,6 +178,13 @@ class Membership:
             return MergeResult(MergeOutcome.STALE if stale else MergeOutcome.UNFOUNDED, member, member.status)
         return self._merge(now, member, add_statement(member.entry, statement), claim.age_s)
 
+    def restore_revocation(self, revocation: Revocation, member_s: float | None) -> None:
+        """Merge a revocation from the disk; `member_s` is for how long its subject was on this node's list, if ever."""
+        self.revocations.merge(revocation, member_s)
+        member = self._members.get(revocation.subject)
+        if member is not None and self.revocations.is_revoked(member.id):  # the shared view had it
+            self.drop(member)
+
     def _unlisted(self, subject: MemberId, incarnation: int) -> MergeResult:
         forgotten = self._forgotten.get(subject)
         known = forgotten is not None and incarnation <= forgotten[0]
@@ -202,7 +209,9 @@ class Membership:
         if self._refuses(now, record):
             return MergeResult(MergeOutcome.REFUSED)
         since = now - age_s
-        member = Member(MemberState(record), since=since, gone_at=since, first_seen=now, claims_name=False)
+        member = Member(
+            MemberState(record), since=since, gone_at=since, first_seen=now, record_at=now, claims_name=False
+        )
         self._members[record.id] = member
         self._forgotten.pop(record.id, None)
         self.names.add(record.name, record.id, live=False)  # `_refresh` works it out
@@ -241,6 +250,8 @@ class Membership:
         member = self.writable(member.id)
         was_accused = bool(member.entry.accusations) or record.has_left
         member.entry = entry
+        if entry.record.incarnation != record.incarnation:
+            member.record_at = now
         if entry.record.name != record.name:
             self.names.discard(record.name, member.id, live=member.claims_name)
             self.names.add(entry.record.name, member.id, live=member.claims_name)

@@ -29,6 +29,7 @@ from shoal.protocol.wire.message import (
     Packet,
     Ping,
     PingReq,
+    RecordReq,
     ShowKeys,
     StreamMessage,
     StreamPing,
@@ -84,6 +85,7 @@ messages: st.SearchStrategy[Message] = st.one_of(
     st.just(ShowKeys()),
     st.builds(KeysShown, key_ids, numbers),
     st.builds(NoSeat, ids),
+    st.builds(RecordReq, ids, incarnations),
     st.builds(TwinPing, numbers, st.builds(Process, incarnations, numbers), st.just(PEOPLE[1].record().address)),
 )
 topics = st.sampled_from(Topic)

@@ -197,7 +197,7 @@ def test_stream_that_failed_is_forgotten() -> None:
     """The prober forgets a stream that could not be opened."""
     engine, stream = dialling()
     engine.handle_stream_closed(NOW, stream, None, "refused")
-    assert engine.prober._dialled == set()
+    assert engine.prober._dialled == {}
 
 
 def test_streams_are_bounded() -> None:
