@@ -3,7 +3,7 @@
 import resource
 from typing import Final
 
-FILES_ELSEWHERE: Final = 768
+FILES_ELSEWHERE: Final = 864
 """Open besides the connections of one listener: those of another, streams between members, checks, the store."""
 
 

@@ -25,13 +25,11 @@ from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend, StreamVerdict
-from shoal.protocol.swim.sync.conversation import JOINS
 from shoal.protocol.ulid import MemberId, format_ulid
 
-DIALLED_MAX = 64
-"""Streams dialled at once: joins, some syncs, and a few stream pings."""
-JOINING_MAX = 32
-"""Of these, joins and invitations, which HTTP clients cause: probes and syncs must keep the rest."""
+DIALLED_MAX = {Purpose.PING: 64, Purpose.SYNC: 32, Purpose.JOIN: 32, Purpose.INVITE: 32}
+"""Streams dialled at once, by purpose. HTTP clients cause joins and invitations, and members that copy an identity
+cause pings: neither may take the places of syncs, of which the engine has 28 under way at most."""
 SYNC_BUCKETS = (1_000, 10_000, 100_000, 1_000_000, 10_000_000)
 """Bytes."""
 STREAM_LONGEST_S = 120.0
@@ -53,8 +51,7 @@ class StreamServer:
         self._places: StreamPlaces[int] = StreamPlaces(
             driver.engine.membership.is_live, lambda id: driver.engine.context.member_s(driver.now, id) or 0.0
         )
-        self._dialled = 0
-        self._joining = 0
+        self._dialled: Counter[Purpose] = Counter()
         self._dials: dict[int, trio.CancelScope] = {}
         self.refusals = ContactRefusals()
         self.handshakes: Counter[str] = Counter()
@@ -112,13 +109,11 @@ class StreamServer:
         return OwnHello(profile.name, profile.license_id, profile.address, local.process, purpose, versions)
 
     def _dial(self, effect: Dial) -> None:
-        joins = effect.purpose in JOINS
-        if self._nursery is None or self._dialled >= DIALLED_MAX or (joins and self._joining >= JOINING_MAX):
+        if self._nursery is None or self._dialled[effect.purpose] >= DIALLED_MAX[effect.purpose]:
             reason = "this node dials as many streams as it may already"
             self._report_closed(effect.stream, None, reason)
             return
-        self._dialled += 1
-        self._joining += joins
+        self._dialled[effect.purpose] += 1
         scope = self._dials[effect.stream] = trio.CancelScope()  # it can be cancelled before its task begins
         self._nursery.start_soon(self._run_dialled, effect, scope)
 
@@ -134,8 +129,7 @@ class StreamServer:
                 await self._dial_out(effect)
             finally:
                 del self._dials[effect.stream]
-                self._dialled -= 1
-                self._joining -= effect.purpose in JOINS
+                self._dialled[effect.purpose] -= 1
         if scope.cancelled_caught:
             self._report_closed(effect.stream, None, "given up")
 

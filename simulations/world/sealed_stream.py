@@ -78,7 +78,8 @@ class SealedStreams:
         node.streams_dialled += 1
         end = StreamEnd(node, effect.stream, world.now, dialled=True, purpose=effect.purpose, wanted=effect.to)
         is_attacker = type(node.engine) is not Engine  # whose changed code counts nothing
-        is_too_many = not is_attacker and sum(other.dialled for other in ends.values()) >= DIALLED_MAX
+        count = sum(other.dialled and other.purpose is effect.purpose for other in ends.values())
+        is_too_many = not is_attacker and count >= DIALLED_MAX[effect.purpose]
         ends[effect.stream] = end
         self._set_deadline(end, node.settings.stream_timeout_s)
         world.schedule.plan(end.due, self._handle_deadline, end)

@@ -146,22 +146,21 @@ async def test_refusal_as_revoked_is_an_error_unless_it_comes_with_an_invitation
 
 async def test_dials_beyond_the_bound_are_refused_at_once(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
     """A dial beyond the maximum fails at once with that reason."""
-    monkeypatch.setattr(tcp, "DIALLED_MAX", 0)
+    monkeypatch.setitem(tcp.DIALLED_MAX, Purpose.JOIN, 0)
     ended = await served.join(Address("127.0.0.1", 9))
     assert "dials as many streams as it may" in ended.reason
 
 
-async def test_joins_leave_others_streams_to_dial(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Joins and invitations use at most half of the dialled streams, so that a sync finds one."""
-    monkeypatch.setattr(tcp, "JOINING_MAX", 0)
-    ended = await served.join(Address("127.0.0.1", 9))
-    assert "dials as many streams as it may" in ended.reason
-    stream = served.parts.engine.new_stream()
-    served.server.perform(Dial(stream, served.parts.identity.id, Address("127.0.0.1", 9), Purpose.SYNC))
+@pytest.mark.parametrize("purpose", [Purpose.PING, Purpose.JOIN, Purpose.INVITE])
+async def test_other_streams_leave_syncs_their_places(served: Served, purpose: Purpose) -> None:
+    """However many streams of another purpose are to be dialled, a sync is, too."""
+    for one in (*[purpose] * 100, Purpose.SYNC):
+        stream = served.parts.engine.new_stream()
+        served.server.perform(Dial(stream, served.parts.identity.id, Address("127.0.0.1", 9), one))
     with trio.fail_after(DONE_WITHIN_S):
-        while not served.server.handshakes:
+        while served.server._dials:
             await trio.testing.wait_all_tasks_blocked()
-    assert cast(dict[str, int], served.server.handshakes) == {"unreachable": 1}
+    assert cast(dict[str, int], served.server.handshakes) == {"unreachable": tcp.DIALLED_MAX[purpose] + 1}
 
 
 async def open_and_hold(parts: NodeHarness, address: Address) -> trio.SocketStream:
