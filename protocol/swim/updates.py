@@ -17,6 +17,7 @@ from shoal.protocol.swim.key_sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import NEVER, Member
 from shoal.protocol.swim.members.membership import MergeOutcome, MergeResult
+from shoal.protocol.swim.members.merge import add_statement
 from shoal.protocol.swim.members.revocations import revocation_rank
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
@@ -222,10 +223,9 @@ class UpdateHandler:
             self._gossip.send_to_former(record.id, record.public_key, record.address, Claim(self._local.record))
 
     def _allows_accusation(self, now: float, accusation: Accusation) -> bool:
+        """Spend one of its accuser's if it is news: anybody can repeat one that had no room among the eight."""
         member = self._context.membership.get(accusation.subject)
-        if member is not None and accusation in member.entry.accusations:
-            return True
-        if member is None or accusation.incarnation != member.record.incarnation:
+        if member is None or add_statement(member.entry, accusation) is member.entry:
             return True
         if member.id in self._unannounced:  # a newcomer gets all accusations of a mass crash at once
             return True

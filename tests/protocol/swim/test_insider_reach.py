@@ -13,6 +13,7 @@ from shoal.protocol.swim.members.membership import LIST_FACTOR_MAX
 from shoal.protocol.swim.members.name_index import NameIndex
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
+from shoal.protocol.swim.updates import ACCUSATIONS_BURST
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Forgotten, Packet, Ping, PingReq
 from shoal.protocol.wire.statement import Process
@@ -32,6 +33,21 @@ from tests.protocol.swim.bench import (
 from tests.protocol.wire.sample import author
 
 NEW = author(9)
+
+
+def test_repeated_accusation_does_not_silence_its_accuser() -> None:
+    """An insider crowds an honest accusation out of the eight that are kept, and repeats it: the next one counts."""
+    crowd = [author(100 + number) for number in range(200)]
+    engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST), NEW.record(FIRST))
+    for who in crowd:
+        deliver_claim(engine, 0.0, who.accuse(NEW.id, FIRST))
+    for _ in range(2 * ACCUSATIONS_BURST):
+        deliver_claim(engine, 0.0, PEER.accuse(NEW.id, FIRST), sender=crowd[0])
+    member = engine.membership.get(NEW.id)
+    assert member is not None
+    assert PEER.accuse(NEW.id, FIRST) not in member.entry.accusations
+    deliver_claim(engine, 0.0, PEER.accuse(SUBJECT.id, FIRST))
+    assert status(engine) is Status.SUSPECT
 
 
 def test_packet_of_many_pings_is_answered_once() -> None:
