@@ -21,13 +21,14 @@ class CrowdTransport(ObjectTransport):
     """Answers for made-up members: they ack with the sender's view, and send nothing else."""
 
     crowd: frozenset[MemberId] = frozenset()
+    is_silent = False
 
     def send(self, node: Node, effect: Send) -> None:
         """Carry a packet, or answer it."""
         if effect.to not in self.crowd:
             super().send(node, effect)
             return
-        for message in effect.packet.messages:
+        for message in () if self.is_silent else effect.packet.messages:
             if isinstance(message, Ping):
                 answer: Ack | Nack = Ack(message.number, node.engine.membership.hash.hint)
             elif isinstance(message, PingReq):
@@ -92,6 +93,17 @@ def test_crowd_that_stays_hides_neither(seed: int) -> None:
     assert spread_s < 60.0
     assert found_s is not None
     assert found_s < 60.0
+
+
+def test_silent_crowd_makes_nobody_doubt_itself() -> None:
+    """Its probes fail and its relays say nothing, but an old acquaintance's nack shows each node that it is well."""
+    world, nodes = crowded(300, 1)
+    assert isinstance(world.transport, CrowdTransport)
+    world.transport.is_silent = True
+    world.run(70.0)
+    assert max(node.engine.context.awareness.score for node in nodes) == 0
+    world.crash(nodes[1])
+    assert world.run_until(lambda: all_see([nodes[0], *nodes[2:]], nodes[1], Status.FAILED), 30.0) is not None
 
 
 def test_crowd_hides_both_where_nobody_keeps_old_acquaintances(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -32,11 +32,18 @@ class Inquiry:
     stream_detail: str = "no answer"
 
     def ask_relays(self, now: float, context: Context, gossip: Gossiper, wait_s: float) -> None:
-        """Have some members ping the subject (SWIM's ping-req), each with so many seconds to answer."""
+        """Have some members ping the subject (SWIM's ping-req), each with so many seconds to answer.
+
+        In a crowd one of them is an old acquaintance: the others may all be made up.
+        """
         without = frozenset((context.own_id, self.subject))
         if self.relay_number is None:
             self.relay_number = context.number()
-        for relay in context.membership.sample_live(context.rng, context.settings.indirect_probes, without):
+        relays = context.membership.sample_live(context.rng, context.settings.indirect_probes, without)
+        old = context.acquaintances.draw() if relays else None
+        if old is not None and old not in without and old not in relays:
+            relays[0] = old
+        for relay in relays:
             self.relays[relay] = PathResult.SILENCE
             gossip.send(now, relay, (PingReq(self.relay_number, self.subject, max(1, int(wait_s * 1000))),))
 

@@ -2,8 +2,8 @@
 
 An insider can make up members, as many as it likes. Among three thousand of them chance finds the real
 ones too rarely: news of a change reached one of five within ten minutes, and a crash was known to all after 25. So each
-node keeps some that it has known for ten minutes, drawn by chance. They get one of its targets of gossip, half of its
-probes and half of its slow syncs. Below 64 members there is no crowd, and nothing of this.
+node keeps some that it has known for ten minutes, drawn by chance. They get one of its targets of gossip, one of its
+relays, half of its probes and half of its slow syncs. Below 64 members there is no crowd, and nothing of this.
 
 A crowd that stays is drawn, too, in time; it displaces nobody who is there. The eight that came first have half of the
 turns: among five members and a crowd that had stayed for 25 minutes, the other places were all the crowd's.
