@@ -12,21 +12,19 @@ to Z is ignored. An external node that has the name of a member is not shown.
 """
 
 import logging
-from collections import Counter, deque
-from collections.abc import Callable, Collection, Mapping
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
 
-import trio
-import trio.lowlevel
-
 from shoal.node.clock import unix_ms
 from shoal.node.services.external_entries import AHEAD_MAX_MS, ExternalEntries
+from shoal.node.services.removal_queue import Removal, RemovalQueue
 from shoal.node.services.topic_index import Topic, TopicIndex
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id
-from shoal.protocol.catalog.key import CatalogKind, read_key, service_key
+from shoal.protocol.catalog.key import CatalogKind, check_key, read_key, service_key
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import MalformedMessage
@@ -44,9 +42,6 @@ NODES: Topic = ("nodes", "")
 SERVICES: Topic = ("services", "")
 ALL_CHECKS: Topic = ("checks", "")
 COORDINATES: Topic = ("coordinates", "")
-
-GONE_AT_ONCE = 500
-"""Entries removed in one turn, some 10 ms: an owner can have 16,000, and one datagram can end four owners."""
 
 T = TypeVar("T")
 
@@ -112,30 +107,11 @@ class Catalog:
         """As in their keys, of all that have an entry."""
         self._by_name: dict[str, dict[MemberId, dict[str, None]]] = {}
         """Ids of instances by owner, by the name of their service in lower case."""
-        self._gone: deque[Callable[[], None]] = deque()
-        """Removals that are put off: each sees for itself whether the entry was published again meanwhile."""
-        self._gone_count = 0
-        self._has_gone = trio.Event()
+        self.removals = RemovalQueue()
 
     async def run(self) -> None:
-        """Carry out the removals that were put off, a portion a turn, until cancelled."""
-        while True:
-            await self._has_gone.wait()
-            self._has_gone = trio.Event()
-            while self._gone:
-                for _ in range(min(GONE_AT_ONCE, len(self._gone))):
-                    self._gone.popleft()()
-                await trio.lowlevel.checkpoint()
-            self._gone_count = 0
-
-    def _remove(self, removal: Callable[[], None]) -> None:
-        """Remove an entry, now or, if many go at once, soon."""
-        self._gone_count += 1
-        if self._gone_count <= GONE_AT_ONCE:
-            removal()
-        else:
-            self._gone.append(removal)
-            self._has_gone.set()
+        """Carry out the removals that were put off, until cancelled."""
+        await self.removals.run()
 
     # --- asking ---------------------------------------------------------------------------------
 
@@ -197,8 +173,9 @@ class Catalog:
 
     def rebuild(self) -> None:
         """Rebuild after the member list changed as a whole; every answer may have changed, so all that wait wake."""
-        for id in [id for id in self._nodes if id not in self._external_names and self._membership.get(id) is None]:
-            self._drop_member(id)
+        owners = [id for id in self._nodes if id not in self._external_names] + self.external.owners()
+        others = (id for id in dict.fromkeys(owners) if id != self._membership.own_id)
+        self.removals.add(removal for id in others for removal in self._removals_of(id))
         self._show_all()
         self.topics.touch_all()
 
@@ -214,9 +191,7 @@ class Catalog:
         A suspicion shows nowhere here and wakes nobody, unless the member was accused before this node met it.
         """
         self.update_member(change.id)
-        facts = self._nodes.get(change.id)
-        if facts is not None and facts.is_empty and self._membership.get(change.id) is None:
-            del self._nodes[change.id]  # with facts, it is forgotten when those are dropped
+        self._forget(change.id)
 
     def update_member(self, subject: MemberId) -> None:
         """Compare a member with what is shown of it. No change is reported of this node's own joins and leaves."""
@@ -285,44 +260,32 @@ class Catalog:
     def apply_fact(self, owner: MemberId, fact: Fact | None) -> None:
         """Apply a fact of a member; None: the member is forgotten with all its facts."""
         if fact is None:
-            self._drop_member(owner)
+            self.removals.add(self._removals_of(owner))
             return
+        self.removals.keep_pace()
+        self._put(owner, fact.key, fact.value)
+
+    def _put(self, owner: MemberId, key: bytes, value: bytes) -> None:
+        """Show a value under a member's key. A malformed one shows nothing, as on a node that never had the former."""
         facts = self._nodes.get(owner)
         if facts is None:
             facts = self._nodes[owner] = NodeFacts(create_index=self.topics.newest, modify_index=self.topics.newest)
         try:
-            self._apply(owner, facts, fact)
+            external, own = ExternalKey.decode(key), read_key(key)
         except MalformedMessage as error:
             _log.debug("dropped a malformed fact: %s", error)
-
-    def drop_fact(self, fact: Fact) -> None:
-        """Remove a fact that was dropped without a tombstone."""
-        self._remove(partial(self._drop_fact, fact))
-
-    def _drop_fact(self, fact: Fact) -> None:
-        if not self._is_published(fact.owner, fact.key):
-            self.apply_fact(fact.owner, replace(fact, value=b""))
-
-    def _is_published(self, owner: MemberId, key: bytes) -> bool:
-        held = self._membership.facts.get(owner, key)
-        return held is not None and bool(held.value)
-
-    def _apply(self, owner: MemberId, facts: NodeFacts, fact: Fact) -> None:
-        if fact.key == COORDINATE_KEY:
-            facts.coordinate = Coordinate.decode(fact.value) if fact.value else None
+            return
+        if key == COORDINATE_KEY:
+            facts.coordinate = _read(value, Coordinate.decode)
             self.topics.touch((COORDINATES,))
+        elif external is not None:
+            self._put_external(owner, external, value)
+        elif own is None:  # a watermark, or a kind of a later version
             return
-        external = ExternalKey.decode(fact.key)
-        if external is not None:
-            self._put_external(owner, external, fact.value)
-            return
-        key = read_key(fact.key)
-        if key is None:  # a watermark, or a kind of a later version
-            return
-        if key.kind is CatalogKind.SERVICE:
-            self._put_service(owner, facts, key.id, Service.decode(key.id, fact.value) if fact.value else None)
+        elif own.kind is CatalogKind.SERVICE:
+            self._put_service(owner, facts, own.id, _read(value, partial(Service.decode, own.id)))
         else:
-            self._put_check(owner, facts, key.id, Check.decode(key.id, fact.value) if fact.value else None)
+            self._put_check(owner, facts, own.id, _read(value, partial(Check.decode, own.id)))
 
     def node_topic(self, owner: MemberId) -> Topic:
         """Return the answer that shows a member, or an external node, with all its services."""
@@ -419,48 +382,43 @@ class Catalog:
             return []
         return [NODES, SERVICES, ALL_CHECKS, COORDINATES, self.node_topic(id)]
 
-    def _drop_member(self, owner: MemberId) -> None:
-        for key in self.external.keys_of(owner):
-            self._remove(partial(self._drop_external, owner, key))
-        facts = self._nodes.get(owner)
-        if facts is None:
-            return
-        if len(facts.services) > GONE_AT_ONCE:  # it is not shown any more: so they can go later
-            for id in facts.services:
-                self._remove(partial(self._drop_service, owner, id))
-            self._remove(partial(self._forget, owner))
-        else:
+    # --- removals -------------------------------------------------------------------------------
+
+    def drop_fact(self, fact: Fact) -> None:
+        """Remove a fact that was dropped without a tombstone."""
+        self.removals.add((partial(self._remove, fact.owner, fact.key),))
+
+    def _removals_of(self, owner: MemberId) -> Iterator[Removal]:
+        """Yield the removal of each entry of a member. The ids are copied: facts come and go between two removals."""
+        remove = partial(partial, self._remove, owner)
+        yield from (remove(key.encode()) for key in self.external.keys_of(owner))
+        facts = self.of(owner)
+        yield from (remove(service_key(id)) for id in tuple(facts.services))
+        yield from (remove(check_key(id)) for id in tuple(facts.checks))
+        if facts.coordinate is not None:
+            yield remove(COORDINATE_KEY)
+        yield partial(self._forget, owner)
+
+    def _remove(self, owner: MemberId, key: bytes) -> None:
+        """Remove an entry, unless its owner publishes under that key now: it may be back on the list."""
+        held = self._membership.facts.get(owner, key)
+        if held is None or not held.value:
+            self._put(owner, key, b"")
             self._forget(owner)
 
     def _forget(self, owner: MemberId) -> None:
-        """Remove what is left of a member, unless it is on the list again."""
-        if self._membership.get(owner) is not None:
-            return
-        facts = self._nodes.pop(owner, None)
-        if facts is None:
-            return
-        names = {held.value.name for held in facts.services.values()}
-        for id, held in facts.services.items():
-            self._unlist(held.value.name, owner, id)
-        topics: list[Topic] = [SERVICES, ALL_CHECKS, NODES, self.node_topic(owner)]
-        self.topics.touch([*topics, *(topic for name in names for topic in _service_topics(name))])
-
-    def _drop_service(self, owner: MemberId, id: str) -> None:
+        """Forget a member that is off the list, once nothing of it is left."""
         facts = self._nodes.get(owner)
-        if facts is not None and id in facts.services and not self._is_published(owner, service_key(id)):
-            self._put_service(owner, facts, id, None)
-
-    def _drop_external(self, owner: MemberId, key: ExternalKey) -> None:
-        if not self._is_published(owner, key.encode()):
-            self._put_external(owner, key, b"")
+        if facts is not None and facts.is_empty and self._membership.get(owner) is None:
+            del self._nodes[owner]
 
 
 def _read(data: bytes, decode: Callable[[bytes], T]) -> T | None:
-    """Decode a part of an external node; None: it is empty, or malformed."""
+    """Decode a value; None: it is empty, or malformed."""
     try:
         return decode(data) if data else None
     except MalformedMessage as error:
-        _log.debug("ignored a malformed entry of an external node: %s", error)
+        _log.debug("dropped a malformed fact: %s", error)
         return None
 
 

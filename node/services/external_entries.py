@@ -57,6 +57,10 @@ class ExternalEntries:
             del self._held[key], self._ranks[key]
             _discard(self._nodes, key.node, key)
 
+    def owners(self) -> list[MemberId]:
+        """Return the members that hold an entry."""
+        return list(self._keys)
+
     def keys_of(self, owner: MemberId) -> Iterable[ExternalKey]:
         """Return the keys under which a member holds an entry."""
         return tuple(self._keys.get(owner, ()))

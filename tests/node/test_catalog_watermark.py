@@ -4,7 +4,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.node.services.catalog import GONE_AT_ONCE, Catalog
+from shoal.node.services.catalog import Catalog
+from shoal.node.services.removal_queue import GONE_AT_ONCE, GONE_PER_FACT
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.key import service_key
 from shoal.protocol.catalog.service import Service
@@ -95,7 +96,7 @@ async def test_entries_of_an_owner_that_goes_are_removed_in_portions(
         receive(engine, catalog, external_node(f"x{number}", 1 + number))
     assert len(catalog.external_nodes()) == count
     receive(engine, catalog, sign_watermark(PEER, count + 1))
-    assert len(catalog.external_nodes()) == 2 * GONE_AT_ONCE
+    assert len(catalog.external_nodes()) == 2 * GONE_AT_ONCE - GONE_PER_FACT
     receive(engine, catalog, external_node(f"x{count - 1}", count + 2))
     nursery.start_soon(catalog.run)
     await trio.sleep(1.0)

@@ -6,7 +6,7 @@ beyond the room of all goes who is known for the shortest time. Deletions are ke
 was deleted.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
@@ -30,6 +30,10 @@ class FactsBeside:
     def largest_size(self) -> int:
         """Return the bytes of the owner that has most."""
         return max(self._sizes.values(), default=0)
+
+    def of(self, owner: MemberId) -> Mapping[bytes, Fact]:
+        """Return an owner's facts by key."""
+        return self._facts.get(owner, {})
 
     def get(self, owner: MemberId, key: bytes) -> Fact | None:
         """Return an owner's fact under a key."""

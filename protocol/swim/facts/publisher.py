@@ -249,5 +249,6 @@ class FactPublisher:
 
     def drop(self, owner: MemberId) -> None:
         """Publish that a member is gone with all its facts."""
-        if self._context.membership.facts.of(owner):
+        facts = self._context.membership.facts
+        if facts.of(owner) or facts.beside.of(owner):
             self._context.emit(FactTaken(owner, None))

@@ -162,8 +162,8 @@ class Facts:
         if self.get(fact.owner, fact.key) is fact:
             return FactOutcome.KNOWN if is_known else FactOutcome.NEWS
         self._dropped = [old for old in self._dropped if old is not fact]  # it was not published
-        if held is not None:
-            self._dropped.append(held)
+        if (replaced := held or beside) is not None:
+            self._dropped.append(replaced)
         return FactOutcome.REFUSED
 
     def _drop_smallest(self, owned: _Owned) -> _Rank:

@@ -1,0 +1,197 @@
+"""Whatever members send, and however they end and return, the catalog raises nothing and shows what the engine holds.
+
+The bounds are made small, so that a few facts reach each of them.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from random import Random
+
+import pytest
+
+from shoal.node.services import removal_queue
+from shoal.node.services.catalog import Catalog
+from shoal.node.services.removal_queue import GONE_AT_ONCE
+from shoal.protocol.catalog.check import Check
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id
+from shoal.protocol.catalog.key import check_key, service_key
+from shoal.protocol.catalog.service import Service
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Effect
+from shoal.protocol.swim.facts import beside, store
+from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
+from shoal.protocol.swim.facts.vivaldi import Coordinate
+from shoal.protocol.swim.settings import Settings
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.message import Claim
+from shoal.protocol.wire.statement import Statement
+from tests.effort import examples
+from tests.node.catalog_feed import feed
+from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, advance, started
+from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
+from tests.protocol.wire.sample import HOME, Author, author
+
+OWNERS = [author(number) for number in range(10, 14)]
+IDS = ("a", "b", "c")
+EXTERNAL_KEYS = (ExternalKey("x", Part.NODE), ExternalKey("x", Part.SERVICE, "a"), ExternalKey("x", Part.CHECK, "a"))
+KEYS = (*map(service_key, IDS), *map(check_key, IDS), COORDINATE_KEY, *(key.encode() for key in EXTERNAL_KEYS), b"s")
+GARBAGE = b"\xc1"
+
+
+class FedNode:
+    """An engine, and the catalog that gets its effects."""
+
+    def __init__(self, settings: Settings | None = None) -> None:
+        self.engine = started(ME, settings, PEER.record(FIRST))
+        self.catalog = Catalog(self.engine.membership, 1)
+        self.now = 0.0
+
+    def perform(self, effects: list[Effect]) -> None:
+        """Pass effects to the catalog."""
+        for effect in effects:
+            feed(self.catalog, effect)
+
+    def receive(self, *statements: Statement) -> None:
+        """Merge statements as one frame of a sync."""
+        self.engine.updates.accept_all(self.now, PEER.id, [Claim(statement) for statement in statements])
+        self.perform(self.engine.context.drain())
+
+    def wait(self, duration_s: float) -> None:
+        """Serve the timers of some time."""
+        self.now += duration_s
+        self.perform(advance(self.engine, self.now))
+
+    def settle(self) -> None:
+        """Carry out all removals that wait."""
+        while self.catalog.removals:
+            self.catalog.removals.take_turn()
+
+
+def _value(rng: Random, key: bytes, version: int) -> bytes:
+    """Draw what stands under a key: mostly what belongs there, else nothing or garbage."""
+    if rng.random() < 0.2:
+        return rng.choice((b"", GARBAGE))
+    service = Service("a", rng.choice(("web", "Web", "db")), ("t" * rng.choice((1, 300)),)).encode()
+    check = Check("a", str(version), service_id=rng.choice(("", *IDS))).encode()
+    if ExternalKey.is_one(key):
+        body = {b"n": ExternalNode("x", str(version)).encode(), b"s": service, b"c": check}[key[1:2]]
+        return ExternalEntry(version, body).encode()
+    return {b"s": service, b"c": check, b"v": Coordinate().encode()}[key[:1]]
+
+
+def _statements(rng: Random, node: FedNode, versions: Iterator[int]) -> list[Statement]:
+    """Draw what happens to one member."""
+    who, version = rng.choice(OWNERS), next(versions)
+    member = node.engine.membership.get(who.id)
+    incarnation = FIRST if member is None else member.record.incarnation
+    record = who.record(version, name=rng.choice(("n", "N", "x")))
+    facts: list[Statement] = [
+        sign_fact(who, key, next(versions), _value(rng, key, version)) for key in rng.sample(KEYS, rng.randint(1, 6))
+    ]
+    choices: list[list[Statement]] = [
+        facts,
+        facts,
+        [record, *facts],
+        [record],
+        [who.record(version, has_left=True)],
+        [sign_watermark(who, version - rng.randrange(20))],
+        [PEER.accuse(who.id, incarnation), PEER.evict(who.id, incarnation, prune=True)],
+        [PEER.revoke(who.id, version), PEER.revoke(who.id, next(versions), revoked=False), *rng.choice(([], [record]))],
+    ]
+    if rng.random() < 0.02:
+        return [PEER.revoke(ME.id, version), PEER.revoke(ME.id, next(versions), revoked=False)]
+    return rng.choice(choices)
+
+
+def _decoded(node: FedNode, owner: MemberId, key: bytes, decode: Callable[[bytes], object]) -> object:
+    fact = node.engine.membership.facts.get(owner, key)
+    with suppress(MalformedMessage):
+        return None if fact is None else decode(fact.value)
+    return None
+
+
+def _check_against_engine(node: FedNode) -> None:
+    """Compare the catalog with the facts in the engine, read plainly."""
+    catalog, membership = node.catalog, node.engine.membership
+    instances = set()
+    for who in OWNERS:
+        held, member = catalog.of(who.id), membership.get(who.id)
+        for id in IDS:
+            service = _decoded(node, who.id, service_key(id), partial(Service.decode, id))
+            check = _decoded(node, who.id, check_key(id), partial(Check.decode, id))
+            assert (held.services[id].value if id in held.services else None) == service
+            assert (held.checks[id].value if id in held.checks else None) == check
+            if service is not None and member is not None and member.serf_status is not Status.LEFT:
+                instances.add((who.id, service))
+        assert held.coordinate == _decoded(node, who.id, COORDINATE_KEY, Coordinate.decode)
+        assert member is not None or who.id not in catalog._nodes
+    listed = {(id, held.value) for name in catalog.names() for id, held in catalog.instances(name)}
+    assert {pair for pair in listed if pair[0] != external_id("x")} == instances
+    for key in EXTERNAL_KEYS:
+        entries = [_decoded(node, who.id, key.encode(), ExternalEntry.decode) for who in OWNERS]
+        found = [entry for entry in entries if isinstance(entry, ExternalEntry)]
+        assert catalog.external.newest(key) == max(found, key=lambda entry: entry.written_at, default=None)
+
+
+@pytest.mark.parametrize("seed", range(examples(12)))
+def test_catalog_shows_what_the_engine_holds(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    """Members come, publish, rename, fail, leave, return, and are reaped or revoked, as is the node itself."""
+    rng, versions = Random(seed), count(FIRST + 20)
+    monkeypatch.setattr(removal_queue, "GONE_AT_ONCE", rng.choice((1, 3, 500)))
+    monkeypatch.setattr(store, "FACTS_MAX", rng.choice((5, 50)))
+    monkeypatch.setattr(store, "FACTS_TOTAL_SIZE_MAX", rng.choice((300, 2_000, 100_000)))
+    monkeypatch.setattr(store, "OLD_MIN_S", rng.choice((0.0, 5.0)))
+    monkeypatch.setattr(beside, "BESIDE_SIZE_MAX", 700)
+    monkeypatch.setattr(beside, "BESIDE_TOTAL_MAX", 1_500)
+    node = FedNode(Settings.lan(reap_after_s=60.0))
+    for _ in range(80):
+        node.receive(*(one for _ in range(rng.randint(1, 3)) for one in _statements(rng, node, versions)))
+        node.catalog.names()
+        if rng.random() < 0.3:
+            node.catalog.removals.take_turn()
+        if rng.random() < 0.2:
+            node.wait(rng.choice((1.0, 10.0, 40.0)))
+        if rng.random() < 0.5:
+            node.settle()
+            _check_against_engine(node)
+        if node.engine.local.has_left:
+            node.perform(node.engine.join(node.now, HOME)[1])
+
+
+def _offers(who: Author, numbers: range) -> list[Statement]:
+    return [sign_fact(who, service_key(str(n)), 1 + n, Service(str(n), "web").encode()) for n in numbers]
+
+
+def _leave_and_wait(node: FedNode) -> None:
+    node.receive(SUBJECT.record(FIRST + 1, has_left=True))
+    node.wait(61.0)
+
+
+ENDS: dict[str, Callable[[FedNode], None]] = {
+    "it is revoked": lambda node: node.receive(PEER.revoke(SUBJECT.id)),
+    "it leaves and is reaped": _leave_and_wait,
+    "the node itself is revoked": lambda node: node.receive(PEER.revoke(ME.id)),
+}
+
+
+@pytest.mark.parametrize("end", ENDS.values(), ids=ENDS.keys())
+def test_end_of_a_member_with_many_services_ends_no_node(end: Callable[[FedNode], None]) -> None:
+    """A member with more services than one turn removes goes with all of them, and nothing is raised."""
+    node = FedNode(Settings.lan(reap_after_s=60.0))
+    node.receive(SUBJECT.record(FIRST), *_offers(SUBJECT, range(GONE_AT_ONCE + 10)))
+    end(node)
+    assert not node.catalog.instances("web")
+    node.settle()
+    assert SUBJECT.id not in node.catalog._nodes
+
+
+def test_flood_of_facts_does_not_outrun_their_removal(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Facts that displace each other fill the catalog no more than the engine, also while its task gets no turn."""
+    monkeypatch.setattr(removal_queue, "GONE_AT_ONCE", 1)
+    monkeypatch.setattr(store, "FACTS_MAX", 10)
+    node = FedNode()
+    node.receive(*_offers(PEER, range(200)))
+    assert len(node.catalog.of(PEER.id).services) <= 11
