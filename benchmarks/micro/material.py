@@ -44,7 +44,7 @@ class Author:
         """Whose statements these are."""
         return self.identity.id
 
-    def record(self, incarnation: int = INCARNATION) -> Record:
+    def record(self, incarnation: int = INCARNATION, *, has_left: bool = False) -> Record:
         """Sign a record."""
         body = encode_record(
             id=self.identity.id,
@@ -52,7 +52,7 @@ class Author:
             name=self.name,
             address=self.address,
             incarnation=incarnation,
-            has_left=False,
+            has_left=has_left,
             process=Process(incarnation, incarnation),
             twin=0,
             protocol_range=(1, 1, 1),

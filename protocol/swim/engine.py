@@ -485,10 +485,9 @@ class Engine:
     # --- time -----------------------------------------------------------------------------------
 
     def handle_timer(self, now: float) -> list[Effect]:
-        """Serve every deadline that is due."""
+        """Serve the deadlines that are due, as many as one turn may: `next_deadline` shows whether more are."""
         context = self.context
         self._observe(now)
-        while (due := context.timers.pop_due(now)) is not None:
-            timer, about = due[0]
+        for timer, about in context.timers.take_due(now):
             self._timers[timer](now, *(() if about is None else (about,)))
         return context.drain()

@@ -136,6 +136,8 @@ class LeaveSequence:
         """Remove everybody else from the list, with what was logged, queued and measured of them."""
         context = self._context
         others = [member for member in context.membership if member.id != context.own_id]
+        for member in others:  # all facts first: else each row's change sweeps a bucket of the view hash
+            context.membership.facts.drop(member.id)
         for member in others:
             context.timers.disarm(Timer.REAP, member.id)
             self._gossip.queue.drop(member.id)

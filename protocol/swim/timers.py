@@ -1,5 +1,6 @@
 """One queue for every timer of an engine, so that a stall can postpone them all at once."""
 
+from collections.abc import Iterator
 from enum import IntEnum, auto
 from heapq import heapify, heappop, heappush
 
@@ -48,6 +49,8 @@ TimerKey = tuple[Timer, MemberId | int | None]
 Deadline = tuple[float, int, TimerKey]
 """When, a serial number that makes ties a matter of order, and of what."""
 
+DUE_AT_ONCE = 128
+"""Timers served in one turn, some 25 ms. An insider's 16,000 identities can fail at one moment: that took 3 s."""
 STALE_MIN = 16
 """Stale entries that are not worth a sweep."""
 
@@ -111,6 +114,14 @@ class TimerQueue:
         if len(heap) > STALE_MIN + 2 * len(self._armed):
             self._sweep()
         return key, at
+
+    def take_due(self, now: float) -> Iterator[TimerKey]:
+        """Yield and remove the keys that are due, the earliest first. Those beyond `DUE_AT_ONCE` stay due."""
+        for _ in range(DUE_AT_ONCE):
+            due = self.pop_due(now)
+            if due is None:
+                return
+            yield due[0]
 
     def postpone(self, by_s: float, not_before: float) -> None:
         """Move every deadline that is due before `not_before` by `by_s`, and at least to `not_before`.

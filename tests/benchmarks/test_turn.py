@@ -14,6 +14,7 @@ from shoal.benchmarks.micro.subjects.turn import TURNS
 from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.swim.effects import Effect, Send, StreamSend
 from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_TOTAL_MAX
+from shoal.protocol.swim.timers import DUE_AT_ONCE
 from shoal.protocol.wire.codec import CLAIMS_SIZE_MAX
 from shoal.protocol.wire.statement import SIGNATURE_SIZE
 from tests.work import count_lines
@@ -21,6 +22,8 @@ from tests.work import count_lines
 FEW, MANY = 60, 1_500
 SORTS_MEMBERS = ("a sync that lacks all members", "a sync's next frame")
 """Compare a listing with the list: each member in it costs some lines."""
+SERVES_TIMERS = ("a timer that reaps all members", "a timer that ends all suspicions")
+"""Serve a timer for each member, as many as one turn may; each may send a ping."""
 ENDS_FACTS = {
     "a sync that ends all facts by watermarks": FACTS_MAX,
     "a sync that revokes the owner of all facts": FACTS_TOTAL_MAX,
@@ -68,9 +71,10 @@ def test_turn_is_bounded(cluster: tuple[Keyring, list[Author]], name: str) -> No
     keyring, authors = cluster
     few, many = (_work(keyring, authors[:size], TURNS[name]) for size in (FEW, MANY))
     grows = LINES_EACH_MAX * (MANY - FEW) if name in SORTS_MEMBERS else 0
-    assert many.line_count <= 1.1 * few.line_count + 1_000 + grows
+    factor = DUE_AT_ONCE / (FEW - 2) if name in SERVES_TIMERS else 1.0
+    assert many.line_count <= 1.1 * factor * few.line_count + 1_000 + grows
     for work in (few, many):
         assert work.line_count <= LINES_MAX + LINES_EACH_MAX * ENDS_FACTS.get(name, 0)
         assert work.signature_count <= CLAIMS_SIZE_MAX // SIGNATURE_SIZE
         assert work.frame_count <= 1
-        assert work.datagram_count <= SENDS_MAX
+        assert work.datagram_count <= (DUE_AT_ONCE if name in SERVES_TIMERS else SENDS_MAX)

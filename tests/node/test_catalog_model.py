@@ -195,3 +195,17 @@ def test_flood_of_facts_does_not_outrun_their_removal(monkeypatch: pytest.Monkey
     node = FedNode()
     node.receive(*_offers(PEER, range(200)))
     assert len(node.catalog.of(PEER.id).services) <= 11
+
+
+@pytest.mark.parametrize("subject", ["owners", "the node itself"])
+def test_many_owners_that_end_at_once_go_a_portion_a_turn(monkeypatch: pytest.MonkeyPatch, subject: str) -> None:
+    """The bound of a turn holds for all owners together, however few services each has."""
+    monkeypatch.setattr(removal_queue, "GONE_AT_ONCE", 20)
+    owners = [author(number) for number in range(10, 30)]
+    node = FedNode()
+    node.receive(*(one for who in owners for one in (who.record(FIRST), *_offers(who, range(10)))))
+    node.receive(*(PEER.revoke(who.id) for who in (owners if subject == "owners" else [ME])))
+    assert not node.catalog.instances("web")
+    assert sum(len(node.catalog.of(who.id).services) for who in owners) >= 200 - 20
+    node.settle()
+    assert not any(node.catalog.of(who.id).services for who in owners)

@@ -10,13 +10,26 @@ from time import thread_time
 from shoal.benchmarks.figure import Figure, figure
 from shoal.benchmarks.micro.insider import NO_DIGEST, ROOT, Insider, Turn
 from shoal.benchmarks.micro.material import INCARNATION, make_authors, make_keyring
+from shoal.benchmarks.micro.roster import receive_claims
 from shoal.benchmarks.micro.scale import Scale
 from shoal.benchmarks.progress import Progress
+from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, place_of
+from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.codec import KEY_CHANGES_MAX, SUMMARIES_MAX
-from shoal.protocol.wire.message import Forgotten, KeyringOffer, Ping, PingReq, Summary, SyncSummaries, Topic, TwinPing
+from shoal.protocol.wire.message import (
+    Claim,
+    Forgotten,
+    KeyringOffer,
+    Ping,
+    PingReq,
+    Summary,
+    SyncSummaries,
+    Topic,
+    TwinPing,
+)
 from shoal.protocol.wire.statement import Process
 
 TURN_SHARE = 0.1
@@ -43,6 +56,30 @@ def _timer(insider: Insider) -> Turn:
     engine = insider.side.engine
     due = engine.next_deadline() or 0.0
     return lambda: engine.handle_timer(due)
+
+
+def _reap_all(insider: Insider) -> Turn:
+    """All members have left, so long ago that their time on the list ends at one moment."""
+    engine = insider.side.engine
+    age_s = int(engine.context.settings.reap_after_s) - 1
+    leaves = [Claim(author.record(INCARNATION + 1, has_left=True), age_s) for author in insider.authors[2:]]
+    receive_claims(engine, insider.peer, leaves)
+    return _timer_at(engine, 1.0)
+
+
+def _fail_all(insider: Insider) -> Turn:
+    """All members were accused at one moment, each by another."""
+    engine, accused = insider.side.engine, insider.authors[2:]
+    accusations = [Claim(accuser.accuse(one.id)) for accuser, one in zip(insider.authors[1:], accused, strict=False)]
+    receive_claims(engine, insider.peer, accusations)
+    return _timer_at(engine, engine.context.timers.deadline(Timer.SUSPICION, accused[0].id) or 0.0)
+
+
+def _timer_at(engine: Engine, at: float) -> Turn:
+    """Serve the timers of one moment, without those before it."""
+    while (due := engine.next_deadline()) is not None and due < at:
+        engine.context.timers.pop_due(due)
+    return lambda: engine.handle_timer(at)
 
 
 def _list_last_bucket(insider: Insider) -> Turn:
@@ -86,6 +123,8 @@ TURNS: dict[str, Callable[[Insider], Turn]] = {
     "a sync that lacks all facts": lambda it: it.read(LACKS_FACTS, ROOT),
     "a sync's next frame": _next_frame,
     "a round of gossip": _timer,
+    "a timer that reaps all members": _reap_all,
+    "a timer that ends all suspicions": _fail_all,
 }
 
 

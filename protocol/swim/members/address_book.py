@@ -23,6 +23,8 @@ RETRY_LONGEST_ON_LIST_INTERVALS = 10
 """The decay of members still on the list as failed: most partitions are short."""
 SHORT_LINE = 8
 """Contacts that wait and are tried one after the other, without a turn for who failed last."""
+LINED_UP_AT_ONCE = 2_048
+"""Contacts that join the line before one attempt, some 15 ms. After a start all of a full book are due at once."""
 NOBODY: Mapping[MemberId, Contact] = {}
 IsLive = Callable[[MemberId], bool]
 
@@ -143,7 +145,9 @@ class AddressBook:
         In a long line in turn the one that waits longest, and the one that failed last. (With the first alone a
         partition of two minutes healed after five among members of which 400 had crashed for good.)
         """
-        while (due := self._due.pop_due(now)) is not None:
+        for _ in range(LINED_UP_AT_ONCE):
+            if (due := self._due.pop_due(now)) is None:
+                break
             (_, due_id), _ = due
             if self._contacts.get(due_id) is None:  # type: ignore[arg-type]  # only ids are armed here
                 self.rest(due_id)  # type: ignore[arg-type]  # it had no room in the book when it failed

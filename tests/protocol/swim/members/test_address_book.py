@@ -10,6 +10,7 @@ from shoal.protocol.swim.members import address_book
 from shoal.protocol.swim.members.address_book import AddressBook
 from shoal.protocol.ulid import MemberId
 from tests.protocol.wire.sample import author
+from tests.work import count_lines
 
 
 def contact(id: MemberId) -> Contact:
@@ -116,3 +117,17 @@ def test_address_book_tries_in_turn_who_waits_longest_and_who_failed_last() -> N
     for held in (*old, ONE):
         book.rest(held.id)
     assert book.next_due_at() is None
+
+
+def test_contacts_that_are_due_at_once_line_up_in_portions(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An attempt costs no more where all of a large book are due, and each still gets its turn."""
+    monkeypatch.setattr(address_book, "LINED_UP_AT_ONCE", 4)
+    book = AddressBook()
+    contacts = [contact(author(number).id) for number in range(200)]
+    for one in contacts:
+        book.put(one)
+        book.try_from(one.id, 0.0)
+    taken: list[tuple[Contact, int] | None] = []
+    assert count_lines(lambda: taken.append(book.take_due(0.0))) < 500
+    taken += iter(lambda: book.take_due(0.0), None)
+    assert sorted(due[0].id for due in taken if due is not None) == [one.id for one in contacts]
