@@ -6,6 +6,7 @@ beyond the room of all goes who is known for the shortest time. Deletions are ke
 was deleted.
 """
 
+from bisect import insort
 from collections.abc import Callable, Mapping
 
 from shoal.protocol.ulid import MemberId
@@ -25,6 +26,8 @@ class FactsBeside:
     def __init__(self) -> None:
         self._facts: dict[MemberId, dict[bytes, Fact]] = {}
         self._sizes: dict[MemberId, int] = {}
+        self._by_age: list[MemberId] = []
+        """The owners, the one that was known for the shortest time when it came here first."""
         self.size = 0
 
     def largest_size(self) -> int:
@@ -46,12 +49,14 @@ class FactsBeside:
         size = self._sizes.get(fact.owner, 0) + len(fact.raw)
         if size > BESIDE_SIZE_MAX:
             return [fact]
+        if fact.owner not in self._facts:
+            insort(self._by_age, fact.owner, key=known_s)
         self._facts.setdefault(fact.owner, {})[fact.key] = fact
         self._sizes[fact.owner] = size
         self.size += len(fact.raw)
         gone: list[Fact] = []
         while self.size > BESIDE_TOTAL_MAX:
-            youngest = min(self._facts, key=known_s)
+            youngest = self._by_age[0]
             gone += self._facts[youngest].values()
             self.drop(youngest)
         return gone
@@ -73,5 +78,6 @@ class FactsBeside:
 
     def drop(self, owner: MemberId) -> None:
         """Forget an owner with all its facts."""
-        self._facts.pop(owner, None)
-        self.size -= self._sizes.pop(owner, 0)
+        if self._facts.pop(owner, None) is not None:
+            self._by_age.remove(owner)
+            self.size -= self._sizes.pop(owner)

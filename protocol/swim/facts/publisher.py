@@ -1,10 +1,12 @@
 """Facts as they come and go: this node's own, which it alone writes, and what follows from others'."""
 
+from itertools import chain
+
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.effects import FactDropped, FactTaken
-from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FactOutcome
+from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FactOutcome
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
@@ -30,6 +32,10 @@ TOMBSTONES_MIN = 64
 """Tombstones that are not worth publishing the rest again."""
 WATERMARK_INTERVALS = 30
 """Probe intervals between publishing what stands again and the watermark: it is small, and would else arrive first."""
+REPUBLISHED_AT_ONCE = 128
+"""Facts that one turn signs and publishes again, some 20 ms."""
+REPUBLISH_PAUSE = 0.05
+"""Probe intervals between two such turns: all that a node may publish takes little more than three."""
 FACTS_BURST = 2_048
 FACTS_PERIOD = 0.0625
 """News of one owner's taken from gossip at once, and the probe intervals between two after that; a sync brings the
@@ -57,12 +63,16 @@ class FactPublisher:
         """How many facts of this node's stand, and their bytes."""
         self._below = 0
         """Where the watermark is to be drawn, once its timer is due."""
+        self._stale_keys: list[bytes] = []
+        """What is still to be published again before that, the first key last."""
         interval_s = context.settings.probe_interval_s
         self._gossiped = Budget(interval_s * FACTS_PERIOD, FACTS_BURST)
         self._synced = Budget(interval_s * SYNCED_PERIOD, SYNCED_BURST)
         self._watermarks = Budget(interval_s * WATERMARKS_PERIOD, WATERMARKS_BURST)
         self._ending = 0
         """Others' facts that the message under way has ended by watermarks."""
+        self._looked_at = 0
+        """Others' facts that it has compared with watermarks."""
 
     # --- this node's own ------------------------------------------------------------------------
 
@@ -90,6 +100,7 @@ class FactPublisher:
             )
         if self._is_crowded(fact):
             self._compact(now, unix_ms)
+            self._republish(now, unix_ms, len(self._stale_keys))
             self.handle_timer(now)
             fact = self._compose(unix_ms, key, value)
         self._publish(now, fact)
@@ -118,17 +129,28 @@ class FactPublisher:
 
     def _compact(self, now: float, unix_ms: int) -> None:
         """Publish all that stands again; a while later the watermark drops the older versions on every member."""
-        timers = self._context.timers
-        if timers.deadline(Timer.WATERMARK) is not None:
+        if self._context.timers.deadline(Timer.WATERMARK) is not None:
             return
         self._below = self._version
         own = self._context.membership.facts.of(self._context.own_id)
-        for fact in [fact for fact in own.values() if fact.value]:
-            self._publish(now, self._compose(unix_ms, fact.key, fact.value))
-        timers.arm(now + WATERMARK_INTERVALS * self._context.settings.probe_interval_s, Timer.WATERMARK)
+        self._stale_keys = [fact.key for fact in reversed(tuple(own.values())) if fact.value]
+        self._republish(now, unix_ms, REPUBLISHED_AT_ONCE)
+
+    def _republish(self, now: float, unix_ms: int, count: int) -> None:
+        """Publish so many more again, and arm the timer: for the next ones, or for the watermark."""
+        context = self._context
+        for _ in range(min(count, len(self._stale_keys))):
+            fact = context.membership.facts.get(context.own_id, self._stale_keys.pop())
+            if fact is not None and fact.value and fact.version <= self._below:
+                self._publish(now, self._compose(unix_ms, fact.key, fact.value))
+        intervals = REPUBLISH_PAUSE if self._stale_keys else WATERMARK_INTERVALS
+        context.timers.arm(now + intervals * context.settings.probe_interval_s, Timer.WATERMARK)
 
     def handle_timer(self, now: float) -> None:
-        """Draw the watermark."""
+        """Publish the next facts again; when all are, draw the watermark."""
+        if self._stale_keys:
+            self._republish(now, 0, REPUBLISHED_AT_ONCE)
+            return
         self._context.timers.disarm(Timer.WATERMARK)
         self._publish(now, self._sign_fact(WATERMARK_KEY, self._below, b""))
 
@@ -189,16 +211,20 @@ class FactPublisher:
 
     def begin_message(self) -> None:
         """Note that what is asked to be afforded from here on comes in another message."""
-        self._ending = 0
+        self._ending = self._looked_at = 0
 
     def _allows_watermark(self, watermark: Fact) -> bool:
         """Return whether a watermark may end its owner's facts: one message ends as many as one owner may have.
 
         Four owners can have published all that a node holds, which took a third of a second to drop. A sync brings the
-        others again.
+        others again. Watermarks that end nothing cost, too: one message looks at as many facts as all may have.
         """
-        facts = self._context.membership.facts.of(watermark.owner)
-        count = sum(fact.version <= watermark.version for fact in facts.values())
+        facts = self._context.membership.facts
+        held, beside = facts.of(watermark.owner), facts.beside.of(watermark.owner)
+        self._looked_at += len(held) + len(beside)
+        if self._looked_at > FACTS_TOTAL_MAX:
+            return False
+        count = sum(fact.version <= watermark.version for fact in chain(held.values(), beside.values()))
         if self._ending and self._ending + count > FACTS_MAX:
             return False
         self._ending += count

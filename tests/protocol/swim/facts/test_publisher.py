@@ -5,15 +5,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.effects import Effect, FactTaken
+from shoal.protocol.swim.effects import Effect, FactDropped, FactTaken
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts import publisher
 from shoal.protocol.swim.facts.store import FactOutcome, Facts
 from shoal.protocol.swim.members.view_hash import ViewHash
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX, FACT_SIZE_MAX, WATERMARK_KEY, Fact
+from shoal.protocol.wire.message import Claim, Packet
 from tests.effort import examples
 from tests.protocol.swim.bench import ME, PEER, advance, deliver_claim, only, started, statements_to
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
+from tests.protocol.wire.sample import author
 
 T = 1_700_000_000_000
 """Unix time, in ms, of the first facts."""
@@ -365,3 +367,39 @@ def test_put_is_held_while_others_fill_the_total_bound(monkeypatch: pytest.Monke
         deliver_claim(engine, 1.0, sign_fact(PEER, b"%d" % n, T + n, b"v"))
     engine.put_fact(2.0, T, b"web", b"80")
     assert own(engine) == {b"web": b"80"}
+
+
+# --- the work of one turn ---------------------------------------------------------------------------
+
+
+def test_facts_are_published_again_a_portion_a_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Facts of an earlier start, which a peer replays, have no turn sign all that stands; the watermark loses none."""
+    monkeypatch.setattr(publisher, "REPUBLISHED_AT_ONCE", 4)
+    entries = [(b"k%d" % number, b"v") for number in range(20)]
+    engine = engine_with(*entries)
+    for number in range(publisher.TOMBSTONES_MIN + 1):
+        assert len(published(deliver_claim(engine, 0.0, sign_fact(ME, b"old%d" % number, 1, b"v")))) <= 1 + 4
+    engine.put_fact(0.0, T, b"k19", None)
+    while engine.membership.facts.get(ME.id, WATERMARK_KEY) is None:
+        assert len(published(engine.handle_timer(engine.next_deadline() or 0.0))) <= 4
+    assert own(engine) == dict(entries[:-1])
+
+
+def test_watermarks_of_one_message_end_a_bounded_number_beside_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Facts that are kept beside the others count among those that one message may end."""
+    monkeypatch.setattr(publisher, "FACTS_MAX", 10)
+    owners = [author(number) for number in range(10, 15)]
+    engine = started(ME, None, *(who.record() for who in owners))
+    for who in owners:
+        for number in range(10):
+            engine.membership.facts.beside.keep(sign_fact(who, b"%d" % number, 1, b"v"), lambda id: 0.0)
+    effects = engine.handle_packet(0.0, PEER.id, Packet((), tuple(Claim(sign_watermark(who, 2)) for who in owners)))
+    assert len(only(FactDropped, effects)) == 10
+
+
+def test_watermarks_of_one_message_look_at_a_bounded_number(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Watermarks that end nothing are compared with no more facts than all members may have."""
+    monkeypatch.setattr(publisher, "FACTS_TOTAL_MAX", 20)
+    engine = started(ME, None, PEER.record(), *(sign_fact(PEER, b"%d" % number, T, b"v") for number in range(9)))
+    claims = tuple(Claim(sign_watermark(PEER, version)) for version in range(1, 9))
+    assert len(published(engine.handle_packet(0.0, PEER.id, Packet((), claims)))) == 2
