@@ -1,0 +1,69 @@
+"""The copy of the member list that programs read: it follows the engine, and a change costs what it changes."""
+
+from random import Random
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+
+from shoal.node.embedding.member import read_member
+from shoal.node.embedding.view import MembersView
+from shoal.node.event_log import RING_MAX, EventLog
+from shoal.node.node import Node
+from shoal.protocol.wire.statement import Statement
+from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, changes, deliver_claim, started
+from tests.protocol.wire.sample import author
+from tests.work import count_lines
+
+
+class Viewed:
+    """An engine, and a view of its members."""
+
+    def __init__(self, *known: Statement) -> None:
+        self.engine = engine = started(ME, None, PEER.record(FIRST), *known)
+        self.node = cast(Node, SimpleNamespace(membership=engine.membership, local=engine.own_member, unix_time=float))
+        self.view = MembersView()
+        self.view.read(self.node)
+
+    def receive(self, *statements: Statement) -> None:
+        """Merge statements, then pass their changes to the view as one batch."""
+        log = EventLog(0)
+        for statement in statements:
+            for change in changes(deliver_claim(self.engine, 0.0, statement)):
+                log.add(0.0, change)
+        self.view.apply(self.node, log.since(0, RING_MAX))
+        self.view.correct(self.node)
+
+
+def test_member_that_comes_and_goes_in_one_batch_is_no_change() -> None:
+    """A program gets no change without a member: reading it would raise."""
+    viewed = Viewed()
+    subscription = viewed.view.subscribe(lambda: None)
+    viewed.receive(SUBJECT.record(FIRST), PEER.revoke(SUBJECT.id))
+    assert subscription.take() is None
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_view_shows_the_names_of_the_engine(seed: int) -> None:
+    """Members of few names come, rename, leave and are revoked; the view is what a new one would read."""
+    rng, viewed = Random(seed), Viewed()
+    for step in range(FIRST, FIRST + 100, 2):
+        statements: list[Statement] = []
+        for who in map(author, rng.sample(range(10, 16), rng.randint(1, 3))):
+            if rng.random() < 0.2:
+                statements += [PEER.revoke(who.id, step), PEER.revoke(who.id, step + 1, revoked=False)]
+            else:
+                has_left = viewed.engine.membership.is_live(who.id) and rng.random() < 0.3
+                statements.append(who.record(step, name=rng.choice("ab"), has_left=has_left, start=step))
+        viewed.receive(*statements)
+        members = sorted(viewed.engine.membership, key=lambda member: member.id)
+        assert viewed.view.members() == [read_member(viewed.node, member) for member in members]
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+def test_newcomer_has_no_other_member_read_again(has_left: bool) -> None:
+    """Among many of one name a newcomer costs a glance at each at most, also one that came without an event."""
+    count = 200
+    viewed = Viewed(*(author(1_000 + number).record(FIRST, name="same") for number in range(count)))
+    record = SUBJECT.record(FIRST, name="same", has_left=has_left)
+    assert count_lines(lambda: viewed.receive(record)) < 1_500 + 5 * count
