@@ -40,6 +40,8 @@ class AliasRunner:
         self._report = report
         self._following: dict[str, tuple[CheckDefinition, trio.CancelScope]] = {}
         self._nursery: trio.Nursery | None = None
+        self._turn = trio.Lock()
+        """One alias a turn reads its checks: a node may have 16,000, and one change of it wakes all its aliases."""
 
     def start(self, definition: CheckDefinition) -> None:
         """Mirror a service from now on, in place of a check of the same id."""
@@ -70,7 +72,9 @@ class AliasRunner:
         node, service_id = definition.alias_node, definition.alias_service
         with scope:
             while self.source is not None and not scope.cancel_called:
-                self._report(definition, mirror(definition, self.source.checks(node, service_id)))
+                async with self._turn:
+                    if not scope.cancel_called:
+                        self._report(definition, mirror(definition, self.source.checks(node, service_id)))
                 await self.source.wait(node, service_id)
 
 

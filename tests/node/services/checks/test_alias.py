@@ -173,3 +173,21 @@ def test_aliases_of_a_node_do_not_hold_each_other() -> None:
     assert mirror(alias(service="web1"), checks) == WELL
     checks.append(Check("b", "b", CRITICAL, service_id="web1", output="down", kind=CheckKind.ALIAS))
     assert mirror(alias(service="web1"), checks) == failing("b", output="down")
+
+
+async def test_aliases_read_their_checks_one_a_turn(harness: CatalogHarness, nursery: trio.Nursery) -> None:
+    """One change of a node wakes all its aliases; other tasks run between them, and each gets the change."""
+    results: list[CheckResult] = []
+    runner = AliasRunner(lambda definition, result: results.append(result))
+    runner.source = CatalogChecks(harness.catalog, harness.membership)
+    for number in range(20):
+        runner.start(CheckDefinition(str(number), "alias", alias_node="n2", alias_service="web1"))
+    nursery.start_soon(runner.run)
+    await wait_all_tasks_blocked()
+    results.clear()
+    harness.put_check(1, "disk", CRITICAL)
+    for _ in range(5):
+        await trio.lowlevel.checkpoint()
+    assert len(results) <= 5
+    await wait_all_tasks_blocked()
+    assert results == [failing("disk")] * 20
