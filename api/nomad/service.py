@@ -5,7 +5,6 @@ an answer waits for a change, for `?wait=` at most. Unlike in Consul's dialect n
 """
 
 from collections.abc import Callable, Mapping, Sequence, Set
-from itertools import chain
 from typing import Any, Final
 
 from shoal.api.access import Access
@@ -96,8 +95,12 @@ class NomadServices:
         services, elsewhere = self._view.catalog.services(), self._ids_elsewhere(query)
         if not elsewhere:
             return services
-        found = {name: [service.value.tags for _, service in self._instances(name, elsewhere)] for name in services}
-        return {name: frozenset(chain(*tags)) for name, tags in found.items() if tags}
+        found: dict[str, set[str]] = {}
+        for spelling in {name.lower(): name for name in services}.values():  # all spellings of a name come as one list
+            for node, service in self._view.catalog.instances(spelling):
+                if node.member_id not in elsewhere:
+                    found.setdefault(service.value.name, set()).update(service.value.tags)
+        return {name: frozenset(tags) for name, tags in found.items()}
 
     def _instances(self, name: str, elsewhere: Set[str]) -> Sequence[tuple[CatalogNode, Indexed[Service]]]:
         """Return the instances of exactly this name, but for those of some members."""

@@ -285,3 +285,22 @@ async def test_right() -> None:
     assert (await fetch(_with_services(), "GET", "/v1/services", acl=True)).status == 403
     headers = {"X-Nomad-Token": token_of(Scope.SERVICE_READ)}
     assert (await fetch(_with_services(), "GET", "/v1/services", headers, acl=True)).status == 200
+
+
+async def test_services_of_a_region_read_each_instance_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Names that differ in case share their instances, which are read once: a peer can offer 16,000 spellings."""
+    view = FakeView()
+    view.change_member(3, region="eu")
+    for name in ("web", "Web", "WEB"):
+        view.catalog.add_remote("n2", remote_service(name, name, (name,)))
+    asked: list[str] = []
+    instances = view.catalog.instances
+
+    def note(name: str) -> object:
+        asked.append(name.lower())
+        return instances(name)
+
+    monkeypatch.setattr(view.catalog, "instances", note)
+    listed = (await fetch(view, "GET", f"/v1/services{QUERY}")).json[0]["Services"]
+    assert listed == [{"ServiceName": name, "Tags": [name]} for name in ("WEB", "Web", "web")]
+    assert asked == ["web"]
