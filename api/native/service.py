@@ -4,12 +4,15 @@ The status of an instance is the worst among its checks and its node's; without 
 an answer waits, for `?wait=` at most, until its own `index` is above that, as in Consul's dialect.
 """
 
-from typing import Final
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeVar
 
 from quart_trio import QuartTrio
 
 from shoal.api.access import Access
 from shoal.api.blocking import bound_wait_s, index_of, require_change
+from shoal.api.build_pace import BuildPace
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.api.fast_path import FastPath, RawRequest
@@ -29,6 +32,8 @@ from shoal.protocol.error import InvalidRequest
 LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 """What the list shows: the instances, and the status of all checks."""
 
+T = TypeVar("T")
+
 
 def add_service_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
     """Add /v1/cluster/services."""
@@ -46,6 +51,7 @@ class ServiceListRoutes:
     def __init__(self, view: NodeView, access: Access) -> None:
         self._view = view
         self._access = access
+        self._pace = BuildPace()
         self._listing = ReadyJson(
             lambda: index_of(view.catalog, LIST_WATCHES),
             lambda: list_services(view.catalog),
@@ -57,8 +63,8 @@ class ServiceListRoutes:
         """List each service once, by name."""
         self._access.require(Scope.SERVICE_READ, request)
         query, catalog = request.query(), self._view.catalog
-        require_change(request, catalog, LIST_WATCHES, *_read_wait(query))
-        body = b'{"index":%d,"services":%b}' % (index_of(catalog, LIST_WATCHES), self._listing.plain())
+        listing = self._build_when_due(request, LIST_WATCHES, self._listing.plain)
+        body = b'{"index":%d,"services":%b}' % (index_of(catalog, LIST_WATCHES), listing)
         return RawResponse(prettify(body) if query.is_pretty else body)
 
     @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, INDEX, WAIT, PRETTY, answer=InstancesAnswer)
@@ -74,10 +80,20 @@ class ServiceListRoutes:
         wanted = frozenset(query.every("tag"))
         catalog = self._view.catalog
         watches = (TopicWatch("service", name),)
-        require_change(request, catalog, watches, *_read_wait(query))
-        found = list_instances(catalog, name, wanted, is_passing)
+        found = self._build_when_due(request, watches, partial(list_instances, catalog, name, wanted, is_passing))
         answer = {"index": index_of(catalog, watches), "service": name, "instances": found}
         return RawResponse(encode_json(answer, query.is_pretty))
+
+    def _build_when_due(self, request: RawRequest, watches: tuple[TopicWatch, ...], build: Callable[[], T]) -> T:
+        """Build an answer.
+
+        Raises:
+            MustWait: it has not changed since the request's index, or it was slow to build a short while ago.
+        """
+        catalog = self._view.catalog
+        index, wait_s = _read_wait(request.query())
+        require_change(request, catalog, watches, index, wait_s)
+        return self._pace.build(request, watches, index_of(catalog, watches), wait_s if index else 0.0, build)
 
 
 def list_services(catalog: CatalogView) -> list[ServiceAnswer]:

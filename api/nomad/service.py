@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from shoal.api.access import Access
 from shoal.api.blocking import index_of, require_change
+from shoal.api.build_pace import BuildPace
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
 from shoal.api.fast_path import RawRequest, Read
@@ -55,6 +56,7 @@ class NomadServices:
         self._view = view
         self._access = access
         self._kept: AnswerCache[RawResponse] = AnswerCache()
+        self._pace = BuildPace()
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadServicesList)
     def list(self, request: RawRequest) -> RawResponse:
@@ -124,11 +126,12 @@ class NomadServices:
         query, catalog = request.query(), self._view.catalog
         wait_s = parse_duration(query.first("wait") or "0") / SECOND
         wait_s = min(wait_s, WAIT_MAX_S) if wait_s > 0 else WAIT_MAX_S
-        require_change(request, catalog, (watch,), parse_index(query.first("index") or "0"), wait_s)
+        index = parse_index(query.first("index") or "0")
+        require_change(request, catalog, (watch,), index, wait_s)
         key, version = (watch, request.raw_query), (index_of(catalog, (watch,)), self._view.generation)
         response = self._kept.find(key, version)
         if response is None:
-            value, next_token = build()
+            value, next_token = self._pace.build(request, watch, version, wait_s if index else 0.0, build)
             headers = [
                 ("X-Nomad-Index", str(version[0])),
                 ("X-Nomad-LastContact", "0"),

@@ -11,7 +11,7 @@ reused for a while, also for requests that wait for a change.
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
-from functools import wraps
+from functools import partial, wraps
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -19,6 +19,7 @@ import trio
 
 from shoal.api.access import Access
 from shoal.api.blocking import index_of, require_change, require_rest
+from shoal.api.build_pace import BuildPace
 from shoal.api.consul.catalog.query import Directory
 from shoal.api.consul.query_options import Options
 from shoal.api.fast_path import RawRequest, Read
@@ -126,6 +127,7 @@ class Lister:
         self._access = access
         self._kept: AnswerCache[Content] = AnswerCache()
         self._large: OrderedDict[Hashable, _Large] = OrderedDict()
+        self._pace = BuildPace()
         self._leading: tuple[int, str] = (-1, "")
 
     def read(self, plan: Callable[..., Plan]) -> Read:
@@ -174,7 +176,8 @@ class Lister:
             if content is not None and stands_s > 0 and large.index > options.index:
                 return large.index, content
             require_rest(request, stands_s)
-        content = self._build(listing, options)
+        wait_s = options.wait_s if options.index else 0.0
+        content = self._pace.build(request, key, version, wait_s, partial(self._build, listing, options))
         self._kept.keep(key, version, content, len(content.body) + len(options.filter_text))
         self._note_large(key, index, version, len(content.body))
         return index, content

@@ -1,0 +1,56 @@
+"""An answer that is slow to build is not built again at once for clients that follow it."""
+
+from collections.abc import Sequence
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from shoal.api.build_pace import REST_FACTOR
+from shoal.api.view.catalog import CatalogNode
+from shoal.protocol.catalog.listed import Indexed
+from shoal.protocol.catalog.service import Service
+from tests.api.http_client import fetch_app
+from tests.node.agent.catalog_harness import CatalogHarness
+
+BUILD_S = 1.0
+
+
+@pytest.mark.parametrize(
+    ("is_consul", "path"),
+    [
+        (True, "catalog/service/web"),
+        (False, "service/web"),
+        (False, "cluster/services/web"),
+        (False, "cluster/services"),
+    ],
+)
+async def test_slow_answer_rests_for_those_that_follow_it(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock, is_consul: bool, path: str
+) -> None:
+    """A request with an index waits for the rest, no longer than it allows; one without is answered at once."""
+    harness = CatalogHarness()
+    app, view = harness.apps()[not is_consul], harness.view
+    instances, nodes = view.instances, view.nodes
+
+    def slow_instances(name: str) -> Sequence[tuple[CatalogNode, Indexed[Service]]]:
+        autojump_clock.jump(BUILD_S)
+        return instances(name)
+
+    def slow_nodes() -> Sequence[CatalogNode]:
+        autojump_clock.jump(BUILD_S)
+        return nodes()
+
+    monkeypatch.setattr(view, "instances", slow_instances)
+    monkeypatch.setattr(view, "nodes", slow_nodes)
+
+    async def rested_s(tag: str, query: str) -> float:
+        harness.put_service(0, "a", "web", tag)
+        began = trio.current_time()
+        assert tag.encode() in (await fetch_app(app, "GET", f"/v1/{path}?{query}")).body
+        return trio.current_time() - began - BUILD_S
+
+    assert await rested_s("first", "") == 0
+    assert await rested_s("second", "index=1") == REST_FACTOR * BUILD_S
+    assert await rested_s("third", "index=1&wait=2s") == 2
+    assert await rested_s("fourth", "") == 0
