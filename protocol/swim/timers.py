@@ -63,12 +63,14 @@ class TimerQueue:
     the number of armed keys.
     """
 
-    __slots__ = ("_armed", "_heap", "_serial")
+    __slots__ = ("_armed", "_heap", "_serial", "cut_at")
 
     def __init__(self) -> None:
         self._armed: dict[TimerKey, Deadline] = {}
         self._heap: list[Deadline] = []
         self._serial = 0
+        self.cut_at = float("-inf")
+        """When a turn last served as many as it may."""
 
     def __len__(self) -> int:
         return len(self._armed)
@@ -122,6 +124,7 @@ class TimerQueue:
             if due is None:
                 return
             yield due[0]
+        self.cut_at = now
 
     def postpone(self, by_s: float, not_before: float) -> None:
         """Move every deadline that is due before `not_before` by `by_s`, and at least to `not_before`.

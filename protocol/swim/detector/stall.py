@@ -33,6 +33,8 @@ class StallDetector:
         due = context.timers.next_at()
         if due is None or now < due:
             return False
+        if now - context.timers.cut_at <= context.settings.probe_timeout_s * DOUBT_SHARE:
+            return False  # the timers wait for their turns, and datagrams are read in between
         context.late_s += LATE_WEIGHT * (now - due - context.late_s)
         if now - due <= self._shortest_s:
             return False

@@ -1,9 +1,13 @@
 """The queue of all timers of an engine."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from shoal.protocol.swim import timers as timers_module
 from shoal.protocol.swim.timers import Timer, TimerQueue
+from tests.protocol.swim.bench import advance, started
+from tests.protocol.wire.sample import author
 
 
 def test_deadline_earliest_first_and_ties_in_order_of_arming() -> None:
@@ -99,3 +103,17 @@ def test_deadline_memory_is_bounded_where_what_is_armed_is_disarmed() -> None:
         queue.disarm(Timer.SYNC)
         queue.arm(float(step), Timer.GOSSIP)
     assert len(queue._heap) <= 64 + 2
+
+
+def test_timers_that_wait_for_their_turn_are_no_stall(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stall moves all timers, so a long line of them must not count as one at each turn; a pause amid it does."""
+    monkeypatch.setattr(timers_module, "DUE_AT_ONCE", 2)
+    engine = started()
+    advance(engine, 1.0)
+    for number in range(10, 30):
+        engine.context.timers.arm(1.0, Timer.REAP, author(number).id)
+    for turn in range(5):
+        engine.handle_timer(1.0 + 0.1 * turn)
+    assert (len(engine.context.timers), engine.counters.stalls) == (10, 0)
+    engine.handle_timer(3.0)
+    assert engine.counters.stalls == 1
