@@ -1,11 +1,13 @@
 """Applying a change of the cluster's keys at one node: to its keyring, and to its engine."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from math import inf
 
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.security.succession import Origin
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.effects import Effect, KeyChangeReceived
 from shoal.protocol.swim.engine import Engine
@@ -16,6 +18,15 @@ CHANGES_BURST = 16
 CHANGES_PERIOD_S = 1.0
 """Changes of keys merged from one member at once, and then one a second: each costs an fsync, and derives the keys
 of all pairs again. A sync brings what is dropped here."""
+
+
+def note_seal(effects: list[Effect], key_id: bytes) -> list[Effect]:
+    """Return the effects of one message, with what it proves noted in each change of keys; `key_id` sealed it."""
+    changes = [one.change for one in effects if type(one) is KeyChangeReceived]
+    if not changes:
+        return effects
+    adds = tuple(change for change in changes if change.step is KeyStep.ADD)
+    return [replace(one, sealed_with=key_id, beside=adds) if type(one) is KeyChangeReceived else one for one in effects]
 
 
 class KeyIntake:
@@ -38,15 +49,38 @@ class KeyIntake:
         keys = self.engine.keys
         if self.keyring.knows(change) or not keys.accepts(now, change.issuer, effect.sender) or keys.keeps(now, change):
             return None
-        return self.apply(now, change) if self._budget.take(now, change.issuer) else None
+        origin = self._find_origin(effect)
+        if not origin.known:
+            former = self.keyring.former(effect.sealed_with or b"")
+            if former is None or not keys.accepts_late(change, former.members):
+                return None
+        return self.apply(now, change, origin) if self._budget.take(now, origin.bringer) else None
 
-    def apply(self, now: float, change: KeyChange) -> list[Effect] | None:
-        """Apply a change as `receive`, without a limit: for requests to this node itself."""
+    def _find_origin(self, effect: KeyChangeReceived) -> Origin:
+        """Return who answers for a change, and which keys its sender knows: by its seal, or as it sent them."""
+        keyring = self.keyring
+        sealed_with = keyring.primary if effect.sealed_with is None else effect.sealed_with
+        known = {one.key_id for one in effect.beside if keyring.key_for(one.key_id) == one.key}
+        former = keyring.former(sealed_with)
+        if sealed_with in keyring.key_ids or (former is not None and not former.is_ended):
+            known.add(sealed_with)
+        bringer = self.engine.keys.bringer(effect.change.issuer, effect.sender)
+        sent = frozenset(one.key_id for one in effect.beside) & known
+        return Origin(bringer, frozenset(known), sent)
+
+    def apply(self, now: float, change: KeyChange, origin: Origin | None = None) -> list[Effect] | None:
+        """Apply a change as `receive`, without a limit; without an origin it is a request to this node itself."""
         members = self.engine.keys.members_before(change) if change.step is KeyStep.RETIRE else frozenset()
-        if not self.keyring.take(change, self.known_s(now), members):
-            return None
+        has_changed = self.keyring.take(change, self.known_s(now), members, origin)
         self.update_engine(now)
+        if self._settle(now, self.keyring):
+            self.update_engine(now)
+        elif not has_changed:
+            return None
         return self.engine.spread_key_change(now, change)
+
+    def _settle(self, now: float, keyring: Keyring) -> bool:
+        return keyring.settle(self.known_s(now), self.engine.keys.admitted, self.engine.keys.outranks)
 
     def update_engine(self, now: float) -> None:
         """Update the engine with the present keyring."""
@@ -58,11 +92,12 @@ class KeyIntake:
             keyring.digest,
             self._verifier.operator_id,
             keyring.former_members,
+            keyring.earlier,
         )
 
     def drop_keys_of(self, now: float, id: MemberId) -> bool:
         """Retire the keys of a revoked member that others can replace; return whether there were any."""
-        has_changed = self.keyring.drop_keys_of(id)
+        has_changed = self.keyring.drop_keys_of(id, self.engine.keys.listed)
         self.update_engine(now)
         return has_changed
 
@@ -89,7 +124,8 @@ class KeyIntake:
             InvalidRequest: the change would have no effect.
         """
         wanted = self.keyring.copy()
-        if not wanted.take(change, self.known_s(now)):
+        has_changed = wanted.take(change, self.known_s(now))
+        if not (self._settle(now, wanted) or has_changed):
             raise InvalidRequest(_explain(change, wanted))
         return wanted
 

@@ -6,6 +6,9 @@ This file has the steps, without a clock and without a disk: a node and the simu
     2. add the new key, and send it to each member that was there before, until all have shown it, 30 s at most
     3. put it in use, retire all others, and send that to each member until all follow, 10 s at most
 
+With its use each node ends all keys that came before, also those that this node never saw
+(`protocol.security.succession`). That decides between two rotations at once, too: neither retires the other's key.
+
 A member that has not shown the key by then gets it as soon as it answers, and one that is away when it returns: the old
 key still admits former members (`protocol.security.keyring`).
 """
@@ -88,20 +91,26 @@ def rotate(intake: KeyIntake, clock: Callable[[], float], key: bytes, sign: Sign
         yield from _ask(clock, began + AGREE_LONGEST_S, lambda: engine.disagreeing_since(began))
         bringers = keyring.bringers()
         yield from _make_room(keyring, sign)
+        before = keyring.key_ids
         added = sign(KeyStep.ADD, key)
         key_id = added.key_id
         refused = yield added
         if refused is not None:
             raise refused
-        missing = yield from _ask(clock, began + CLOSED_S, lambda: engine.keys.lacking(key_id))
+        missing = yield from _ask(
+            clock, began + CLOSED_S, lambda: engine.keys.lacking(key_id) if key_id in keyring.key_ids else []
+        )
         if missing and not _is_shown(engine, key_id):
             yield sign(KeyStep.RETIRE, key_id)
             raise _refused(engine, bringers | keyring.bringers())
+        rivals = {one.key_id for one in keyring.changes if one.step is KeyStep.ADD and one.rotates} - set(before)
+        others = tuple(other for other in keyring.key_ids if other != key_id and other not in rivals)
         try:
             yield from _put_in_use(keyring, sign, key_id)
-        except InvalidRequest:  # the ring was filled again meanwhile, and the new key had to go
+        except InvalidRequest:  # the new key had to go: for another rotation's, or as the ring was filled again
+            if keyring.primary in rivals:
+                raise _changed_elsewhere(keyring, key_id) from None
             raise _refused(engine, bringers | keyring.bringers()) from None
-        others = tuple(other for other in keyring.key_ids if other != key_id)
         for other in others:
             with suppress(InvalidRequest):  # retired elsewhere, too
                 yield sign(KeyStep.RETIRE, other)
@@ -109,10 +118,7 @@ def rotate(intake: KeyIntake, clock: Callable[[], float], key: bytes, sign: Sign
     finally:
         engine.keys.end_rotation()
     if keyring.primary != key_id:
-        raise RotationIncomplete(
-            f"the keys were changed elsewhere meanwhile: in use is {keyring.primary.hex()}, and not the new one, "
-            f"{key_id.hex()}; try again"
-        )
+        raise _changed_elsewhere(keyring, key_id)
     return RotationDone(
         key_id,
         retired=others,
@@ -137,6 +143,13 @@ def _put_in_use(keyring: Keyring, sign: Sign, key_id: bytes) -> Generator[Step, 
             return
         with suppress(InvalidRequest):  # retired elsewhere, too
             yield sign(KeyStep.RETIRE, keyring.primary)
+
+
+def _changed_elsewhere(keyring: Keyring, key_id: bytes) -> RotationIncomplete:
+    return RotationIncomplete(
+        f"the keys were changed elsewhere meanwhile: in use is {keyring.primary.hex()}, and not the new one, "
+        f"{key_id.hex()}; try again"
+    )
 
 
 def _refused(engine: Engine, bringers: frozenset[MemberId]) -> RotationIncomplete:

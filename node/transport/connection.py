@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 import trio
 
+from shoal.node.cluster.key_intake import note_seal
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.purpose import Purpose
@@ -280,7 +281,7 @@ class StreamConnection:
         except BadSignature as error:
             driver.cipher.mute(peer.id, driver.now + MUTE_S)
             raise ConnectionEnded(f"the peer sent a false statement: {error}") from None
-        driver.perform(effects)
+        driver.perform(note_seal(effects, self._machine.key_id))
 
     async def _write(self, channel: Channel, timeout_s: float, all_of_it: trio.CancelScope) -> None:
         while True:

@@ -10,11 +10,11 @@ from collections.abc import Callable
 
 import trio
 
-from shoal.node.cluster.key_intake import KeyIntake
+from shoal.node.cluster.key_intake import KeyIntake, note_seal
 from shoal.node.transport.udp import DatagramSocket
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
-from shoal.protocol.security.datagram import DatagramCipher
+from shoal.protocol.security.datagram import DatagramCipher, sealing_key_id
 from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.mute import MUTE_S
 from shoal.protocol.security.opened import Dropped, DropReason
@@ -139,7 +139,8 @@ class Driver:
             sender = format_ulid(opened.sender)
             _log.warning("%s is muted for %d s: it sent a false statement: %s", sender, MUTE_S, error)
             return
-        self.perform(self.engine.handle_introduced(now, opened.sender, packet, opened.introduction))
+        effects = self.engine.handle_introduced(now, opened.sender, packet, opened.introduction)
+        self.perform(note_seal(effects, sealing_key_id(datagram)) if packet.claims else effects)
 
     # --- time -----------------------------------------------------------------------------------
 

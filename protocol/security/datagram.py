@@ -97,6 +97,11 @@ NO_WORDS = encode_packet(Packet())
 """What is read of an introduction that is held back."""
 
 
+def sealing_key_id(datagram: bytes) -> bytes:
+    """Return the id of the cluster key that a datagram is sealed with; it is proven once the datagram has opened."""
+    return datagram[2:_KEY_ID_END]
+
+
 class DatagramCipher:
     """Seals what leaves and opens what comes, for one node; holds one `PeerSession` for each peer."""
 

@@ -109,6 +109,8 @@ class _Side(ABC):
         """Who the peer is; proven from `DECIDING` on, None before."""
         self.channel: Channel | None = None
         """The stream, once established."""
+        self.key_id = b""
+        """Id of the cluster key that seals the stream, once both hellos are there."""
         self._claimed: PeerHello | None = None
 
     def receive(self, data: bytes) -> bytes:
@@ -216,8 +218,9 @@ class _Side(ABC):
         )
         return encode_frame(self._own_frame)
 
-    def _bind(self, hello: SealedHello, peer_frame: bytes, cluster_key: bytes) -> None:
+    def _bind(self, hello: SealedHello, peer_frame: bytes, key_id: bytes, cluster_key: bytes) -> None:
         """Make transcript and session keys of both hellos."""
+        self.key_id = key_id
         frames = (peer_frame, self._own_frame) if self._role else (self._own_frame, peer_frame)
         text = b"".join(len(frame).to_bytes(LENGTH_SIZE, "big") + frame for frame in frames)
         self._transcript = blake2b(text, person=_TRANSCRIPT_PERSON).digest()
@@ -319,7 +322,7 @@ class Initiator(_Side):
         if peer is None:
             raise MalformedMessage("the responder's hello does not open: changed on the way")
         self._claimed = peer
-        self._bind(hello, frame, chosen[1])
+        self._bind(hello, frame, *chosen)
         return b""
 
     def _check_claim(self) -> None:
@@ -361,7 +364,7 @@ class Responder(_Side):
         if peer is None or self._keyring.key_for(key_id, peer.id) is None:  # a retired key admits former members alone
             raise _refused_in_clear(Refusal.UNKNOWN_KEY)
         answer = self._send_hello(TYPE_RESPONDER, {key_id: cluster_key})
-        self._bind(hello, frame, cluster_key)
+        self._bind(hello, frame, key_id, cluster_key)
         if peer.cluster_id != self._keyring.cluster_id:  # our hello shows the initiator the same
             refusal = self._seal(FrameType.REFUSE, Refusal.CLUSTER_MISMATCH.value.encode())
             raise HandshakeRefused(Refusal.CLUSTER_MISMATCH, by_peer=False, reply=answer + refusal)

@@ -3,6 +3,7 @@
 held      at most 8 keys: one in use, which seals first contacts, and others that are accepted beside it
 retired   ids of keys that were held here, and do not come back
 former    retired keys that still admit former members, so that one that was away finds its way back
+ended     former keys that a rotation came after (`succession`): they are never in use again
 
 Changes merge in any order to the same end, whatever any clock shows:
 
@@ -13,25 +14,19 @@ Changes merge in any order to the same end, whatever any clock shows:
   member that brought most; of several such the one that this node knows for the shortest time. The key in use stays.
 """
 
-from collections import Counter
 from collections.abc import Callable, Iterable
 from hashlib import blake2b
 from itertools import islice
 from math import inf
-from typing import NamedTuple, Self
+from typing import Self
 
 from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.security import held_key
+from shoal.protocol.security.held_key import Acquaintance, Changes, FormerKey, HeldKey, KeyLine, rank_by_share
+from shoal.protocol.security.succession import Origin, Succession
 from shoal.protocol.ulid import ULID_SIZE, ClusterId, MemberId, compose_ulid
-from shoal.protocol.wire.field import pack, take_blob, take_bytes, take_int, take_tuple, unpack
-from shoal.protocol.wire.key_change import (
-    CLUSTER_KEY_SIZE,
-    KEY_ID_SIZE,
-    KEY_VERSION_MAX,
-    KeyChange,
-    KeyStep,
-    derive_key_id,
-)
-from shoal.protocol.wire.statement import RECORD_SIZE_MAX, decode_statement
+from shoal.protocol.wire.field import pack, take_bytes, take_tuple, unpack
+from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_VERSION_MAX, KeyChange, KeyStep, derive_key_id
 
 KEY_COUNT_MAX = 8
 """Keys held at a time: a rotation needs two; the rest is for rotations that overlap."""
@@ -39,61 +34,22 @@ RETIRED_MAX = 16
 """Retired keys remembered: that many rotations may pass before a member that was away brings an old key back."""
 FORMER_MAX = 4
 """Retired keys that still admit members."""
-FORMER_SIZE_MAX = 16_384 * ULID_SIZE
-"""Bytes of the ids of who may still come with one."""
 DIGEST_SIZE = 16
 
-_VERSION = 3
-_WITHOUT_FORMER = 2
-"""The version before former keys were stored."""
+_VERSION = 4
+_LACKING = {2: 3, 3: 2}
+"""How many fields the earlier versions lack at their end."""
 _DIGEST_PERSON = b"shoal-keyring"
 _RANDOM_SIZE = 10
 _NOBODY: frozenset[MemberId] = frozenset()
-
-Acquaintance = Callable[[MemberId], float]
-"""Returns for how many seconds this node knows a member; infinity for itself."""
-
-
-class HeldKey(NamedTuple):
-    """One key with what changed it last."""
-
-    key: bytes
-    added: int
-    """Version of the change that added it."""
-    used: int
-    """Largest version of a change that put it in use; 0: none did."""
-    bringer: MemberId | None
-    """Which member brought it; None for a key of the key file."""
-
-
-class KeyLine(NamedTuple):
-    """One line of a listing: nothing secret in it."""
-
-    key_id: bytes
-    stamp: int
-    """When it was added, unix ms."""
-    in_use: bool
-
-
-class FormerKey(NamedTuple):
-    """A retired key, and who may still come with it."""
-
-    one: HeldKey
-    changes: dict[tuple[KeyStep, bytes], KeyChange]
-    """What added it, and put it in use."""
-    members: frozenset[MemberId]
-
-    @property
-    def key(self) -> bytes:
-        """The key itself."""
-        return self.one.key
 
 
 class Keyring:
     """A cluster's id and keys. Every change bumps `generation`, so that caches know they are stale."""
 
     __slots__ = (
-        "_changes", "_former", "_held", "_retired", "cluster_id", "digest", "generation", "key_ids", "newest_key_id",
+        "_changes", "_filed", "_former", "_held", "_retired", "_succession", "cluster_id", "digest", "generation",
+        "key_ids", "newest_key_id",
     )  # fmt: skip
 
     def __init__(self, cluster_id: ClusterId, held: dict[bytes, HeldKey]) -> None:
@@ -103,9 +59,12 @@ class Keyring:
         self._held = held
         self._retired: dict[bytes, None] = {}
         """The one retired first at the beginning."""
-        self._changes: dict[tuple[KeyStep, bytes], KeyChange] = {}
+        self._changes: Changes = {}
         """The newest of each step and key, for those that lack it."""
         self._former: dict[bytes, FormerKey] = {}
+        self._succession = Succession()
+        self._filed = frozenset(held)
+        """Ids of the keys in the key file that was merged last: each start merges it again."""
         self.key_ids: tuple[bytes, ...]
         """Ids of the held keys, at most 8: the one in use first, then the newest first."""
         self.digest: bytes
@@ -164,6 +123,15 @@ class Keyring:
         """Return who may still come with the key that was retired last."""
         return next((former.members for former in reversed(self._former.values())), _NOBODY)
 
+    @property
+    def earlier(self) -> frozenset[bytes]:
+        """Ids of the keys that a rotation under way is going to end: they are sent to nobody."""
+        return self._succession.earlier
+
+    def former(self, key_id: bytes) -> FormerKey | None:
+        """Return a retired key, if it is remembered."""
+        return self._former.get(key_id)
+
     def key_for(self, key_id: bytes, peer: MemberId | None = None) -> bytes | None:
         """Return the 32 bytes of a held key, or of a former one that a peer may still use."""
         held = self._held.get(key_id)
@@ -197,7 +165,7 @@ class Keyring:
         if change.step is KeyStep.ADD:
             return key_id in self._retired or (change.step, key_id) in self._changes
         if change.step is KeyStep.RETIRE:
-            return key_id not in self._held
+            return key_id not in self._held and not self._lacks_retirement(key_id)
         one = self._held.get(key_id) or (self._former[key_id].one if key_id in self._former else None)
         return one is None or one.used >= change.version
 
@@ -233,40 +201,79 @@ class Keyring:
         Raises:
             InvalidRequest: the key is not held, or it is the one in use, and another could take its place.
         """
-        self._check_held(key_id)
+        if not self._lacks_retirement(key_id):
+            self._check_held(key_id)
         if key_id == self.primary and self.primary_stamp < KEY_VERSION_MAX:
             raise InvalidRequest(f"key {key_id.hex()} is in use: use another one first")
         return max(now_ms, 1)
 
     # --- merging --------------------------------------------------------------------------------
 
-    def take(self, change: KeyChange, known_s: Acquaintance, members: frozenset[MemberId] = _NOBODY) -> bool:
-        """Merge a verified change; return whether other keys are held or in use now.
+    def take(
+        self,
+        change: KeyChange,
+        known_s: Acquaintance,
+        members: frozenset[MemberId] = _NOBODY,
+        origin: Origin | None = None,
+    ) -> bool:
+        """Merge a verified change; return whether keys were added, retired or put in use. `settle` is to follow.
 
         Args:
             known_s: for how long this node knows the members that brought keys.
             members: who may still come with the key, if the change retires it.
+            origin: where it comes from; None for a request to this node itself.
         """
         if self.knows(change):
             return False
         match change.step:
             case KeyStep.ADD:
-                self._add(change, known_s)
+                self._add(change, known_s, origin or Origin(change.issuer))
             case KeyStep.USE:
                 self._use(change)
+            case KeyStep.RETIRE if change.key_id not in self._held:
+                self._changes[change.step, change.key_id] = change
+                return True
             case KeyStep.RETIRE:
                 self._retire(change, members)
                 self._drop_surplus_former(known_s)
         return self._changed()
 
+    def settle(
+        self,
+        known_s: Acquaintance,
+        admitted: Callable[[KeyChange], frozenset[MemberId]],
+        outranks: Callable[[KeyChange, KeyChange], bool],
+    ) -> bool:
+        """End the keys that are earlier than a rotation whose key was put in use; return whether held ones were.
+
+        Args:
+            admitted: who may have the key that a change adds. Ended keys admit nobody else.
+            outranks: whether the first of two rotations stays, where neither knew of the other.
+        """
+        adds = {key_id: self._changes[KeyStep.ADD, key_id] for key_id in self._succession}
+        for rotation in filter(self._was_used, adds):
+            ended = self._succession.finish(rotation, lambda one, other: outranks(adds[one], adds[other]))
+            members = admitted(adds[rotation]) if ended else _NOBODY
+            for key_id in ended:
+                self._end(key_id, members)
+                self.generation += 1  # an ended key admits fewer peers
+        self._drop_surplus_former(known_s)
+        return self._changed()
+
     def merge(self, other: Self) -> bool:
-        """Merge all that another keyring of this cluster holds, which is trusted; return whether anything changed."""
+        """Merge all that another keyring of this cluster holds, which is trusted; return whether anything changed.
+
+        A new key file whose key in use was never here replaces all keys: this node may have missed a rotation.
+        """
+        if self._filed and other.primary not in {*self._held, *self._retired, *self._filed}:
+            self._held, self._former, self._changes, self._succession = {}, {}, {}, Succession()
         for key_id, held in other._held.items():
-            if key_id not in self._retired:
+            if key_id in self._held or (key_id not in self._retired and key_id not in self._filed):
                 own = self._held.get(key_id, held)
                 self._held[key_id] = own._replace(used=max(own.used, held.used))
+        self._filed = frozenset(other._held)
         for key_id in other._retired:
-            if any(one.used for held_id, one in self._held.items() if held_id != key_id):
+            if self._has_other_used(key_id):
                 self._drop(key_id)
         for place, change in other._changes.items():
             if change.key_id in self._held or change.step is KeyStep.RETIRE:
@@ -275,15 +282,20 @@ class Keyring:
             self._drop_surplus(lambda _: 0.0)
         return self._changed()
 
-    def drop_keys_of(self, bringer: MemberId) -> bool:
-        """Retire the keys that a revoked member brought; return whether there were any.
+    def drop_keys_of(self, id: MemberId, members: Callable[[], frozenset[MemberId]]) -> bool:
+        """Retire the keys that a revoked member added or brought; return whether there were any.
 
-        One that was put in use goes only where another such one is held: a member that had missed a rotation brought an
-        attacker's key to all, as newer than theirs.
+        One that was put in use goes only where another such one is held. It still admits `members`: the other one may
+        be a key that nobody else has.
         """
-        for key_id in [key_id for key_id, one in self._held.items() if one.bringer == bringer]:
-            if not self._held[key_id].used or sum(bool(one.used) for one in self._held.values()) > 1:
+        added = {one.key_id for one in self._changes.values() if one.step is KeyStep.ADD and one.issuer == id}
+        for key_id, held in tuple(self._held.items()):
+            if (held.bringer == id or key_id in added) and (not held.used or self._has_other_used(key_id)):
+                self._succession.forget(key_id)
+                if held.used:
+                    self._former[key_id] = FormerKey(held, self._changes_of(key_id), members())
                 self._drop(key_id)
+        self._drop_surplus_former(lambda _: 0.0)
         return self._changed()
 
     # --- as bytes -------------------------------------------------------------------------------
@@ -291,16 +303,14 @@ class Keyring:
     def encode(self) -> bytes:
         """Return the whole state as it is stored, secrets included.
 
-        msgpack [3, cluster id, [held key, ...], [retired id, ...], [change, ...], [former key, ...]]; a held key is
-        [key, added, used, who brought it or nothing], a former one [held key, [change, ...], ids of members].
+        msgpack [4, cluster id, [held key, ...], [retired id, ...], [change, ...], [former key, ...], rotations,
+        [id in the key file, ...]]; `held_key` and `succession` have the forms of the parts.
         """
-        held = [_row(one) for _, one in sorted(self._held.items())]
-        former = [
-            (_row(former.one), [change.raw for change in former.changes.values()], b"".join(sorted(former.members)))
-            for former in self._former.values()
-        ]
-        changes = [change.raw for change in self.changes]
-        return pack((_VERSION, self.cluster_id, held, list(self._retired), changes, former))
+        held = [held_key.held_row(one) for _, one in sorted(self._held.items())]
+        former = [held_key.former_row(former) for former in self._former.values()]
+        changes, rotations = [change.raw for change in self.changes], self._succession.rows()
+        retired, filed = list(self._retired), sorted(self._filed)
+        return pack((_VERSION, self.cluster_id, held, retired, changes, former, rotations, filed))
 
     @classmethod
     def decode(cls, blob: bytes) -> Self:
@@ -310,22 +320,21 @@ class Keyring:
             MalformedMessage: another version, a field of another type or size, or no key in use.
         """
         fields = unpack(blob)
-        if type(fields) is tuple and fields[:1] == (_WITHOUT_FORMER,):
-            fields = (_VERSION, *fields[1:], ())
-        version, cluster_id, rows, retired, changes, former = take_tuple(fields, "keyring", 6)
+        if type(fields) is tuple and fields and type(fields[0]) is int and fields[0] in _LACKING:
+            fields = (_VERSION, *fields[1:], *[()] * _LACKING[fields[0]])
+        version, cluster_id, rows, retired, changes, former, rotations, filed = take_tuple(fields, "keyring", 8)
         if version != _VERSION:
             raise MalformedMessage(f"a keyring of version {version!r}, known is {_VERSION}")
-        held = {derive_key_id(one.key): one for one in map(_read_row, rows if type(rows) is tuple else ())}
+        held = {derive_key_id(one.key): one for one in map(held_key.read_held, held_key.read_rows(rows))}
         if not any(one.used for one in held.values()):
             raise MalformedMessage("a keyring without a key in use")
         keyring = cls(ClusterId(take_bytes(cluster_id, "cluster id", ULID_SIZE)), held)
-        for key_id in retired if type(retired) is tuple else ():
-            keyring._retired[take_bytes(key_id, "key id", KEY_ID_SIZE)] = None
-        keyring._changes = _read_changes(changes)
-        for row in former if type(former) is tuple else ():
-            one, its_changes, members = take_tuple(row, "former key", 3)
-            key = _read_row(one)
-            keyring._former[derive_key_id(key.key)] = FormerKey(key, _read_changes(its_changes), _read_ids(members))
+        keyring._retired = dict.fromkeys(held_key.read_key_ids(retired))
+        keyring._changes = held_key.read_changes(changes)
+        keyring._former = {derive_key_id(one.key): one for one in map(held_key.read_former, held_key.read_rows(former))}
+        keyring._succession, keyring._filed = Succession.read(rotations), frozenset(held_key.read_key_ids(filed))
+        if any((KeyStep.ADD, key_id) not in keyring._changes for key_id in keyring._succession):
+            raise MalformedMessage("a rotation without the change that adds its key")
         return keyring
 
     def copy(self) -> Self:
@@ -338,15 +347,56 @@ class Keyring:
         if key_id not in self._held:
             raise InvalidRequest(f"no key {key_id.hex()} is held")
 
-    def _add(self, change: KeyChange, known_s: Acquaintance) -> None:
-        held = self._held.get(change.key_id)
-        if held is None:
-            self._held[change.key_id] = HeldKey(change.key, change.version, 0, change.issuer)
-        elif held.key != change.key:  # made to have the id of another: the first one stays
+    def _has_other_used(self, key_id: bytes) -> bool:
+        return any(one.used for other, one in self._held.items() if other != key_id)
+
+    def _was_used(self, key_id: bytes) -> bool:
+        return (KeyStep.USE, key_id) in self._changes or (key_id in self._held and self._held[key_id].used > 0)
+
+    def _lacks_retirement(self, key_id: bytes) -> bool:
+        """Return whether a rotation ended a key here, and no change that retires it is there for other members."""
+        is_ended = key_id in self._former and self._former[key_id].is_ended
+        return is_ended and key_id in self._retired and (KeyStep.RETIRE, key_id) not in self._changes
+
+    def _changes_of(self, key_id: bytes) -> Changes:
+        return {place: one for place, one in self._changes.items() if one.key_id == key_id}
+
+    def _add(self, change: KeyChange, known_s: Acquaintance, origin: Origin) -> None:
+        key_id, held = change.key_id, self._held.get(change.key_id)
+        if held is not None and held.key != change.key:  # made to have the id of another: the first one stays
             return
-        self._changes[change.step, change.key_id] = change
+        earlier: set[bytes] = set()
+        if held is None:
+            earlier = {*self._former, *self._succession, *(self._held.keys() - origin.sent)}
+            self._place(change, origin)
+            self._held[key_id] = HeldKey(change.key, change.version, 0, origin.bringer)
+        self._changes[change.step, key_id] = change
+        if change.rotates:
+            self._succession.begin(key_id, earlier)
         if len(self._held) > KEY_COUNT_MAX:
             self._drop_surplus(known_s)
+
+    def _place(self, change: KeyChange, origin: Origin) -> None:
+        """Note which rotations a new key is earlier than. A rotation that knew of another has a larger version."""
+        if origin.known is None:
+            return
+        self._succession.note_key(change.key_id, origin.known)
+        for rotation in self._succession if change.rotates and change.version < KEY_VERSION_MAX else ():
+            if rotation in self._held and (change.version, change.key_id) < (self._held[rotation].added, rotation):
+                self._succession.note_earlier(change.key_id, rotation)
+
+    def _end(self, key_id: bytes, members: frozenset[MemberId]) -> None:
+        """End a key, held or retired. One that was never in use may come again, from a peer that knows better."""
+        held, former = self._held.get(key_id), self._former.get(key_id)
+        if held is not None and not self._has_other_used(key_id):  # the key of the rotation is gone itself
+            return
+        self._succession.forget(key_id)
+        self._remove(key_id)
+        if held is not None and held.used:
+            self._drop(key_id)
+            self._former[key_id] = FormerKey(held, {}, members, is_ended=True)
+        elif former is not None:
+            self._former[key_id] = FormerKey(former.one, {}, former.members & members, is_ended=True)
 
     def _use(self, change: KeyChange) -> None:
         held = self._held.get(change.key_id)
@@ -360,12 +410,12 @@ class Keyring:
 
     def _retire(self, change: KeyChange, members: frozenset[MemberId]) -> None:
         held = self._held[change.key_id]
-        if not any(one.used for key_id, one in self._held.items() if key_id != change.key_id):
-            latest = max(((former.one.used, key_id) for key_id, former in self._former.items()), default=(0, b""))
+        if not self._has_other_used(change.key_id):
+            latest = max(((one.one.used, id) for id, one in self._former.items() if not one.is_ended), default=(0, b""))
             if latest <= (held.used, change.key_id):
                 return
             self._revive(latest[1])
-        changes = {place: one for place, one in self._changes.items() if one.key_id == change.key_id}
+        changes = self._changes_of(change.key_id)
         self._drop(change.key_id)
         self._changes[change.step, change.key_id] = change
         self._former[change.key_id] = FormerKey(held, changes, members)
@@ -390,7 +440,7 @@ class Keyring:
     def _drop_surplus(self, known_s: Acquaintance) -> None:
         """Remove the key that has to go where too many are held; it may come back when there is room."""
         in_use = self._find_primary()
-        share = _share(self._held.values(), known_s)
+        share = rank_by_share(self._held.values(), known_s)
         others = (key_id for key_id in self._held if key_id != in_use)
         self._remove(max(others, key=lambda key_id: (share(self._held[key_id]), self._held[key_id].added, key_id)))
 
@@ -401,11 +451,16 @@ class Keyring:
         """
         while len(self._former) > FORMER_MAX:
             ones = {key_id: former.one for key_id, former in self._former.items()}
-            share = _share(ones.values(), lambda id: known_s(id) or inf)
+            share = rank_by_share(ones.values(), lambda id: known_s(id) or inf)
             del self._former[max(ones, key=lambda key_id: (not ones[key_id].used, share(ones[key_id])))]
 
     def _remove(self, key_id: bytes) -> None:
+        """Stop holding a key. The changes of the last rotation stay: a member that was away has to end its keys."""
+        is_kept = key_id in self._succession and self._was_used(key_id)
         self._held.pop(key_id, None)
+        if is_kept:
+            return
+        self._succession.forget(key_id)
         for step in (KeyStep.ADD, KeyStep.USE):
             self._changes.pop((step, key_id), None)
 
@@ -415,6 +470,7 @@ class Keyring:
     def _changed(self) -> bool:
         """Work out what follows from the state; return whether it is other keys that are held or in use."""
         before = self.digest
+        self._succession.keep_only({*self._held, *self._former, *self._succession})
         self._derive()
         if self.digest == before:
             return False
@@ -428,44 +484,6 @@ class Keyring:
         self.newest_key_id = max(self._held, key=lambda key_id: (self._held[key_id].added, key_id))
         keys = b"".join(self._held[key_id].key for key_id in (in_use, *sorted(self._held)))
         self.digest = blake2b(self.cluster_id + keys, digest_size=DIGEST_SIZE, person=_DIGEST_PERSON).digest()
-
-
-def _row(one: HeldKey) -> tuple[bytes, int, int, bytes]:
-    return one.key, one.added, one.used, one.bringer or b""
-
-
-def _read_row(row: object) -> HeldKey:
-    key, added, used, bringer = take_tuple(row, "held key", 4)
-    return HeldKey(
-        take_bytes(key, "key", CLUSTER_KEY_SIZE),
-        take_int(added, "stamp", KEY_VERSION_MAX),
-        take_int(used, "stamp", KEY_VERSION_MAX),
-        MemberId(take_bytes(bringer, "member id", ULID_SIZE)) if bringer else None,
-    )
-
-
-def _read_changes(raws: object) -> dict[tuple[KeyStep, bytes], KeyChange]:
-    statements = [
-        decode_statement(take_blob(raw, "key change", RECORD_SIZE_MAX)) for raw in (raws if type(raws) is tuple else ())
-    ]
-    return {(change.step, change.key_id): change for change in statements if isinstance(change, KeyChange)}
-
-
-def _read_ids(blob: object) -> frozenset[MemberId]:
-    ids = take_blob(blob, "member ids", FORMER_SIZE_MAX)
-    if len(ids) % ULID_SIZE:
-        raise MalformedMessage("member ids that are not whole")
-    return frozenset(MemberId(ids[at : at + ULID_SIZE]) for at in range(0, len(ids), ULID_SIZE))
-
-
-def _share(keys: Iterable[HeldKey], known_s: Acquaintance) -> Callable[[HeldKey], tuple[int, float]]:
-    """Return what ranks keys by how many their bringer has among them, and how short a time it is known."""
-    counts = Counter(one.bringer for one in keys if one.bringer is not None)
-
-    def rank(one: HeldKey) -> tuple[int, float]:
-        return (0, -inf) if one.bringer is None else (counts[one.bringer], -known_s(one.bringer))
-
-    return rank
 
 
 def _later(now_ms: int, than: int) -> int:

@@ -227,10 +227,14 @@ class DatagramsBlocked:
 
 @dataclass(frozen=True, slots=True)
 class KeyChangeReceived:
-    """Merge a change of the cluster's keys, which is verified, if its issuer may make one (`KeySharing.counts`)."""
+    """Merge a change of the cluster's keys, which is verified, if its issuer may make one (`KeySharing.accepts`)."""
 
     sender: MemberId
     change: KeyChange
+    sealed_with: bytes | None = None
+    """Id of the cluster key that its message was sealed with: the shell sets it (`key_intake.note_seal`)."""
+    beside: tuple[KeyChange, ...] = ()
+    """All changes of that message that add a key."""
 
 
 @dataclass(frozen=True, slots=True)

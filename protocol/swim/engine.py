@@ -77,7 +77,7 @@ class Engine:
         self.local = local = OwnRecord(context, gossip, profile, incarnation, sign)
         self.pinger = pinger = Pinger(context, gossip)
         self.facts = facts = FactPublisher(context, gossip, local, sign)
-        self.keys = keys = KeySharing(context, gossip, local)
+        self.keys = keys = KeySharing(context, gossip)
         self.coordinates = CoordinateTracker(context, gossip, facts)
         measure = self.coordinates.measure
         self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, sign)

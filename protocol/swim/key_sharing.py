@@ -11,8 +11,8 @@ whom it knew before that. One that starts again goes by those who may still come
 
 For the same reason a change counts only if its issuer is a member that was not revoked, and known for as long. A node
 that has just started knows nobody for so long: it goes by the members that it knew in its former life, as issuer or as
-sender, and a new one by anybody. The issuer may have left since: a member that sends its change to one that was away
-signs it again.
+sender, and a new one by anybody. The issuer may have left since: then the member that sends its change answers for it.
+Nobody signs another's change again, so a key that an insider planted never passes for an honest member's.
 """
 
 from collections import deque
@@ -28,11 +28,11 @@ from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import ChangeKind, Contact
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.codec import KEY_CHANGES_MAX
 from shoal.protocol.wire.key_change import SHUT_OUT_MAX, KeyChange, KeyStep
 from shoal.protocol.wire.message import Claim, KeyringOffer, KeysShown, ShowKeys
-from shoal.protocol.wire.statement import Revocation, decode_statement
+from shoal.protocol.wire.statement import Revocation
 
 SETTLED_S = 60.0
 """Seconds that a member must have been listed before this node learnt of a rotation, to be sent its key by this node.
@@ -77,10 +77,9 @@ def _lost_at(now: float, member: Member) -> float:
 class KeySharing:
     """Owned by one Engine; the keys themselves are the shell's (`protocol.security.keyring`)."""
 
-    def __init__(self, context: Context, gossip: Gossiper, local: OwnRecord) -> None:
+    def __init__(self, context: Context, gossip: Gossiper) -> None:
         self._context = context
         self._gossip = gossip
-        self._local = local
         self._operator: MemberId | None = None
         self._changes: tuple[KeyChange, ...] = ()
         self.key_ids: tuple[bytes, ...] = ()
@@ -91,6 +90,10 @@ class KeySharing:
         """Who may have the key of a rotation, by its id."""
         self._kept: dict[bytes, tuple[MemberId, float]] = {}
         """Who added a key of a rotation that was not put in use yet, and until when nobody else may retire it."""
+        self._came_at: dict[bytes, float] = {}
+        """When the key of a rotation came; long ago, if it was on the disk."""
+        self._earlier: frozenset[bytes] = frozenset()
+        """Ids of the keys that a rotation under way is going to end."""
         self._before: tuple[float, frozenset[MemberId]] = (-inf, frozenset())
         """Who was known before, as worked out last, and when that was."""
         self._shown: dict[MemberId, tuple[bytes, ...]] = {}
@@ -117,18 +120,23 @@ class KeySharing:
         digest: bytes,
         operator: MemberId | None,
         former_members: frozenset[MemberId] = frozenset(),
+        earlier: frozenset[bytes] = frozenset(),
     ) -> None:
         """Go by the keys that this node holds now.
 
         Args:
             operator: the only one that may change them, if there is one.
             former_members: who may still come with the key that was retired last.
+            earlier: ids of the keys that a rotation under way is going to end; they are sent to nobody.
         """
         is_start = not self.key_ids
         self._just_revoked.clear()
         self._changes, self.key_ids, self.digest, self._operator = changes, key_ids, digest, operator
-        for change in changes:
-            if change.step is KeyStep.ADD and change.rotates and change.key_id not in self._members:
+        self._earlier = earlier
+        rotations = {one.key_id: one for one in changes if one.step is KeyStep.ADD and one.rotates}
+        for change in rotations.values():
+            if change.key_id not in self._members:
+                self._came_at[change.key_id] = -inf if is_start else now
                 if is_start and former_members:
                     self._members[change.key_id] = former_members
                 else:
@@ -136,7 +144,8 @@ class KeySharing:
                 self._kept[change.key_id] = (change.issuer, now + CLOSED_S)
                 if len(key_ids) > 1:  # else it is a start, long after the rotation
                     self._close(now)
-        self._members = {id: members for id, members in self._members.items() if id in key_ids}
+        self._members = {id: members for id, members in self._members.items() if id in rotations}
+        self._came_at = {id: at for id, at in self._came_at.items() if id in rotations}
         used = {(change.key_id, change.issuer) for change in changes if change.step is KeyStep.USE}
         self._kept = {id: kept for id, kept in self._kept.items() if id in key_ids and (id, kept[0]) not in used}
         if len(key_ids) == 1:
@@ -227,9 +236,13 @@ class KeySharing:
 
     # --- who may change keys --------------------------------------------------------------------
 
+    def bringer(self, issuer: MemberId, sender: MemberId) -> MemberId:
+        """Return who answers for a change of keys: its issuer, or its sender if the issuer is not on the list."""
+        return sender if self._operator is None and self._context.membership.get(issuer) is None else issuer
+
     def accepts(self, now: float, issuer: MemberId, sender: MemberId) -> bool:
         """Return whether a change of keys is merged that somebody signed, and somebody sent."""
-        context = self._context
+        context, issuer = self._context, self.bringer(issuer, sender)
         if self._operator is not None or issuer == context.own_id:
             return True
         member, own = context.membership.get(issuer), context.membership.get(context.own_id)
@@ -249,20 +262,31 @@ class KeySharing:
         issuer, until = self._kept.get(change.key_id, (change.issuer, now))
         return change.step is KeyStep.RETIRE and change.issuer != issuer and now < until and self._operator is None
 
-    def _vouch(self, change: KeyChange) -> KeyChange:
-        """Return a change that counts elsewhere: signed by this node, if its issuer is on the list no more."""
-        context = self._context
-        if self._operator is not None or context.membership.get(change.issuer) is not None:
-            return change
-        raw = self._local.sign_key_change(
-            change.step,
-            change.version,
-            change.key or change.key_id,
-            rotates=change.rotates,
-            shut_out=change.shut_out,
-        )
-        signed = decode_statement(raw)
-        return signed if isinstance(signed, KeyChange) else change
+    def accepts_late(self, change: KeyChange, admitted: frozenset[MemberId]) -> bool:
+        """Return whether a change counts whose sender knows only keys that a rotation ended, which admit some members.
+
+        It may be planted. But the other side of a partition may have rotated, too: that counts if the new key would
+        have been sent to the issuer anyway.
+        """
+        is_revoked = self._context.membership.revocations.is_revoked(change.issuer)
+        return change.rotates and (self._operator is not None or (change.issuer in admitted and not is_revoked))
+
+    def outranks(self, one: KeyChange, other: KeyChange) -> bool:
+        """Return whether the first of two rotations stays, where neither knew of the other.
+
+        That is the one whose issuer may have the other's key; of two such, the one of the larger version. A node that
+        has just started may know neither issuer: then one that came long before the other gives way.
+        """
+        stands, other_stands = self._stands(one, other), self._stands(other, one)
+        if stands != other_stands:
+            return stands
+        at, other_at = self._came_at[one.key_id], self._came_at[other.key_id]
+        if not stands and max(at, other_at) > min(at, other_at) + CLOSED_S:
+            return at > other_at
+        return (one.version, one.key_id) > (other.version, other.key_id)
+
+    def _stands(self, change: KeyChange, other: KeyChange) -> bool:
+        return self._operator is not None or change.issuer in self.admitted(other)
 
     # --- who may have what ----------------------------------------------------------------------
 
@@ -270,31 +294,51 @@ class KeySharing:
         """Return whether a peer may be sent a change. That it claims to hold the key already is no reason."""
         if change.issuer in self._just_revoked:
             return False
+        if change.step is KeyStep.ADD and change.key_id in self._earlier and not self._runs_here(change):
+            return False
         if change.step is not KeyStep.ADD or not change.rotates:
             return True
         if change.shuts_out(peer) or self._context.membership.revocations.is_revoked(peer):
             return False
         return peer in self._members.get(change.key_id, ())
 
+    def _runs_here(self, change: KeyChange) -> bool:
+        """Return whether a change adds the key of the rotation that runs here: no other rotation holds that up."""
+        is_own = change.issuer in (self._context.own_id, self._operator)
+        return is_own and self._began_at is not None and self._came_at.get(change.key_id, -inf) >= self._began_at
+
+    def admitted(self, change: KeyChange) -> frozenset[MemberId]:
+        """Return who may have the key that a rotation adds, and so may come with the keys that it ends.
+
+        An id that it shuts out stays if it was never revoked: an insider's rotation would else name all members.
+        """
+        revocations = self._context.membership.revocations.listing()
+        excluded = {one.subject for one in revocations if one.revoked or change.shuts_out(one.subject)}
+        return self._members.get(change.key_id, frozenset()) - excluded
+
+    def listed(self) -> frozenset[MemberId]:
+        """Return who may still come with a key that no rotation retires: all that have not left. They may be away."""
+        return self._listed_since(inf)
+
     def members_before(self, change: KeyChange) -> frozenset[MemberId]:
         """Return who may still come with a key that a change retires.
 
-        After a rotation that is who may have the new key; otherwise all that have not left. They may be away.
+        After a rotation that is who may have the new key.
         """
         sets = {id(members): members for key_id, members in self._members.items() if key_id != change.key_id}
         if not change.rotates or not sets:
-            return self._listed_since(inf)
+            return self.listed()
         return frozenset(islice(reduce(or_, sets.values(), frozenset()), ADMITTED_MAX))
 
     def offer(self, peer: MemberId) -> KeyringOffer:
         """Return what a peer is sent in a sync."""
-        return KeyringOffer(tuple(self._vouch(change) for change in self._changes if self.may_have(peer, change)))
+        return KeyringOffer(tuple(change for change in self._changes if self.may_have(peer, change))[:KEY_CHANGES_MAX])
 
     # --- sending --------------------------------------------------------------------------------
 
     def send_to(self, now: float, peer: MemberId) -> None:
         """Send a member the changes that it lacks, with the latest revocations, and ask which keys it holds."""
-        claims = [Claim(self._vouch(change)) for change in self._unseen_by(peer)]
+        claims = [Claim(change) for change in self._unseen_by(peer)]
         claims += [Claim(revocation) for revocation in self._recent] if claims else []
         self._asked[peer] = now
         self._gossip.send(now, peer, (ShowKeys(),), claims, piggyback=False)
@@ -310,7 +354,11 @@ class KeySharing:
                 return change.key_id == self.key_ids[0] != next(iter(shown), b"")
             return change.key_id in shown
 
-        return [change for change in self._changes if is_unseen(change) and self.may_have(peer, change)]
+        unseen = [change for change in self._changes if is_unseen(change) and self.may_have(peer, change)]
+        gone = [one for one in unseen if one.step is KeyStep.ADD and one.key_id not in self.key_ids]
+        lacks_key = any(one.step is KeyStep.ADD and one not in gone for one in unseen)
+        # the last rotation's key may be retired: it goes along with a later key, as the peer may have missed it
+        return unseen if lacks_key else [one for one in unseen if one not in gone]
 
     def answer(self, now: float, peer: MemberId) -> None:
         """Send a peer the ids of the keys that this node holds."""

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from shoal.node.cluster.key_intake import note_seal
 from shoal.node.transport.connection import LINGER_S, RECEIVED_MAX, UNDECIDED
 from shoal.node.transport.stream_places import StreamPlaces
 from shoal.node.transport.tcp import DIALLED_MAX, STREAM_LONGEST_S
@@ -323,6 +324,8 @@ class SealedStreams:
                 world.mute(node, end.machine.peer.id)
             self._end(end, f"the peer sent a false statement: {error}")
             return
+        if end.machine is not None:
+            effects = note_seal(effects, end.machine.key_id)
         world.perform(node, "stream", effects, claims_of(message), message)
 
     # --- ending ---------------------------------------------------------------------------------

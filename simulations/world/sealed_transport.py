@@ -8,8 +8,10 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
 
+from shoal.node.cluster.key_intake import note_seal
 from shoal.protocol.address import Address
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
+from shoal.protocol.security.datagram import sealing_key_id
 from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.mute import MUTE_S
@@ -202,4 +204,4 @@ class SealedTransport:
             return
         claims = packet.claims if introduction is None else (Claim(introduction), *packet.claims)
         effects = target.engine.handle_introduced(now, sender, packet, introduction)
-        world.perform(target, "packet", effects, claims, packet)
+        world.perform(target, "packet", note_seal(effects, sealing_key_id(datagram)), claims, packet)

@@ -10,7 +10,8 @@ from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.swim.effects import Contact, KeyChangeReceived
-from shoal.protocol.wire.key_change import KeyChange, KeyStep
+from shoal.protocol.wire.codec import encode_packet
+from shoal.protocol.wire.key_change import KeyChange, KeyStep, derive_key_id
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.statement import decode_statement
 from tests.node.node_harness import START_MS, NodeHarness
@@ -87,6 +88,29 @@ async def test_keys_of_a_revoked_member_go_unless_nothing_replaces_them() -> Non
     assert unused not in a.keyring.key_ids
     assert a.keyring.primary == used
     assert not a.driver.keys.drop_keys_of(0.0, mallory)
+
+
+async def test_key_that_comes_sealed_with_an_ended_one_is_ignored() -> None:
+    """A member that missed a rotation still gets through with the old key, and adds no key with it."""
+    a = NodeHarness("a", 1)
+    b = NodeHarness("b", 2, a.keyring)
+    a.meet(b)
+    b.meet(a)
+    for member in a.engine.membership:
+        member.first_seen -= 1_000.0
+    new = bytes(range(32))
+    for step, key in ((KeyStep.ADD, new), (KeyStep.USE, derive_key_id(new))):
+        change = a.driver.keys.sign(step, key, 2 * START_MS, rotates=True)
+        assert change is not None
+        a.driver.keys.apply(a.driver.now, change)
+    stale = b.driver.keys.sign(KeyStep.ADD, bytes(32), START_MS)
+    assert stale is not None
+    payload = encode_packet(Packet((), (Claim(stale),)))
+    a.driver.handle_datagram(
+        b.driver.cipher.seal(a.identity.id, a.identity.public_key, payload, b.engine.local.record.raw)
+    )
+    assert not any(a.driver.drops.values())
+    assert a.keyring.key_ids == (derive_key_id(new),)
 
 
 async def test_change_without_effect_is_refused() -> None:

@@ -94,7 +94,7 @@ def test_attack_member_in_the_middle_swaps_both_ephemeral_keys() -> None:
     # Mallory shares session keys with each side; the responder's proof, opened and sealed anew, is over
     # another transcript than the initiator's.
     mallory._own_frame = towards[4:]
-    mallory._bind(read_clear(hello, TYPE_INITIATOR), hello, keyring.key_for(keyring.primary) or b"")
+    mallory._bind(read_clear(hello, TYPE_INITIATOR), hello, keyring.primary, keyring.key_for(keyring.primary) or b"")
     genuine = responder._identity.sign(responder._proof_text(1))
     with pytest.raises(HandshakeRefused) as refused:
         initiator.receive(towards + mallory._seal(FrameType.PROOF, genuine))

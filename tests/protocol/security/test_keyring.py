@@ -295,6 +295,7 @@ HELD = ((key_of(1), 1, 1, b""),)
         (2, CLUSTER, HELD, (b"12345",), ()),
         (2, CLUSTER, HELD, (), (b"x",)),
         (2, CLUSTER, HELD, ()),
+        (4, CLUSTER, HELD, (), (), (), ((id_of(1), ()),), ()),
         "keyring",
     ],
 )
@@ -302,6 +303,27 @@ def test_keyring_out_of_bounds_is_malformed(value: object) -> None:
     """Stored bytes out of any bound, as from a damaged disk, raise MalformedMessage."""
     with pytest.raises(MalformedMessage):
         Keyring.decode(pack(value))
+
+
+def test_keyring_of_version_3_is_read() -> None:
+    """A keyring that was stored without its rotations keeps its keys, and its retired ones admit the same members."""
+    keyring = Keyring.decode(pack((3, CLUSTER, HELD, (id_of(2),), (), (((key_of(2), 1, 1, b""), (), ALICE),))))
+    assert keyring.key_ids == (id_of(1),)
+    assert keyring.key_for(id_of(2), ALICE) == key_of(2)
+
+
+def test_rotation_under_way_is_stored() -> None:
+    """A node that starts again between the steps of a rotation still ends the keys that came before."""
+    keyring = make_keyring()
+    add_key(keyring, key_of(1), NOW_MS)
+    change_keys(keyring, sign_change(keyring, KeyStep.ADD, key_of(2), NOW_MS + 1, rotates=True))
+    again = keyring.copy()
+    use_key(again, id_of(2), NOW_MS + 2)
+    assert again.settle(known_for, lambda _: frozenset({ALICE}), lambda _, __: False)
+    assert again.key_ids == (id_of(2),)
+    ended = again.copy().former(OLDEST)
+    assert ended is not None
+    assert (ended.is_ended, ended.members) == (True, frozenset({ALICE}))
 
 
 @given(st.binary(max_size=1_300))

@@ -1,0 +1,119 @@
+"""One cluster key as a node holds it or remembers it, its form on the disk, and whose keys go where too many are."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from math import inf
+from typing import NamedTuple
+
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.ulid import ULID_SIZE, MemberId
+from shoal.protocol.wire.field import take_blob, take_bool, take_bytes, take_int, take_tuple
+from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KEY_VERSION_MAX, KeyChange, KeyStep
+from shoal.protocol.wire.statement import RECORD_SIZE_MAX, decode_statement
+
+FORMER_SIZE_MAX = 16_384 * ULID_SIZE
+"""Bytes of the ids of who may still come with a retired key."""
+
+Acquaintance = Callable[[MemberId], float]
+"""Returns for how many seconds this node knows a member; infinity for itself."""
+Changes = dict[tuple[KeyStep, bytes], KeyChange]
+"""The newest change of each step and key id."""
+
+
+class HeldKey(NamedTuple):
+    """One key with what changed it last."""
+
+    key: bytes
+    added: int
+    """Version of the change that added it."""
+    used: int
+    """Largest version of a change that put it in use; 0: none did."""
+    bringer: MemberId | None
+    """Which member brought it; None for a key of the key file."""
+
+
+class KeyLine(NamedTuple):
+    """One line of a listing: nothing secret in it."""
+
+    key_id: bytes
+    stamp: int
+    """When it was added, unix ms."""
+    in_use: bool
+
+
+class FormerKey(NamedTuple):
+    """A retired key, and who may still come with it."""
+
+    one: HeldKey
+    changes: Changes
+    """What added it, and put it in use."""
+    members: frozenset[MemberId]
+    is_ended: bool = False
+    """Whether a rotation came after it: then somebody who was revoked may know it."""
+
+    @property
+    def key(self) -> bytes:
+        """The key itself."""
+        return self.one.key
+
+
+def rank_by_share(keys: Iterable[HeldKey], known_s: Acquaintance) -> Callable[[HeldKey], tuple[int, float]]:
+    """Return what ranks keys by how many their bringer has among them, and how short a time it is known."""
+    counts = Counter(one.bringer for one in keys if one.bringer is not None)
+
+    def rank(one: HeldKey) -> tuple[int, float]:
+        return (0, -inf) if one.bringer is None else (counts[one.bringer], -known_s(one.bringer))
+
+    return rank
+
+
+# --- on the disk: each reader raises MalformedMessage for a field of another type or size -----------
+
+
+def held_row(one: HeldKey) -> tuple[bytes, int, int, bytes]:
+    """Return [key, added, used, who brought it or nothing]."""
+    return one.key, one.added, one.used, one.bringer or b""
+
+
+def read_held(row: object) -> HeldKey:
+    """Read what `held_row` returned."""
+    key, added, used, bringer = take_tuple(row, "held key", 4)
+    return HeldKey(
+        take_bytes(key, "key", CLUSTER_KEY_SIZE),
+        take_int(added, "stamp", KEY_VERSION_MAX),
+        take_int(used, "stamp", KEY_VERSION_MAX),
+        MemberId(take_bytes(bringer, "member id", ULID_SIZE)) if bringer else None,
+    )
+
+
+def former_row(former: FormerKey) -> tuple[object, ...]:
+    """Return [held key, [change, ...], ids of members, whether a rotation ended it]."""
+    changes = [change.raw for change in former.changes.values()]
+    return held_row(former.one), changes, b"".join(sorted(former.members)), former.is_ended
+
+
+def read_former(row: object) -> FormerKey:
+    """Read what `former_row` returned; a row of an earlier version lacks the last field."""
+    whole = (*row, False) if type(row) is tuple and len(row) == 3 else row
+    one, changes, members, is_ended = take_tuple(whole, "former key", 4)
+    ids = take_blob(members, "member ids", FORMER_SIZE_MAX)
+    if len(ids) % ULID_SIZE:
+        raise MalformedMessage("member ids that are not whole")
+    admitted = frozenset(MemberId(ids[at : at + ULID_SIZE]) for at in range(0, len(ids), ULID_SIZE))
+    return FormerKey(read_held(one), read_changes(changes), admitted, take_bool(is_ended, "ended"))
+
+
+def read_changes(raws: object) -> Changes:
+    """Read an array of signed changes."""
+    statements = [decode_statement(take_blob(raw, "key change", RECORD_SIZE_MAX)) for raw in read_rows(raws)]
+    return {(change.step, change.key_id): change for change in statements if isinstance(change, KeyChange)}
+
+
+def read_key_ids(ids: object) -> list[bytes]:
+    """Read an array of key ids."""
+    return [take_bytes(key_id, "key id", KEY_ID_SIZE) for key_id in read_rows(ids)]
+
+
+def read_rows(rows: object) -> tuple[object, ...]:
+    """Return the items of an array; of anything else, none."""
+    return rows if type(rows) is tuple else ()
