@@ -372,7 +372,7 @@ async def test_statement_that_is_no_valid_revocation_is_refused(operated: Node) 
         (b"", "not a signed revocation"),
         (b"\xff" * 200, "not a signed revocation"),
         (genuine[:-1], "not a signed revocation"),
-        (genuine[:20] + b"\0" + genuine[21:], "not a signed revocation"),
+        (genuine[:20] + bytes((genuine[20] ^ 1,)) + genuine[21:], "not a signed revocation"),
         (sign_as_operator(OPERATOR, other, SOMEBODY, version, revoked=True), "not a signed revocation"),
         (sign_as_operator(STRANGER, cluster, SOMEBODY, version, revoked=True), "the revocation is not heeded here"),
         (sign_as_operator(OPERATOR, cluster, SOMEBODY, too_late, revoked=True), "the revocation is not heeded here"),
