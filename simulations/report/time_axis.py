@@ -90,7 +90,9 @@ def lay_out_time(times: Sequence[float], end: float, left: float, right: float) 
     """Lay the time from 0 to `end` out between two x, without the long stretches that hold none of `times`."""
     stops = sorted({0.0, *(min(max(at, 0.0), end) for at in times), max(end, 0.0)})
     cuts = _choose_cuts(stops)
-    total = stops[-1] - sum(cut_end - begin for begin, cut_end in cuts)
+    edges = [0.0, *(at for cut in cuts for at in cut), stops[-1]]
+    # The sum of what is drawn: the whole less the cuts may be too small by its rounding, and the scale too large.
+    total = sum(until - since for since, until in zip(edges[::2], edges[1::2], strict=True))
     scale = (right - left - CUT_WIDTH * len(cuts)) / total if total >= DRAWN_MIN_S else 0.0
     stretches: list[Stretch] = []
     begin, x = 0.0, left

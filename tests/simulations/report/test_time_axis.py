@@ -31,6 +31,7 @@ def test_axis_cuts_a_day_without_a_moment() -> None:
 
 @given(st.lists(moments, max_size=40), moments)
 @example([2.225073858507e-311], 1.9196099490401114e-298)
+@example([4.069791685703107e-09], 9999999.999999963)
 def test_axis_keeps_the_order_of_time(times: list[float], end: float) -> None:
     """A later moment never stands left of an earlier one, all stand between the ends, and no moment is cut out."""
     axis = lay_out_time(times, end, LEFT, RIGHT)
