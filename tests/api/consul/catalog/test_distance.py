@@ -3,7 +3,7 @@
 from math import inf
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from shoal.api.consul.catalog.distance import distance_s
@@ -32,6 +32,7 @@ def test_distance(one: Coordinate, other: Coordinate, expected: float) -> None:
 
 
 @given(_places, _places)
+@example(place(0, height=0.1), place(0.2, height=0.3, adjustment=-0.6))  # one order of the sum is 0.6, another more
 def test_distance_is_symmetric_and_not_negative(one: Coordinate, other: Coordinate) -> None:
     """A distance is the same in both directions, and never negative."""
     assert distance_s(one, other) == pytest.approx(distance_s(other, one))
