@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.security.hello import encode_refusal
 from shoal.protocol.wire.framing import encode_frame
+from shoal.simulations.processes.port_block import free_port
 
 CHUNK = b"x" * 4_096
 FLOOD_CHUNKS_MAX = 65_536
@@ -99,7 +100,7 @@ def strange_server(behave: Behaviour) -> Iterator[str]:
                 connection, _ = listener.accept()
                 threading.Thread(target=serve, args=(connection,), daemon=True).start()
 
-    with socket.create_server(("127.0.0.1", 0)) as listener:
+    with socket.create_server(("127.0.0.1", free_port())) as listener:
         threading.Thread(target=accept, daemon=True).start()
         try:
             yield f"127.0.0.1:{listener.getsockname()[1]}"

@@ -23,6 +23,7 @@ from shoal.protocol.swim.effects import Contact, Dial, JoinEnded, StreamClose, S
 from shoal.protocol.wire.codec import encode_stream_message
 from shoal.protocol.wire.message import StreamPing
 from shoal.protocol.wire.statement import Revocation
+from shoal.simulations.processes.port_block import free_port
 from tests.node.node_harness import START_MS, NodeHarness
 
 DONE_WITHIN_S = 10.0
@@ -89,9 +90,7 @@ async def test_join_over_tcp_ends_well(served: Served, nursery: trio.Nursery) ->
 
 async def test_join_of_a_closed_port_names_the_address(served: Served) -> None:
     """A refused connection is one sentence with the address."""
-    closed = await trio.open_tcp_listeners(0, host="127.0.0.1")
-    address = Address(*closed[0].socket.getsockname()[:2])
-    await closed[0].aclose()
+    address = Address("127.0.0.1", free_port())
     ended = await served.join(address)
     assert ended.peer is None
     assert ended.reason == f"{address}: connection refused: nobody listens there"

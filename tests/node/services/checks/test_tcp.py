@@ -10,6 +10,7 @@ from shoal.node.services.checks import tls
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.tcp import check_tcp
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.simulations.processes.port_block import free_port
 from tests.node.services.checks.sample import answer_with, definition, serving
 
 
@@ -53,9 +54,7 @@ async def test_tcp_with_tls(certificate: tuple[Path, Path], monkeypatch: pytest.
 
 async def test_tcp_without_a_listener() -> None:
     """A port where nothing listens is critical with the system's reason, for one address and for several."""
-    listener = await _listen("127.0.0.1")
-    port = listener.socket.getsockname()[1]
-    await listener.aclose()
+    port = free_port()
     for host in ("127.0.0.1", "localhost"):
         result = await check_tcp(definition(tcp=f"{host}:{port}"))
         assert result == CheckResult(CheckStatus.CRITICAL, f"dial tcp {host}:{port}: connect: connection refused")
