@@ -19,6 +19,7 @@ from pathlib import Path
 
 import pytest
 
+from shoal.benchmarks.process_cost import read_used
 from tests.end_to_end.agent_process import AgentProcess, wait_until
 from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.consul_cluster import consul, consul_port, get, print_figure, put, running_consul_cluster
@@ -53,9 +54,9 @@ def cpu_s(agent: AgentProcess) -> float:
 
 def idle_cpu(agent: AgentProcess) -> float:
     """Return how much of a core an agent uses while it gets no requests."""
-    before = cpu_s(agent)
+    before = read_used(agent.pid)  # not in ticks, whose rounding alone can be more than the limit
     time.sleep(IDLE_S)
-    return (cpu_s(agent) - before) / IDLE_S
+    return read_used(agent.pid).cpu_s_since(before) / IDLE_S
 
 
 def idle_bytes(cluster: Cluster) -> dict[str, float]:

@@ -1,12 +1,12 @@
 """Malicious members that exhaust a node's keyring, its places for streams, and its send buffers."""
 
 import os
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from socket import socket
 
+from shoal.benchmarks.process_cost import read_used
 from shoal.node.clock import unix_ms
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.security.channel import Channel
@@ -25,6 +25,8 @@ KEYS_EACH = 8
 FACTS_EACH = 1_500
 FACT_SIZE = 900
 """Bytes: one fits a datagram."""
+FACTS_AT_ONCE = 50
+"""More may overflow the socket's buffer of a node that has no processor for a moment; then a ping is lost too."""
 ALL_FACTS = SyncSummaries(bytes(range(256)), MEMBERS_END, END, ())
 """The digest in a sync request that has no facts."""
 NO_DIGEST = bytes(16)
@@ -75,21 +77,23 @@ def publish_much(members: Sequence[Insider]) -> None:
         for number in range(FACTS_EACH):
             body = encode_fact(member.identity.id, b"%d" % number, unix_ms(), os.urandom(FACT_SIZE))
             member.send(member.seal(claims=(Claim(member.sign(body)),)))
+            if number % FACTS_AT_ONCE == 0:
+                member.ping()
         member.ping()
 
 
 def ask_for_all(held: ExitStack, members: Sequence[Insider], target: AgentProcess) -> float:
     """Make each member request all facts as often as it may and read nothing.
 
-    Return the slowest HTTP answer, in seconds.
+    Return the slowest HTTP answer, in seconds of the node's processor time: other programs do not add to those.
     """
     slowest_s = 0.0
     for member in members:
         for _ in range(PEER_STREAMS_MAX - 1):
             begin_sync(held, member, ALL_FACTS)
-            began = time.monotonic()
+            before = read_used(target.pid)
             assert target.ask("GET", "/livez").status == 200
-            slowest_s = max(slowest_s, time.monotonic() - began)
+            slowest_s = max(slowest_s, read_used(target.pid).cpu_s_since(before))
     return slowest_s
 
 

@@ -20,6 +20,8 @@ from tests.end_to_end.cluster import Cluster
 
 pytestmark = pytest.mark.end_to_end
 
+BURST = 100
+"""Small datagrams that fit into a socket's buffer of Linux's default size while the node has no processor."""
 MEMORY_GROWTH_MAX_KIB = 24 * 1024
 """By how much an attack may increase a node's resident memory: far above what its limits allow, far below what was
 sent."""
@@ -52,9 +54,11 @@ def test_sealed_datagrams_of_unknown_senders_are_dropped(three: Cluster) -> None
     seed = three.seed
     before = seed.drops("unknown_sender")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as noise:
-        for _ in range(5_000):
-            noise.sendto(b"\xd1\x01" + os.urandom(200), _target(seed))
-    wait_until("they are counted", lambda: seed.drops("unknown_sender") > before + 500)
+        for sent in range(BURST, 5_001, BURST):
+            for _ in range(BURST):
+                noise.sendto(b"\xd1\x01" + os.urandom(200), _target(seed))
+            if sent <= 600:  # these are counted whatever the size of the node's buffer; the rest is a flood
+                wait_until("they are counted", lambda n=sent: seed.drops("unknown_sender") >= before + n)  # type: ignore[misc]
 
 
 def test_own_echo_is_dropped(three: Cluster) -> None:
@@ -193,14 +197,24 @@ def test_introductions_beyond_the_budget_are_dropped(three: Cluster) -> None:
     seed = three.seed
     before = seed.drops("introduction_budget")
     mallory = Insider(seed, three.key_file, "crowd")
-    datagrams = []
-    for number in range(900):
-        record = mallory.compose(incarnation=mallory.incarnation + number)
-        mallory.record = record
-        datagrams.append(mallory.seal(Ping(number)))
-    for datagram in datagrams:
-        mallory.send(datagram)
-    wait_until("some are over the budget", lambda: seed.drops("introduction_budget") > before)
+    counts = [before]
+
+    def flood() -> bool:
+        datagrams = []
+        for number in range(900):
+            mallory.incarnation += 1
+            mallory.record = mallory.compose()
+            datagrams.append(mallory.seal(Ping(number)))
+        for datagram in datagrams:
+            mallory.send(datagram)
+        return seed.drops("introduction_budget") > before
+
+    def is_over() -> bool:
+        counts.append(seed.drops("introduction_budget"))
+        return counts[-1] == counts[-2]
+
+    wait_until("some are over the budget", flood)  # it goes on: the budget grows while a slow node reads
+    wait_until("the node has read the rest", is_over)  # else the next introduction, of another test, is dropped
     mallory.close()
 
 

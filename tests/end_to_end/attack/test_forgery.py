@@ -146,7 +146,7 @@ def test_single_accuser_never_fails_an_alive_member(three: Cluster, insider: Ins
     insider.socket.settimeout(0.05)
     until = time.monotonic() + 8
     sent = 0
-    while time.monotonic() < until:
+    while time.monotonic() < until or sent <= 20:
         victim, incarnation = _facts(three.seed, "n2")
         accusation, eviction = insider.accuse(victim, incarnation), insider.evict(victim, incarnation)
         insider.send(insider.seal(Ping(sent), claims=(Claim(accusation, 3600), Claim(eviction))))
@@ -156,7 +156,6 @@ def test_single_accuser_never_fails_an_alive_member(three: Cluster, insider: Ins
         except TimeoutError:
             pass
         assert three.seed.sees("n2", "alive", "suspect")
-    assert sent > 20
     assert _facts(three.seed, "n2")[1] > first
     for event in ("member-failed", "member-leave", "member-reap"):
         assert not any(agent.logged(event, name="n2") for agent in three.agents)
