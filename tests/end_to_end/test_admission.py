@@ -52,10 +52,10 @@ def test_node_with_another_key_is_refused(pair: Cluster, tmp_path: Path) -> None
     stranger.start(join=[pair.seed.gossip])
     sentence = "does not hold this node's cluster key"
     wait_until("it gives the reason", lambda: sentence in stranger.ask("GET", "/readyz").json().get("error", ""))
+    wait_until("it logs the reason", lambda: sentence in stranger.messages())
     stranger.kill()
-    assert sentence in stranger.messages()
     assert "stranger" not in pair.seed.statuses()
-    assert pair.seed.metric("shoal_handshakes_total", result="unknown_key") >= 1
+    wait_until("n1 counts it", lambda: pair.seed.metric("shoal_handshakes_total", result="unknown_key") >= 1)
 
 
 def test_node_with_another_cluster_id_is_refused(pair: Cluster, tmp_path: Path) -> None:
@@ -98,7 +98,7 @@ def test_seed_that_comes_up_later_is_found(pair: Cluster) -> None:
     late.bind = late_address
     late.start()
     wait_until("early sees late", lambda: early.sees("late", "alive"))
-    assert early.ask("GET", "/readyz").status == 200
+    wait_until("early is ready", lambda: early.ask("GET", "/readyz").status == 200)
     _make_leave(pair, early, late)
 
 
@@ -155,9 +155,7 @@ def test_join_command_reports_each_address(pair: Cluster) -> None:
     """`shoal join` prints how many addresses answered, and the reason for each that did not."""
     alone = pair.other("n11")
     alone.start()
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        nobody = f"127.0.0.1:{closed.getsockname()[1]}"
+    nobody = free_address()
     refused = alone.shoal("join", nobody)
     assert refused.returncode == 1
     assert "connection refused" in refused.stderr

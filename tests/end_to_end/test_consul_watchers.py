@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
 import pytest
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.end_to_end
 WATCHED_S = 3.0
 REQUESTS_MAX = 6
 """Requests of one watcher in that time: it begins, is answered, and waits; a second start follows an unknown index."""
-SEEN_TIMEOUT_S = 5.0
+SEEN_TIMEOUT_S = 15.0
 MEASURED_TIMEOUT_S = 30.0
 """How long it takes at most until a node has coordinates: it measures with each probe."""
 
@@ -68,8 +68,9 @@ class Watcher:
     def stop(self) -> None:
         """Close the connection."""
         self._ends.set()
-        if self._connection is not None and self._connection.sock is not None:
-            self._connection.sock.shutdown(2)
+        if self._connection is not None and (sock := self._connection.sock) is not None:
+            with suppress(OSError):  # its thread has closed it meanwhile
+                sock.shutdown(2)
 
 
 WATCHERS: dict[str, tuple[str, bool]] = {

@@ -39,7 +39,7 @@ def test_key_is_rotated_on_a_live_cluster(three: Cluster) -> None:
     (new,) = _keys(first).keys() - {old}
     wait_until("all hold both keys", lambda: all({old, new} == _keys(agent).keys() for agent in three.agents))
     wait_until("all have shown it", lambda: first.shoal("keys", "use", new).returncode == 0)
-    wait_until("n3 seals with it", lambda: _keys(three.agent("n3"))[new]["state"] == "primary")
+    wait_until("all seal with it", lambda: all(_keys(agent)[new]["state"] == "primary" for agent in three.agents))
 
     in_use = second.shoal("keys", "retire", new)
     assert in_use.returncode == 1

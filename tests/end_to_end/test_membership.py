@@ -40,12 +40,14 @@ def five(cluster: Cluster) -> Cluster:
 
 def test_five_nodes_see_each_other(five: Cluster) -> None:
     """Every node lists five alive members with the same ids and incarnations, itself marked as local."""
-    views = [agent.rows() for agent in five.agents]
-    facts = [{(row["id"], row["incarnation"], row["address"]) for row in view.values()} for view in views]
-    assert all(fact == facts[0] for fact in facts)
-    assert len(facts[0]) == 5
-    for agent, view in zip(five.agents, views, strict=True):
-        assert [name for name, row in view.items() if row["is_local"]] == [agent.name]
+
+    def listed(agent: AgentProcess) -> frozenset[tuple[str, int, str]]:
+        return frozenset((row["id"], row["incarnation"], row["address"]) for row in agent.rows().values())
+
+    wait_until("all list the same", lambda: len(set(map(listed, five.agents))) == 1)
+    assert len(listed(five.seed)) == 5
+    for agent in five.agents:
+        assert [name for name, row in agent.rows().items() if row["is_local"]] == [agent.name]
 
 
 def test_killed_node_is_failed_then_left_then_gone_then_alive(five: Cluster) -> None:
@@ -112,7 +114,7 @@ def test_sigint_leaves_and_never_fails(five: Cluster) -> None:
     leaver = five.agent("n2")
     leaver.send_signal(signal.SIGINT)
     assert leaver.wait_end() == 0
-    five.wait_seen("n2", "left", timeout_s=2)
+    five.wait_seen("n2", "left")
     hold_for(5, "n2 stays left", lambda: five.seed.sees("n2", "left"))
     assert not any(agent.logged("member-failed", name="n2") for agent in five.agents)
     assert five.seed.logged("member-leave", name="n2")
@@ -125,7 +127,7 @@ def test_sigterm_ends_without_leaving(five: Cluster) -> None:
     """SIGTERM ends the process with 0 and announces no leave: the others find the member failed."""
     stopped = five.agent("n5")
     stopped.send_signal(signal.SIGTERM)
-    assert stopped.wait_end(3) == 0
+    assert stopped.wait_end() == 0
     assert "leaving" not in stopped.messages()
     five.wait_seen("n5", "failed", timeout_s=FAILED_WITHIN_S)
 

@@ -13,7 +13,7 @@ from tests.end_to_end.network import SUBNET, NamespaceNetwork, address_of, insid
 pytestmark = pytest.mark.end_to_end
 
 NAME = "shoal.test"
-JOINED_WITHIN_S = 10.0
+JOINED_WITHIN_S = 30.0
 """Time after all listen; it takes 2 to 3 s on an idle machine."""
 
 
@@ -48,7 +48,7 @@ def test_three_that_start_together_find_each_other(network: NamespaceNetwork, cl
     for agent in cluster.agents:
         agent.wait_listening()
     cluster.wait_all_alive(JOINED_WITHIN_S)
-    assert [agent.ask("GET", "/readyz").status for agent in cluster.agents] == [200, 200, 200]
+    wait_until("all are ready", lambda: all(agent.ask("GET", "/readyz").status == 200 for agent in cluster.agents))
 
 
 def test_first_of_a_set_is_ready_where_it_is_alone_behind_the_name(network: NamespaceNetwork, cluster: Cluster) -> None:

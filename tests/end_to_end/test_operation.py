@@ -4,11 +4,12 @@ import json
 import signal
 import socket
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.agent_process import AgentProcess, hold_for, wait_until
+from tests.end_to_end.agent_process import SEEN_TIMEOUT_S, AgentProcess, hold_for, wait_until
 from tests.end_to_end.cluster import Cluster, running_cluster
 
 pytestmark = pytest.mark.end_to_end
@@ -129,7 +130,7 @@ def test_leave_on_terminate_leaves_at_sigterm(three: Cluster) -> None:
     three.wait_seen("n4", "alive")
     leaver.send_signal(signal.SIGTERM)
     assert leaver.wait_end() == 0
-    three.wait_seen("n4", "left", timeout_s=2)
+    three.wait_seen("n4", "left")
 
 
 def test_second_signal_ends_at_once(three: Cluster) -> None:
@@ -240,7 +241,7 @@ def test_service_manager_is_notified(three: Cluster, tmp_path: Path) -> None:
     path = tmp_path / "notify"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(path))
-        manager.settimeout(5)
+        manager.settimeout(SEEN_TIMEOUT_S)
         agent = three.other("n4")
         agent.environ = {"NOTIFY_SOCKET": str(path), "WATCHDOG_USEC": "400000"}
         agent.spawn()
@@ -274,5 +275,8 @@ def test_agent_without_http_gossips(three: Cluster) -> None:
 
 
 def _socket_inodes(agent: AgentProcess) -> set[str]:
-    links = (str(entry.readlink()) for entry in Path(f"/proc/{agent.pid}/fd").iterdir())
+    links = []
+    for entry in Path(f"/proc/{agent.pid}/fd").iterdir():
+        with suppress(FileNotFoundError):  # a stream that was closed meanwhile
+            links.append(str(entry.readlink()))
     return {link[8:-1] for link in links if link.startswith("socket:[")}

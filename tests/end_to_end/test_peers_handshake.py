@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
 
@@ -19,6 +20,7 @@ from shoal.protocol.security.key_file import encode_key_file, parse_key_file
 from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.ulid import ClusterId
 from tests.end_to_end import strange_server as strange
+from tests.end_to_end.agent_process import AgentProcess, wait_until
 from tests.end_to_end.cluster import Cluster
 
 pytestmark = pytest.mark.end_to_end
@@ -26,8 +28,8 @@ pytestmark = pytest.mark.end_to_end
 PEERS = "/v1/peers"
 LONGEST_S = 10.0
 """The limit that the Peers API promises."""
-BEGUN_S = 0.3
-"""After this time a request is being served, and a handshake of the local profile (1 s) is not over."""
+HANG_UP_NOTICED_S = 0.1
+"""Time for the agent to notice that its client is gone; a handshake of the local profile (1 s) is not over by then."""
 ANSWERED_WITHIN_S = 1.0
 """The limit for other requests meanwhile, which take some milliseconds on an idle machine."""
 
@@ -145,6 +147,13 @@ def test_node_of_another_cluster_is_refused_with_the_reason(
     assert len(stranger.get(PEERS)) == 1
 
 
+def _is_dialled(agent: AgentProcess) -> bool:
+    """Return whether a TCP connection to an agent's gossip port is established."""
+    port = int(agent.gossip.rpartition(":")[2])
+    table = [line.split() for line in Path(f"/proc/{agent.pid}/net/tcp").read_text().splitlines()]
+    return any(row[2].endswith(f":{port:04X}") and row[3] == "01" for row in table)  # remote address and state
+
+
 def test_client_that_hangs_up_does_not_cut_an_invitation_in_half(cluster: Cluster) -> None:
     """A request whose client disconnects is completed: the peer becomes a member."""
     newcomer = cluster.other("n2")
@@ -159,7 +168,8 @@ def test_client_that_hangs_up_does_not_cut_an_invitation_in_half(cluster: Cluste
                 f"Content-Length: {len(body)}\r\n\r\n".encode()
                 + body
             )
-            time.sleep(BEGUN_S)
+            wait_until("the handshake has begun", lambda: _is_dialled(newcomer))
+        time.sleep(HANG_UP_NOTICED_S)
     finally:
         newcomer.send_signal(signal.SIGCONT)
     cluster.wait_seen("n2", "alive")

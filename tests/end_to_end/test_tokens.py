@@ -31,6 +31,8 @@ pytestmark = pytest.mark.end_to_end
 ROUNDS = 20
 KILL_WITHIN_S = 0.05
 """A change takes about a millisecond: some dozens are made, and the kill comes during one."""
+ANSWERS_MIN = 3
+"""In half of the rounds, so that there are more changes than rounds."""
 
 
 @pytest.fixture
@@ -287,15 +289,22 @@ def test_tokens_confirmed_before_kills_are_kept(tmp_path: Path) -> None:
 
 
 def _live_and_die(data_dir: Path, seed: int, life_s: float, confirmed: ConfirmedTokens) -> None:
-    """Run one process until it is killed, and record what it confirmed."""
+    """Run one process until it is killed, and record what it confirmed.
+
+    Every second one is killed only after some answers, however slow the machine is.
+    """
     environ = os.environ | {parent_death.VARIABLE: str(os.getpid())}
     command = [sys.executable, "-m", "tests.end_to_end.token_process", str(data_dir), str(seed)]
     # unbuffered: else the first read may get further lines, which are then read last
     with subprocess.Popen(command, stdout=subprocess.PIPE, bufsize=0, env=environ) as process:
         assert process.stdout is not None
         assert json.loads(process.stdout.readline()) == ["began"]
-        until = time.monotonic() + life_s
         text = b""
+        while seed % 2 and len(re.findall(rb'"(?:made|revoked)"', text)) < ANSWERS_MIN:
+            line = process.stdout.readline()
+            assert line, "it ended by itself"
+            text += line
+        until = time.monotonic() + life_s
         while (left := until - time.monotonic()) > 0:
             if select.select([process.stdout], [], [], left)[0]:
                 text += os.read(process.stdout.fileno(), 65_536)

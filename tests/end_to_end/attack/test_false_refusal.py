@@ -45,7 +45,7 @@ def test_refusal_in_clear_ends_no_service(cluster: Cluster, reason: Refusal) -> 
         seed.bind = address
         seed.start()
         wait_until("it joins", lambda: node.sees("n1", "alive"))
-        assert node.ask("GET", "/readyz").status == 200
+        wait_until("it is ready", lambda: node.ask("GET", "/readyz").status == 200)
     finally:
         cluster.take_down()
 

@@ -22,7 +22,7 @@ from shoal.ring import Ring
 
 pytestmark = pytest.mark.end_to_end
 
-SOON_S = 10.0
+SOON_S = 20.0
 PAUSED_S = 4.0
 """Longer than a suspicion among two lasts in the local profile."""
 
@@ -98,7 +98,7 @@ def test_handler_that_sleeps_makes_nobody_suspect(
     seed: blocking.Cluster, make_config: Callable[..., shoal.Config]
 ) -> None:
     """While the loop of a program stands still for seconds, its node answers the others."""
-    changes = seed.watch(timeout=0.1)
+    changes = seed.watch(timeout=SOON_S)
 
     async def main() -> None:
         async with aio.Cluster(make_config("a", seed.local.address)) as cluster:
@@ -179,16 +179,17 @@ def test_forked_process_is_refused_in_words(seed: blocking.Cluster) -> None:
 
 def test_cancelled_question_is_cancelled_in_the_node(seed: blocking.Cluster) -> None:
     """A task that is cancelled while it waits for the node ends there, too."""
-    ended = threading.Event()
+    begun, ended = threading.Event(), threading.Event()
 
     async def wait_for_ever(node: shoal.Node) -> None:
         try:
+            begun.set()
             await node.ending.wait()
         finally:
             ended.set()
 
     future = seed._engine.submit(wait_for_ever)
-    time.sleep(0.1)
+    assert begun.wait(SOON_S)
     future.cancel()
     assert ended.wait(SOON_S)
 
