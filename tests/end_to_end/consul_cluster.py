@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from tests.end_to_end.agent_process import AgentProcess, wait_until
+from tests.end_to_end.agent_process import SEEN_TIMEOUT_S, AgentProcess, wait_until
 from tests.end_to_end.cluster import Cluster
 
 CONSUL = ("--consul-http", "127.0.0.1:0")
@@ -77,7 +77,7 @@ def get(agent: AgentProcess, path: str, **params: str) -> Any:
     return reply.json()
 
 
-def wait_catalog(what: str, agent: AgentProcess, path: str, is_so: Any, timeout_s: float = SEEN_WITHIN_S) -> float:
+def wait_catalog(what: str, agent: AgentProcess, path: str, is_so: Any, timeout_s: float = SEEN_TIMEOUT_S) -> float:
     """Read until a condition holds for the answer; return the seconds that it took."""
     return wait_until(f"{agent.name}: {what}", lambda: is_so(get(agent, path)), timeout_s)
 

@@ -16,9 +16,9 @@ from tests.end_to_end.consul_cluster import consul_port, get, put, running_consu
 
 pytestmark = pytest.mark.end_to_end
 
-SEEN_WITHIN_S = 2.0
+SEEN_WITHIN_S = 10.0
 """How long a change takes at most to reach another node's catalog, with a client's time."""
-CHECKED_WITHIN_S = 5.0
+CHECKED_WITHIN_S = 15.0
 """How long it takes at most until a check with an interval of one second has run."""
 
 

@@ -83,7 +83,7 @@ def test_registration_reaches_a_third_node_within_a_second(first: AgentProcess, 
 
     def change(what: str, path: str, body: Any, is_so: Any, **params: str) -> None:
         put(first, path, body, **params)
-        took[what] = wait_catalog(what, third, "health/service/web", is_so)
+        took[what] = wait_catalog(what, third, "health/service/web", is_so, SEEN_WITHIN_S)
 
     def statuses(entries: list[dict[str, Any]]) -> dict[str, str]:
         return {check["CheckID"]: check["Status"] for entry in entries for check in entry["Checks"]}

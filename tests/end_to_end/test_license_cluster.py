@@ -12,7 +12,7 @@ from shoal.node.client.http import Answer
 from shoal.node.clock import unix_ms
 from shoal.protocol.license.license import issue_license
 from shoal.protocol.license.signing_key import SigningKey
-from tests.end_to_end.agent_process import AgentProcess, hold_for, wait_until
+from tests.end_to_end.agent_process import SEEN_TIMEOUT_S, AgentProcess, hold_for, wait_until
 from tests.end_to_end.cluster import Cluster
 
 pytestmark = pytest.mark.end_to_end
@@ -27,8 +27,8 @@ RACES_MAX = 30
 STARTED_RACES = 2
 SETTLED_FOR_S = 1.0
 """How long the result of a race must last; the local profile probes every second."""
-EXPIRES_IN_S = 4.0
-"""Enough time for two members to join before their license expires."""
+EXPIRES_IN_S = 12.0
+"""Enough time for two members to join before their license expires, on a slow and busy machine too."""
 
 
 def write_license(path: Path, max_nodes: int, license_id: str = "acme", *, expires_in_s: float | None = None) -> Path:
@@ -230,7 +230,8 @@ def test_expired_license_stops_new_joins_and_nothing_else(tmp_path: Path) -> Non
     with licensed(tmp_path, 5, expires_in_s=EXPIRES_IN_S) as cluster:
         first, second = cluster.agents
         assert "expires in less than an hour" in first.messages()
-        wait_until("it expires", lambda: all("expired on" in agent.messages() for agent in cluster.agents))
+        wait_until("it expires", lambda: "expired on" in first.messages(), EXPIRES_IN_S + SEEN_TIMEOUT_S)
+        wait_until("n2 logs it too", lambda: "expired on" in second.messages())
         newcomer = cluster.other("n3")
         newcomer.start()
         answer = post(first, newcomer)

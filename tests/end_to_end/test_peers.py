@@ -272,7 +272,7 @@ def test_removed_self_has_left_for_all_and_refuses_changes(pair: Cluster, alone:
     assert set(departure) == {"peer_id", "version", "is_active", "deactivated_at"}
     assert (departure["peer_id"], departure["is_active"]) == (alone.id, False)
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", departure["deactivated_at"])
-    pair.wait_seen("n3", "left", timeout_s=3)
+    pair.wait_seen("n3", "left")
     assert pair.seed.rows()["n3"]["incarnation"] == departure["version"]
     assert alone.id not in [peer["id"] for peer in pair.seed.get(PEERS)]
     assert alone.ask("DELETE", f"{PEERS}/self").json() == departure

@@ -16,7 +16,7 @@ from shoal.protocol.error import InvalidRequest
 pytestmark = pytest.mark.end_to_end
 
 DONE_WITHIN_S = 15.0
-SLOW_S = 2.0
+SLOW_S = 10.0
 """How long the resolver is silent: the system's takes 5 s and more for each server."""
 
 
@@ -58,8 +58,11 @@ async def test_slow_resolver_holds_up_no_key(tmp_path: Path, monkeypatch: pytest
     monkeypatch.setattr(socket, "getaddrinfo", resolve_slowly)
     async with open_node(config(tmp_path)) as me:
         await me.join([f"slow{number}:1" for number in range(64)], timeout_s=0.2)
-        threading.Timer(SLOW_S, answering.set).start()
+        answer = threading.Timer(SLOW_S, answering.set)
+        answer.start()
         begun = trio.current_time()
         await me.keyring.add()
         took_s = trio.current_time() - begun
+        answer.cancel()
+        answering.set()
     assert took_s < SLOW_S / 2

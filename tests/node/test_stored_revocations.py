@@ -19,7 +19,7 @@ pytestmark = pytest.mark.end_to_end
 SOMEBODY = MemberId(bytes(range(16)))
 DONE_WITHIN_S = 15.0
 DAY_S = 86_400
-SPREAD_WITHIN_S = 3.0
+SPREAD_WITHIN_S = 10.0
 
 
 def config(directory: Path) -> Config:

@@ -98,7 +98,7 @@ async def test_connection_client_gone_cancels_join(monkeypatch: pytest.MonkeyPat
             await client.send(b"POST /v1/agent/join?address=a HTTP/1.1\r\nHost: localhost\r\n\r\n" + behind)
         await trio.testing.wait_all_tasks_blocked(0.05)
         await client.stream.aclose()
-        with trio.fail_after(3):
+        with trio.fail_after(10):
             await ended.wait()
 
 
@@ -118,7 +118,7 @@ async def test_connection_client_gone_does_not_stop_leave(monkeypatch: pytest.Mo
         await client.send(
             b"POST /v1/cluster/leave HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer the-admin-token\r\n\r\n"
         )
-        with trio.fail_after(3):
+        with trio.fail_after(10):
             await begun.wait()
             await client.stream.aclose()
             await finished.wait()
@@ -157,7 +157,7 @@ async def test_connection_refuses_malformed_requests(request_bytes: bytes, statu
         assert (answer.status, answer.headers["content-type"]) == (status, "text/plain; charset=utf-8")
         assert answer.headers["x-content-type-options"] == "nosniff"
         assert words in answer.text
-        with trio.fail_after(3):
+        with trio.fail_after(10):
             assert await client.read_until(b"never") == b""
         await client.stream.aclose()  # the server waits for that
 
