@@ -6,11 +6,13 @@ import socket
 import struct
 import threading
 import time
+from functools import partial
 
 import pytest
 
 from shoal.node.transport.connection import QUIET_MIN_S
 from shoal.protocol.purpose import Purpose
+from shoal.protocol.security.datagram import NEWCOMERS_BURST, NEWCOMERS_PER_SECOND
 from shoal.protocol.wire.codec import encode_stream_message
 from shoal.protocol.wire.framing import FRAME_SIZE_MAX
 from shoal.protocol.wire.message import Claim, Join, Ping, StreamPing, StreamPong, SyncRoot
@@ -22,6 +24,8 @@ pytestmark = pytest.mark.end_to_end
 
 BURST = 100
 """Small datagrams that fit into a socket's buffer of Linux's default size while the node has no processor."""
+INTRODUCTIONS = 2_000
+"""The budget of 8 s, several times what an idle machine needs to read them."""
 MEMORY_GROWTH_MAX_KIB = 24 * 1024
 """By how much an attack may increase a node's resident memory: far above what its limits allow, far below what was
 sent."""
@@ -197,24 +201,26 @@ def test_introductions_beyond_the_budget_are_dropped(three: Cluster) -> None:
     seed = three.seed
     before = seed.drops("introduction_budget")
     mallory = Insider(seed, three.key_file, "crowd")
-    counts = [before]
+    datagrams = []
+    for number in range(INTRODUCTIONS):
+        mallory.incarnation += 1
+        mallory.record = mallory.compose()
+        datagrams.append(mallory.seal(Ping(number)))
 
-    def flood() -> bool:
-        datagrams = []
-        for number in range(900):
-            mallory.incarnation += 1
-            mallory.record = mallory.compose()
-            datagrams.append(mallory.seal(Ping(number)))
-        for datagram in datagrams:
+    def has_read(marks: float) -> bool:
+        return seed.drops("too_short") > marks
+
+    begun = time.monotonic()
+    for at in range(0, INTRODUCTIONS, BURST):
+        marks = seed.drops("too_short")
+        for datagram in datagrams[at : at + BURST]:
             mallory.send(datagram)
-        return seed.drops("introduction_budget") > before
-
-    def is_over() -> bool:
-        counts.append(seed.drops("introduction_budget"))
-        return counts[-1] == counts[-2]
-
-    wait_until("some are over the budget", flood)  # it goes on: the budget grows while a slow node reads
-    wait_until("the node has read the rest", is_over)  # else the next introduction, of another test, is dropped
+        mallory.send(b"x")  # a mark, which is counted when all before it are
+        wait_until("the node has read them", partial(has_read, marks))
+    dropped = seed.drops("introduction_budget") - before
+    # The budget grows while the node reads: one that gets little of the processor may take them all.
+    budget = NEWCOMERS_BURST + NEWCOMERS_PER_SECOND * (time.monotonic() - begun)
+    assert INTRODUCTIONS - dropped <= budget
     mallory.close()
 
 
