@@ -8,7 +8,8 @@ from typing import Self
 from shoal.node.client.http import Client
 from shoal.simulations.processes.child import start_child
 
-START_MAX_S = 20.0
+START_MAX_S = 60.0
+"""Its imports take a second of the processor, of which it may get a twentieth beside other tests."""
 END_MAX_S = 10.0
 """The kernel's time to end what was killed."""
 

@@ -24,7 +24,7 @@ from shoal.simulations.processes.child import child_environ, start_child
 from shoal.simulations.processes.port_block import free_address
 
 COMMAND = (sys.executable, "-m", "shoal")
-START_TIMEOUT_S = 20.0
+START_TIMEOUT_S = 60.0
 """Until an agent listens: a second on an idle machine, more on one that runs other tests."""
 END_TIMEOUT_S = 10.0
 """A leave takes at most 5 s."""

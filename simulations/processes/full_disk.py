@@ -18,7 +18,7 @@ SPREAD_S = 2.0
 """After a refused change: had it been made all the same, the others would show it by then."""
 STORED_AGAIN_WITHIN_S = 10.0
 """Once there is room: the agent tries again every 5 s."""
-START_WITHIN_S = 20.0
+START_WITHIN_S = 60.0
 
 
 def play(environment: Environment) -> None:

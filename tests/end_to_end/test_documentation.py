@@ -30,6 +30,6 @@ def test_answers_are_as_documented(tmp_path: Path) -> None:
         agent = cluster.seed
         for url in (agent.url, f"http://127.0.0.1:{consul_port(agent)}"):
             command = (*RUN, "--header", f"Authorization: Bearer {agent.token}", f"{url}/openapi.json")
-            run = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, timeout=100, check=False)
+            run = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, timeout=240, check=False)
             assert run.returncode == 0, run.stdout
             assert "passed" in run.stdout

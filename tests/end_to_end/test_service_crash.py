@@ -26,7 +26,7 @@ KILL_WITHIN_S = 0.05
 """A change takes about a millisecond: some dozens are made, and the kill comes during one."""
 ANSWERS_MIN = 3
 """Changes that every second process makes at least: a busy disk takes 10 ms for each."""
-START_WITHIN_S = 30.0
+START_WITHIN_S = 60.0
 
 
 @dataclass

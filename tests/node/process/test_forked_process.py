@@ -22,7 +22,7 @@ pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="only Linux's libraries are known to outlive a fork"),
 ]
 
-END_TIMEOUT_S = 20.0
+END_TIMEOUT_S = 60.0
 LISTENING = b'"listening"'
 
 DRAWING_CHILDREN = """
