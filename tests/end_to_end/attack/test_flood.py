@@ -204,7 +204,7 @@ def test_introductions_beyond_the_budget_are_dropped(three: Cluster) -> None:
     datagrams = []
     for number in range(INTRODUCTIONS):
         mallory.incarnation += 1
-        mallory.record = mallory.compose()
+        mallory.record = mallory.compose(license_id="another")  # so it is never listed, and stays a newcomer
         datagrams.append(mallory.seal(Ping(number)))
 
     def has_read(marks: float) -> bool:
