@@ -18,6 +18,7 @@ settings.register_profile(
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],
     print_blob=bool(os.environ.get("CI")),
+    derandomize=bool(os.environ.get("CI")),  # a commit passes or fails; new examples are for those who work on it
     max_examples=examples(100),
 )
 settings.load_profile("suite")
