@@ -47,7 +47,7 @@ $(VENV)/.locked: requirements.lock
 	    echo "Installing the locked packages into $(VENV) (once, about a minute)"; \
 	    "$$python" -m venv $(VENV) || exit 1; \
 	    $(BIN)/python -u -m pip install --disable-pip-version-check --progress-bar off --require-hashes --no-deps \
-	        -r requirements.lock >$(INSTALL_LOG) 2>&1 & pip=$$!; \
+	        --no-compile -r requirements.lock >$(INSTALL_LOG) 2>&1 & pip=$$!; \
 	    while kill -0 $$pip 2>/dev/null; do \
 	        sleep 1; [ -t 1 ] || continue; \
 	        if grep -q '^Installing' $(INSTALL_LOG); then printf '\r  unpacking them                '; continue; fi; \
@@ -61,6 +61,8 @@ $(VENV)/.locked: requirements.lock
 
 $(VENV)/.installed: $(VENV)/.locked pyproject.toml
 	@$(BIN)/python -m pip install --disable-pip-version-check -qq --no-deps --no-build-isolation --editable .
+	@# bytecode of what a node imports: pip takes a minute to compile all packages
+	@PYTHONDONTWRITEBYTECODE= $(BIN)/python -c "import shoal.node.agent.http, shoal.node.cli.members, shoal.node.up.table"
 	@touch $@
 
 up: setup
