@@ -40,7 +40,8 @@ class BuildPace:
         """
         began = trio.current_time()
         built_version, rests_until = self._slow.get(key, (version, began))
-        if built_version != version:
+        if built_version != version and not request.has_rested:  # once: other requests' builds move the end
+            request.has_rested = True
             require_rest(request, min(rests_until - began, wait_s - request.waited_s))
         built = build()
         now = trio.current_time()

@@ -36,7 +36,7 @@ _PARAMETER: Final = re.compile(r"<(\w+):\w+>\Z")
 class RawRequest:
     """One request, as its ASGI scope has it. Each part is read once, however often the request is replayed."""
 
-    __slots__ = ("_headers", "_query", "_tokens", "rule", "scope", "waited_s")
+    __slots__ = ("_headers", "_query", "_tokens", "has_rested", "rule", "scope", "waited_s")
 
     def __init__(self, scope: MutableMapping[str, Any]) -> None:
         self.scope = scope
@@ -44,6 +44,8 @@ class RawRequest:
         """The route that the fast path found."""
         self.waited_s = 0.0
         """Seconds that it has waited for a change; infinite: its time is up."""
+        self.has_rested = False
+        """Whether it has waited behind an answer that was slow to build."""
         self._query: Query | None = None
         self._headers: Headers | None = None
         self._tokens: dict[TokenReader, str] = {}

@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.api.build_pace import REST_FACTOR
+from shoal.api.build_pace import REST_FACTOR, REST_MAX_S
 from shoal.api.view.catalog import CatalogNode
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.service import Service
@@ -28,7 +28,7 @@ BUILD_S = 1.0
 async def test_slow_answer_rests_for_those_that_follow_it(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock, is_consul: bool, path: str
 ) -> None:
-    """A request with an index waits for the rest, no longer than it allows; one without is answered at once."""
+    """A request with an index waits for one rest, no longer than it allows; one without is answered at once."""
     harness = CatalogHarness()
     app, view = harness.apps()[not is_consul], harness.view
     instances, nodes = view.instances, view.nodes
@@ -54,3 +54,15 @@ async def test_slow_answer_rests_for_those_that_follow_it(
     assert await rested_s("second", "index=1") == REST_FACTOR * BUILD_S
     assert await rested_s("third", "index=1&wait=2s") == 2
     assert await rested_s("fourth", "") == 0
+
+    async def poll() -> None:
+        while True:
+            await trio.sleep(BUILD_S)
+            harness.put_service(0, "a", "web", "fifth", str(trio.current_time()))
+            await fetch_app(app, "GET", f"/v1/{path}")
+            harness.put_service(0, "a", "web", "fifth")
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(poll)
+        assert await rested_s("fifth", "index=1") <= REST_MAX_S + BUILD_S
+        nursery.cancel_scope.cancel()
