@@ -316,7 +316,8 @@ class DatagramCipher:
 
         Nor is a known peer's refused for the budget: it could send the same record in a sealed datagram. (A flood of
         newcomers had the refutations of a member dropped, and with them its answers to final probes.)
-        A bad signature here mutes nobody: an insider can write any sender's id.
+        A bad signature here mutes nobody: an insider can write any sender's id, and can put any record beside an
+        inner seal that it has recorded.
         """
         statement = self._verifier.recall(raw)
         if statement is None:

@@ -1,5 +1,7 @@
 """Datagrams under attack: by strangers, by replays and forgeries, and by hostile members."""
 
+from dataclasses import replace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -114,6 +116,17 @@ def test_attack_introduction_with_a_bad_signature_mutes_nobody() -> None:
     spoiled = bytes((raw[0] ^ 1,)) + raw[1:]
     forged = introduction_by_hand(one, other, body_of(spoiled, bytes(36)))
     assert reason(other, forged) is DropReason.BAD_SIGNATURE
+    assert opened(other, one.seal(other))
+
+
+def test_attack_recorded_introduction_with_another_record_mutes_nobody() -> None:
+    """An insider opens a member's introduction, and sends its genuine inner seal on beside a false record."""
+    one, other = make_pair()
+    genuine = one.record
+    one.gate.forget_answer(other.id)
+    one.record = replace(genuine, raw=bytes(64) + genuine.raw[64:])
+    assert reason(other, one.seal(other)) is DropReason.BAD_SIGNATURE
+    one.record = genuine
     assert opened(other, one.seal(other))
 
 
