@@ -102,7 +102,7 @@ class Dispatcher:
                 if self._keys.note_shown(now, sender, message.key_ids):
                     self._streams.consider_hash(now, sender, message.view_hash)
             case NoSeat():
-                self._seat_conflict.handle_no_seat(now, message.winner)
+                self._seat_conflict.handle_no_seat(now, sender, message.winner)
             case TwinPing():
                 self._answer_twin_ping(now, sender, message)
             case Unknown():

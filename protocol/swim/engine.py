@@ -6,7 +6,6 @@ effects. `next_deadline()` returns when `handle_timer` has to be called. Equal i
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from math import inf
 from random import Random
 from types import MappingProxyType
 
@@ -228,7 +227,7 @@ class Engine:
         self.reconnector.waits = left and not self.local.has_left
         self.reconnector.restore(contacts)
         if not left and (contacts or self.membership.live_count > 1):
-            self.membership.admission.note_among_others(-inf)
+            self.membership.admission.note_restarted()
         self.keys.restore(contacts)
         if contacts and not self.context.silent and not left:
             self.reconnector.seek(now)

@@ -31,8 +31,8 @@ class SeatConflict:
         self._local = local
         self._streams = streams
         self._leave_sequence = leave_sequence
-        self._announced: MemberId | None = None
-        """A winner that this node was sent while its own join was under way."""
+        self._announced: tuple[MemberId, MemberId] | None = None
+        """Sender and winner of a `NoSeat` that came while its own join was under way."""
 
     def handle_alive(self, now: float, id: MemberId) -> None:
         """Note that this node is among others."""
@@ -63,23 +63,23 @@ class SeatConflict:
         records = [Claim(member.record) for rival in smaller if (member := membership.get(rival)) is not None]
         return ((NoSeat(smaller[0]),), records) if smaller else NOTHING
 
-    def handle_no_seat(self, now: float, winner: MemberId) -> None:
+    def handle_no_seat(self, now: float, sender: MemberId, winner: MemberId) -> None:
         """Handle a `NoSeat`; it is judged when this node's join is over, if one is under way."""
         if self._streams.is_joining:
-            self._announced = winner
+            self._announced = (sender, winner)
         else:
-            self._judge(now, winner)
+            self._judge(now, sender, winner)
 
     def end_join(self, now: float) -> None:
         """Judge a `NoSeat` that came while this node was joining."""
-        winner, self._announced = self._announced, None
-        if winner is not None and not self._streams.is_joining:
-            self._judge(now, winner)
+        announced, self._announced = self._announced, None
+        if announced is not None and not self._streams.is_joining:
+            self._judge(now, *announced)
 
-    def _judge(self, now: float, winner: MemberId) -> None:
+    def _judge(self, now: float, sender: MemberId, winner: MemberId) -> None:
         context, admission = self._context, self._context.membership.admission
         if self._local.has_left or not admission.on_probation(now) or not admission.excess:
             return
-        if winner < context.own_id and context.membership.is_live(winner):
+        if admission.obeys(sender) and winner < context.own_id and context.membership.is_live(winner):
             context.emit(SteppedDown())
             self._leave_sequence.begin(now)

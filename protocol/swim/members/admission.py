@@ -63,7 +63,10 @@ class Admission:
         self._healed_at = float("-inf")
         self._joined_at = float("-inf")
         self._member_since = inf
-        """Since when this node is among others, without a leave."""
+        """Since when this node is among others in this run, without a leave; -inf once a join of it has ended."""
+        self._was_member = False
+        """Whether it was a member in its last run. It may have been pruned since, which its seed knows."""
+        self._seed: MemberId | None = None
 
     # --- what happened --------------------------------------------------------------------------
 
@@ -79,20 +82,30 @@ class Admission:
         """Remember that this node has been among other members since a time, at the latest."""
         self._member_since = min(self._member_since, since)
 
+    def note_restarted(self) -> None:
+        """Remember that this node was a member when it last ran."""
+        self._was_member = True
+
     def note_returned(self) -> None:
         """Remember that this node had left, and so has given up its seat."""
-        self._member_since = inf
+        self._member_since, self._was_member = inf, False
 
-    def note_joined(self, now: float, own_id: MemberId, began_at: float) -> None:
+    def note_joined(self, now: float, own_id: MemberId, began_at: float, seed: MemberId | None) -> None:
         """Remember that this node itself has just joined: for a while it steps down for a rival.
 
-        A node that was a member before that join began keeps its seat: it joins its seeds again after each restart, and
-        an insider can make up a rival.
+        A node that was a member before that join began keeps its seat: it joins its seeds again and again, and an
+        insider can make up a rival. `seed` is the member that it asked to join; None for an invitation.
         """
         self._recent.clear()  # all in the lists that it got by joining were there before it
         if began_at - self._member_since <= self._race_s:
-            self._joined_at = now
+            self._joined_at, self._seed = now, seed
+        self._member_since = -inf
+        if self.on_probation(now):
             self.note_newcomer(now, own_id)
+
+    def obeys(self, sender: MemberId) -> bool:
+        """Return whether a member's `NoSeat` counts: at a node that has restarted only that of its seed."""
+        return not self._was_member or sender == self._seed
 
     def promise(self, now: float, id: MemberId) -> None:
         """Remember who passed the door: where another took the seat before its record came, the two are rivals."""

@@ -404,7 +404,8 @@ class Streams:
         """End a join, as this side knows the members; their facts may still be on the way."""
         held.has_joined = True
         if held.comes_in:
-            self._context.membership.admission.note_joined(now, self._context.own_id, held.opened_at)
+            seed = held.peer if held.purpose is Purpose.JOIN else None
+            self._context.membership.admission.note_joined(now, self._context.own_id, held.opened_at, seed)
             self._local.announce(now)
         if held.purpose in JOINS:
             self._end_join(stream, held)

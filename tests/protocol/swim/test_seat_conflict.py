@@ -222,11 +222,15 @@ def test_leave_is_on_disk_before_a_datagram_that_was_due_before_it() -> None:
 
 
 @pytest.mark.parametrize(
-    ("past", "steps_down"),
-    [("member", False), ("restarted", False), ("left", True), ("left and restarted", True), ("alone", True)],
+    ("past", "obeyed"),
+    [("member", ()), ("restarted", (PEER,)), *((past, (PEER, X)) for past in ("left", "left and restarted", "alone"))],
 )
-def test_member_that_joins_again_keeps_its_seat(past: str, steps_down: bool) -> None:
-    """An insider makes up a rival of one that joins a seed again; only a node that had no seat before steps down."""
+@pytest.mark.parametrize("sender", [PEER, X])
+def test_member_that_joins_again_keeps_its_seat(past: str, obeyed: tuple[Author, ...], sender: Author) -> None:
+    """An insider makes up a rival of one that joins a seed again; a member does not step down for it.
+
+    One that has restarted may have been pruned meanwhile: it steps down on the word of its seed alone.
+    """
     engine = make_engine(Z, Settings.lan(seats=2))
     contacts = [Contact.of(PEER.record(FIRST), 0.0)] if "restarted" in past else []
     engine.start(0.0, contacts, left="left " in past)
@@ -238,8 +242,23 @@ def test_member_that_joins_again_keeps_its_seat(past: str, steps_down: bool) -> 
     engine.context.timers.postpone(now, 0.0)
     join(engine, now)
     engine.membership.admission.note_heal(now)  # as any accusation does: the rival is listed beyond the seats
-    assert bool(only(SteppedDown, no_seat(engine, X, now=now))) is steps_down
-    assert engine.membership.admission.excess == 1 or steps_down
+    effects = engine.handle_packet(now, sender.id, Packet((NoSeat(X.id),), (Claim(X.record(FIRST)),)))
+    assert bool(only(SteppedDown, effects)) is (sender in obeyed)
+    assert engine.membership.admission.excess == 1 or sender in obeyed
+
+
+def test_join_that_is_drawn_out_begins_no_second_probation() -> None:
+    """A newcomer joins through two seeds, and one of them takes a minute to end its sync."""
+    engine = make_engine(Z, Settings.lan(seats=2))
+    engine.start(0.0)
+    slow, _ = engine.join(0.0, X.record(FIRST).address)
+    engine.handle_stream_opened(0.0, slow, X.id)
+    join(engine, 0.0)
+    assert engine.membership.admission.on_probation(0.0)
+    engine.handle_stream_message(60.0, slow, JoinAnswer(Claim(X.record(FIRST)), True))
+    engine.handle_stream_message(60.0, slow, SyncEnd())
+    assert not engine.streams.is_joining
+    assert not engine.membership.admission.on_probation(60.0)
 
 
 def test_newcomer_that_lost_leaves_once() -> None:

@@ -187,7 +187,7 @@ def test_probation_begins_with_the_own_join_and_ends() -> None:
     rules = Rules()
     assert not rules.admission.on_probation(LATE)
     rules.admission.note_newcomer(LATE, Z.id)
-    rules.admission.note_joined(LATE, Y.id, LATE)
+    rules.admission.note_joined(LATE, Y.id, LATE, None)
     assert rules.admission.rivals(LATE) == [Y.id]
     assert rules.admission.on_probation(LATE + RACE_S)
     assert not rules.admission.on_probation(LATE + RACE_S + 0.1)
