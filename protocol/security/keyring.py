@@ -264,8 +264,11 @@ class Keyring:
         """Merge all that another keyring of this cluster holds, which is trusted; return whether anything changed.
 
         A new key file whose key in use was never here replaces all keys: this node may have missed a rotation.
+        But if that key was put in use before this node's, the file is stale, and changes nothing.
         """
-        if self._filed and other.primary not in {*self._held, *self._retired, *self._filed}:
+        if other.primary not in {*self._held, *self._retired, *self._filed}:
+            if other.primary_stamp <= self.primary_stamp:
+                return False
             self._held, self._former, self._changes, self._succession = {}, {}, {}, Succession()
         for key_id, held in other._held.items():
             if key_id in self._held or (key_id not in self._retired and key_id not in self._filed):

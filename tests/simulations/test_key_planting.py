@@ -4,7 +4,7 @@ import pytest
 
 from shoal.node.cluster.key_rotation import RotationDone
 from shoal.protocol.security.key_file import encode_key_file, parse_key_file
-from shoal.protocol.security.keyring import FORMER_MAX, RETIRED_MAX
+from shoal.protocol.security.keyring import FORMER_MAX, RETIRED_MAX, Keyring
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_VERSION_MAX, KeyChange, KeyStep, derive_key_id
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.simulations.attackers.signer import own_signer
@@ -27,11 +27,20 @@ def send(world: World, sender: Node, target: Node, *changes: KeyChange) -> None:
     world.run(0.002)
 
 
-def plant(world: World, transport: SealedTransport, by: Node, at: Node, stage: str, *, rotates: bool = False) -> None:
+def plant(
+    world: World,
+    transport: SealedTransport,
+    by: Node,
+    at: Node,
+    stage: str,
+    *,
+    rotates: bool = False,
+    version: int = LATE,
+) -> None:
     """Bring the planted key to a stage at one member."""
     steps = ((KeyStep.ADD, PLANTED), (KeyStep.USE, PLANTED_ID), (KeyStep.RETIRE, transport.keyring(at).primary))
     sign = own_signer(world, by).change_keys
-    send(world, by, at, *(sign(step, LATE, key, rotates=rotates) for step, key in steps[: STAGES[stage]]))
+    send(world, by, at, *(sign(step, version, key, rotates=rotates) for step, key in steps[: STAGES[stage]]))
     assert PLANTED_ID in transport.keyring(at).key_ids, "the attack has to come to its point"
 
 
@@ -56,6 +65,11 @@ def replace_by_hand(world: World, transport: SealedTransport, node: Node) -> byt
     transport.retire_key(node, old)
     world.run(1.0)
     return new
+
+
+def key_file_of(transport: SealedTransport, node: Node) -> Keyring:
+    """Return what a copy of a member's `cluster.key` holds."""
+    return parse_key_file(encode_key_file(transport.keyring(node)))
 
 
 def held_after_syncs(world: World, transport: SealedTransport, nodes: list[Node]) -> set[tuple[bytes, ...]]:
@@ -243,12 +257,12 @@ def test_new_key_file_ends_a_planted_key() -> None:
     """A member that was away is started with the present key file, and brings nothing along."""
     world, transport, nodes = settled(4)
     *honest, away, mallory = nodes
-    plant(world, transport, mallory, away, "alone")
+    plant(world, transport, mallory, away, "alone", version=transport.keyring(away).primary_stamp + 1)
     world.crash(away)
     world.leave(mallory)
     world.run(15.0)
     new = rotate(world, transport, honest[0])
-    assert transport.keyring(away).merge(parse_key_file(encode_key_file(transport.keyring(honest[0]))))
+    assert transport.keyring(away).merge(key_file_of(transport, honest[0]))
     world.restart(away)
     world.run(3.0)
     assert held_after_syncs(world, transport, [*honest, away]) == {(new,)}
@@ -280,3 +294,23 @@ def test_rotations_on_both_sides_of_a_partition_leave_one_key() -> None:
     world.network.heal()
     assert world.run_until(lambda: all_alive(nodes), 60.0) is not None
     assert held_after_syncs(world, transport, nodes) == {(later,)}
+
+
+@pytest.mark.parametrize("file", ["between", "first"])
+def test_stale_key_file_takes_no_key_away(file: str) -> None:
+    """A node never held the key of the file: it was away while that was in use, or it joined afterwards."""
+    world, transport, nodes = settled(3)
+    *honest, node = nodes
+    stale = key_file_of(transport, honest[0])
+    world.crash(node)
+    world.run(15.0)
+    rotate(world, transport, honest[0])
+    if file == "between":
+        stale = key_file_of(transport, honest[0])
+    new = rotate(world, transport, honest[0])
+    world.restart(node)
+    world.run(3.0)
+    assert held_after_syncs(world, transport, nodes) == {(new,)}
+    stored = transport.keyring(node).copy() if file == "between" else key_file_of(transport, node)
+    assert not stored.merge(stale)
+    assert stored.key_ids == (new,)
