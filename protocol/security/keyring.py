@@ -163,7 +163,7 @@ class Keyring:
         """Return whether a change is no news: merged already, or about a key that is not here."""
         key_id = change.key_id
         if change.step is KeyStep.ADD:
-            return key_id in self._retired or (change.step, key_id) in self._changes
+            return key_id in self._retired or key_id in self._former or (change.step, key_id) in self._changes
         if change.step is KeyStep.RETIRE:
             return key_id not in self._held and not self._lacks_retirement(key_id)
         one = self._held.get(key_id) or (self._former[key_id].one if key_id in self._former else None)
@@ -271,7 +271,7 @@ class Keyring:
                 return False
             self._held, self._former, self._changes, self._succession = {}, {}, {}, Succession()
         for key_id, held in other._held.items():
-            if key_id in self._held or (key_id not in self._retired and key_id not in self._filed):
+            if key_id in self._held or key_id not in {*self._retired, *self._former, *self._filed}:
                 own = self._held.get(key_id, held)
                 self._held[key_id] = own._replace(used=max(own.used, held.used))
         self._filed = frozenset(other._held)

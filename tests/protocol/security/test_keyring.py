@@ -331,3 +331,19 @@ def test_keyring_survives_arbitrary_bytes(blob: bytes) -> None:
     """Any bytes raise MalformedMessage."""
     with pytest.raises(MalformedMessage):
         Keyring.decode(blob)
+
+
+def test_former_key_is_not_added_again() -> None:
+    """Its id is forgotten among the retired ones. Held and former at once, it took its own place and left no key."""
+    keyring = make_keyring()
+    key_file = keyring.copy()
+    first = keyring.key_for(OLDEST) or b""
+    for number in range(1, RETIRED_MAX + 2):
+        add_key(keyring, key_of(number), NOW_MS + number)
+        if number == 1:
+            use_key(keyring, id_of(1), NOW_MS + 1)
+        retire_key(keyring, OLDEST if number == 1 else id_of(number), NOW_MS + number)
+    assert keyring.former(OLDEST) is not None
+    change_keys(keyring, sign_change(keyring, KeyStep.ADD, first, NOW_MS))
+    keyring.merge(key_file)
+    assert keyring.key_ids == (id_of(1),)
