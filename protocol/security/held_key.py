@@ -31,6 +31,10 @@ class HeldKey(NamedTuple):
     bringer: MemberId | None
     """Which member brought it; None for a key of the key file."""
 
+    def is_filed_after(self, change: KeyChange) -> bool:
+        """Return whether it is a key of the key file, was put in use, and was added after a change."""
+        return self.bringer is None and self.used > 0 and self.added > change.version
+
 
 class KeyLine(NamedTuple):
     """One line of a listing: nothing secret in it."""

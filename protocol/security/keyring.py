@@ -370,7 +370,8 @@ class Keyring:
             return
         earlier: set[bytes] = set()
         if held is None:
-            earlier = {*self._former, *self._succession, *(self._held.keys() - origin.sent)}
+            later = {id for id, one in self._held.items() if id in origin.sent or one.is_filed_after(change)}
+            earlier = {*self._former, *self._succession, *(self._held.keys() - later)}
             self._place(change, origin)
             self._held[key_id] = HeldKey(change.key, change.version, 0, origin.bringer)
         self._changes[change.step, key_id] = change

@@ -347,3 +347,12 @@ def test_former_key_is_not_added_again() -> None:
     change_keys(keyring, sign_change(keyring, KeyStep.ADD, first, NOW_MS))
     keyring.merge(key_file)
     assert keyring.key_ids == (id_of(1),)
+
+
+def test_rotation_ends_no_later_key_of_the_key_file() -> None:
+    """The rotation's key was replaced by hand before the file was copied, and its changes come without that key's."""
+    keyring = Keyring.from_keys(make_keyring().cluster_id, [(NOW_MS + 3, key_of(2))], 0, NOW_MS + 4)
+    change_keys(keyring, sign_change(keyring, KeyStep.ADD, key_of(1), NOW_MS + 1, rotates=True))
+    change_keys(keyring, sign_change(keyring, KeyStep.USE, id_of(1), NOW_MS + 2, rotates=True))
+    keyring.settle(known_for, lambda _: frozenset(), lambda _, __: False)
+    assert keyring.primary == id_of(2)
