@@ -270,6 +270,7 @@ class Keyring:
             if other.primary_stamp <= self.primary_stamp:
                 return False
             self._held, self._former, self._changes, self._succession = {}, {}, {}, Succession()
+            self._filed = frozenset()
         for key_id, held in other._held.items():
             if key_id in self._held or key_id not in {*self._retired, *self._former, *self._filed}:
                 own = self._held.get(key_id, held)

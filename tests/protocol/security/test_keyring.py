@@ -356,3 +356,12 @@ def test_rotation_ends_no_later_key_of_the_key_file() -> None:
     change_keys(keyring, sign_change(keyring, KeyStep.USE, id_of(1), NOW_MS + 2, rotates=True))
     keyring.settle(known_for, lambda _: frozenset(), lambda _, __: False)
     assert keyring.primary == id_of(2)
+
+
+def test_new_key_file_is_taken_whole() -> None:
+    """It was copied between `keys use` and `keys retire`, and so still has the key of the former file."""
+    keyring, cluster = make_keyring(), make_keyring()
+    add_key(cluster, key_of(1), NOW_MS + 1)
+    use_key(cluster, id_of(1), NOW_MS + 2)
+    assert keyring.merge(cluster)
+    assert keyring.digest == cluster.digest
