@@ -7,6 +7,7 @@ commutative, associative and idempotent, even against a subject who signs two re
 moves down: property tests prove it.
 """
 
+from bisect import bisect_left
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 
@@ -62,11 +63,21 @@ def add_statement(entry: MemberState, statement: MemberStatement) -> MemberState
     if isinstance(statement, Accusation):
         if statement.accuser == statement.subject or statement in entry.accusations:
             return entry
-        accusations = _smallest([*entry.accusations, statement])
-        return entry if accusations == entry.accusations else replace(entry, accusations=accusations)
+        return _add_accusation(entry, statement)
     if entry.eviction and _eviction_rank(entry.eviction) <= _eviction_rank(statement):
         return entry
     return replace(entry, eviction=statement)
+
+
+def _add_accusation(entry: MemberState, accusation: Accusation) -> MemberState:
+    """Return what `merge` would, with four or five hashes in place of eighteen: the accusations held are in order."""
+    held = entry.accusations
+    place = bisect_left(held, _accuser_rank(accusation), key=_accuser_rank)
+    replaces = place < len(held) and held[place].accuser == accusation.accuser
+    if place == ACCUSATIONS_MAX or (replaces and statement_digest(held[place]) <= statement_digest(accusation)):
+        return entry
+    accusations = (*held[:place], accusation, *held[place + replaces :])
+    return MemberState(entry.record, accusations[:ACCUSATIONS_MAX], entry.eviction)
 
 
 def _smallest(accusations: list[Accusation]) -> tuple[Accusation, ...]:
