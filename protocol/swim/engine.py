@@ -141,7 +141,7 @@ class Engine:
             Timer.CHECK: self.suspicions.handle_check_timer,
             Timer.REFUTATION: self.local.handle_timer,
             Timer.WATERMARK: self.facts.handle_timer,
-            Timer.TWIN: self.local.handle_twin_timer,
+            Timer.TWIN: self.streams.id_refusal.handle_timer,
             Timer.LEAVE: self.leave_sequence.handle_timer,
         }
 

@@ -8,7 +8,6 @@ restart never reuses an incarnation, whatever the clock shows.
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from hashlib import blake2b
-from math import inf
 
 from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
@@ -60,8 +59,6 @@ PROOF_PAUSE = 10
 TWINS_BURST = 4
 """Twins reported by others that are answered with a new record at once, before one per probe interval: reports prove
 nothing."""
-REFUSED_PAUSE = 5
-"""Probe intervals between two looks of a node that was refused because its id is in use: answers have that long."""
 PROOFS_WANTED = 16
 """Of these so many are pinged with it: who answers has its address proven, and asks this node for its proof. Gossip
 goes to proven addresses alone, and probes find those one by one."""
@@ -116,8 +113,6 @@ class OwnRecord:
         """The start of the last other process of this identity; that process reads here that it has to end."""
         self._twins = Budget(context.settings.probe_interval_s, TWINS_BURST)
         self._proofs = Budget(PROOF_PAUSE * context.settings.probe_interval_s, 1)
-        self._has_asked_all = False
-        """Whether this node had asked all whom it knows, when it last looked after a refusal of its id."""
         self._refutation_pause_s = context.settings.probe_interval_s * REFUTATION_PAUSE
         self._refutations = Budget(self._refutation_pause_s, REFUTATIONS_BURST)
         self._doubts = Budget(DOUBT_PAUSE * context.settings.probe_interval_s, DOUBTS_BURST)
@@ -316,27 +311,6 @@ class OwnRecord:
                 self._twin = twin.start
                 self._publish(now, self.profile, self.incarnation + 1, has_left=False)
         return True
-
-    def note_id_in_use(self, now: float) -> None:
-        """Wait whether another member answers this node, which was refused because its id is in use."""
-        if self._context.timers.deadline(Timer.TWIN) is None:
-            self._has_asked_all = False
-            self.handle_twin_timer(now)
-
-    def handle_twin_timer(self, now: float) -> None:
-        """End if this node has asked all whom it knows, and nobody has answered this process, ever.
-
-        The refusal may be a lie, and the liar may have made up the members that are asked first.
-        """
-        context = self._context
-        if context.answered_at > -inf or self.has_left:
-            return
-        had_asked_all = self._has_asked_all
-        self._has_asked_all = context.membership.live_count <= 1 and not context.book.has_untried
-        if had_asked_all and self._has_asked_all:
-            context.emit(Cloned(None))
-        else:
-            context.timers.arm(now + REFUSED_PAUSE * context.settings.probe_interval_s, Timer.TWIN)
 
     def handle_timer(self, now: float) -> None:
         """Refute what came too soon after other accusations, unless this node has risen above it since."""

@@ -17,6 +17,8 @@ names its start in its own record (`twin`). The smaller reads that, and ends (`O
 identity's key can write it, and no record of an earlier life holds a start that was drawn later: so a node whose disk
 was restored from a backup meets its own past, and goes on.
 
+A process that is refused ends, too, but the refusal may be a lie (`IdRefusal`).
+
 Ours beyond SWIM. A restart at another address waits a round trip where the old port refuses, else three probe timeouts.
 """
 
@@ -27,9 +29,10 @@ from enum import Enum, auto
 from shoal.protocol.address import Address
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.ping import Pinger
-from shoal.protocol.swim.effects import Dial, StreamClose, StreamVerdict
+from shoal.protocol.swim.detector.ping import Pinger, ignore_answer
+from shoal.protocol.swim.effects import Cloned, Dial, StreamClose, StreamVerdict
 from shoal.protocol.swim.members.merge import record_rank
+from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import TwinPing
 from shoal.protocol.wire.statement import Process, Record
@@ -39,6 +42,13 @@ ASKS = 3
 stream is tried besides."""
 QUESTIONS_MAX = 64
 """Questions under way at once. Each is about a live member, whose key it takes to cause one, and dials a stream."""
+REFUSED_PAUSE = 5
+"""Probe intervals that members have to answer a process that was refused because its id is in use."""
+ASKED_AT_ONCE = 64
+"""Members that it asks in that time, an eighth of all pings."""
+ESTABLISHED_INTERVALS = 60
+"""A process that was answered so long after its start is no copy: of copies that start together and are let in through
+different members, all but one are refused within seconds."""
 
 
 class Holder(Enum):
@@ -172,3 +182,43 @@ class TwinCheck:
         question = self._streams.pop(stream, None)
         if question is not None and refused:
             self._end(now, question, Holder.GONE)
+
+
+class IdRefusal:
+    """Ends this process after a refusal because its id is in use, unless a member answers it.
+
+    It asks all whom it knows: the liar may have made up those that are asked first.
+    """
+
+    def __init__(self, context: Context, pinger: Pinger) -> None:
+        self._context = context
+        self._pinger = pinger
+        self._refused_at = 0.0
+        self._unasked: list[MemberId] = []
+
+    def begin(self, now: float) -> None:
+        """Handle a refusal; nothing follows for a process that is established, or still asks after another one."""
+        context = self._context
+        answered_s = context.answered_at - (own.first_seen if (own := context.membership.get(context.own_id)) else now)
+        is_established = answered_s > ESTABLISHED_INTERVALS * context.settings.probe_interval_s
+        if not is_established and context.timers.deadline(Timer.TWIN) is None:
+            self._refused_at = now
+            known = dict.fromkeys((*context.book.ids(), *context.membership.live_ids()))
+            self._unasked = [id for id in known if id != context.own_id]
+            self._ask_next(now)
+
+    def handle_timer(self, now: float) -> None:
+        """Ask the next members, or end where all were silent."""
+        if self._context.answered_at >= self._refused_at or self._context.silent:
+            self._unasked = []
+        elif self._unasked:
+            self._ask_next(now)
+        else:
+            self._context.emit(Cloned(None))
+
+    def _ask_next(self, now: float) -> None:
+        wait_s = REFUSED_PAUSE * self._context.settings.probe_interval_s
+        for _ in range(ASKED_AT_ONCE):
+            if self._unasked and not self._pinger.is_busy and not self._context.silent:
+                self._pinger.ask(now, self._unasked.pop(), wait_s, ignore_answer, introduce=True, times=ASKS)
+        self._context.timers.arm(now + wait_s, Timer.TWIN)

@@ -35,6 +35,11 @@ Answered = Callable[[float, bool], None]
 """What to do when the answer, or the end of the wait, has come: (now, whether it was answered)."""
 
 
+def ignore_answer(now: float, answered: bool) -> None:
+    """Do nothing: for a ping whose ack counts as any other member's."""
+    del now, answered
+
+
 @dataclass(slots=True)
 class _Outstanding:
     target: MemberId

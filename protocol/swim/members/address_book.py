@@ -130,11 +130,6 @@ class AddressBook:
             del self._failed_at[id]
         return list(self._failed_at)
 
-    @property
-    def has_untried(self) -> bool:
-        """Whether a contact waits for its first attempt."""
-        return 0 in self._attempts.values()
-
     def next_due_at(self) -> float | None:
         """Return when the next attempt is due."""
         return -inf if self._line else self._due.next_at()

@@ -8,7 +8,7 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.ping import Pinger
+from shoal.protocol.swim.detector.ping import Pinger, ignore_answer
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import StreamVerdict
 from shoal.protocol.swim.gossip.gossiper import Gossiper
@@ -149,7 +149,7 @@ class JoinCheck:
         self._updates.accept(now, introduction.id, Claim(introduction))
         self._updates.take_answers()
         wait_s = self._context.settings.probe_timeout_s
-        self._pinger.ask(now, introduction.id, wait_s, _nothing, introduce=True)  # it waits for an answer
+        self._pinger.ask(now, introduction.id, wait_s, ignore_answer, introduce=True)  # it waits for an answer
 
     def _judge_name(self, now: float, stream: int, candidate: Candidate, *, lets_in: bool) -> None:
         context = self._context
@@ -200,7 +200,3 @@ class JoinCheck:
         eviction: Claim = self._suspicion_table.evict(now, holder, prune=False)
         context.membership.apply(now, eviction)
         self._gossip.broadcast(now, eviction)
-
-
-def _nothing(now: float, answered: bool) -> None:
-    del now, answered

@@ -21,6 +21,7 @@ from shoal.protocol.swim.sync.conversation import FIRST_WORDS, JOINS, Conversati
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
 from shoal.protocol.swim.sync.sync_pace import Pair, SyncPace
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.twin import IdRefusal
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import (
@@ -81,6 +82,7 @@ class Streams:
         self._keys = keys
         self._streams: dict[int, Conversation] = {}
         self.pace = SyncPace(context, gossip)
+        self.id_refusal = IdRefusal(context, pinger)
         self._agreed_at = self._disagreed_at = float("-inf")
         """When an ack last showed this node's own view, and another."""
         self._left_out = context.rng.randrange(AGREED_SKIPS_MAX + 1)
@@ -298,7 +300,7 @@ class Streams:
             return
         self._end_sync(now, stream, finished=False)
         if refusal is Refusal.ID_IN_USE and held.turn is Expecting.DIALLED:
-            self._local.note_id_in_use(now)
+            self.id_refusal.begin(now)
         if held.purpose in JOINS and not held.has_joined:
             self._context.emit(
                 JoinEnded(stream, None, refusal, reason, own_echo=own_echo, met=held.met, was_live=held.was_live)

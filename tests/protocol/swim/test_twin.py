@@ -10,10 +10,10 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Cloned, Contact, Dial, Effect, Send, StreamClose, StreamVerdict, TwinFound
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.own_record import REFUSED_PAUSE, RESERVE_STEP, TWINS_BURST
+from shoal.protocol.swim.own_record import RESERVE_STEP, TWINS_BURST
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
-from shoal.protocol.swim.twin import ASKS, QUESTIONS_MAX
+from shoal.protocol.swim.twin import ASKED_AT_ONCE, ASKS, ESTABLISHED_INTERVALS, QUESTIONS_MAX, REFUSED_PAUSE
 from shoal.protocol.wire.message import Ack, Packet, Ping, TwinPing
 from shoal.protocol.wire.statement import Process, Record
 from tests.protocol.swim.bench import (
@@ -343,7 +343,7 @@ def refused_until(engine: Engine, since: float, until: float, *, is_answered: bo
 
 @pytest.mark.parametrize("is_answered", [False, True])
 @pytest.mark.parametrize("where", ["list", "address book"])
-@pytest.mark.parametrize("made_up_count", [0, 15])
+@pytest.mark.parametrize("made_up_count", [0, 2 * ASKED_AT_ONCE])
 def test_node_refused_for_its_id_ends_unless_a_member_answers_it(
     is_answered: bool, where: str, made_up_count: int
 ) -> None:
@@ -351,23 +351,23 @@ def test_node_refused_for_its_id_ends_unless_a_member_answers_it(
 
     Silent members that the liar made up are asked, too, and may come first.
     """
-    records = [*(author(100 + number).record(FIRST) for number in range(made_up_count)), PEER.record(FIRST)]
+    records = [PEER.record(FIRST), *(author(100 + number).record(FIRST) for number in range(made_up_count))]
     if where == "list":
         engine = started(ME, Settings.lan(lha_probe=False), *records)
     else:
         engine = make_engine()
         engine.start(0.0, [Contact.of(record, 0.0) for record in records])
-    effects = refused_until(engine, 0.0, 16 * REFUSED_PAUSE, is_answered=is_answered)
+    effects = refused_until(engine, 0.0, 3 * REFUSED_PAUSE + 1, is_answered=is_answered)
     assert only(Cloned, effects) == ([] if is_answered else [Cloned(None)])
 
 
-def test_node_that_was_answered_once_is_not_ended_by_a_refusal() -> None:
-    """A member that is cut off from all but a liar goes on when that one refuses its sync with ID_IN_USE."""
+@pytest.mark.parametrize("answered_s", [2 * REFUSED_PAUSE, ESTABLISHED_INTERVALS + REFUSED_PAUSE])
+def test_established_node_is_not_ended_by_a_refusal(answered_s: float) -> None:
+    """A member that is cut off from all but a liar goes on when it is refused; a copy that got in for seconds ends."""
     engine = started(ME, None, PEER.record(FIRST))
-    effects = refused_until(engine, 0.0, 2 * REFUSED_PAUSE, is_answered=True)
-    effects += refused_until(engine, 2 * REFUSED_PAUSE, 16 * REFUSED_PAUSE, is_answered=False)
-    assert status(engine, PEER) is Status.FAILED
-    assert only(Cloned, effects) == []
+    effects = refused_until(engine, 0.0, answered_s, is_answered=True)
+    effects += refused_until(engine, answered_s, answered_s + 2 * REFUSED_PAUSE, is_answered=False)
+    assert only(Cloned, effects) == ([] if answered_s > ESTABLISHED_INTERVALS else [Cloned(None)])
 
 
 def test_node_that_refuses_a_twin_does_not_end_itself() -> None:
