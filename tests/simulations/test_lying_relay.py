@@ -8,7 +8,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.detector import hearsay
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.wire.message import Claim
+from shoal.protocol.wire.message import Ack, Claim, PingReq
 from shoal.protocol.wire.statement import Record
 from shoal.simulations.attackers.lying_member import LyingMember
 from shoal.simulations.faults import Cut
@@ -23,7 +23,10 @@ both_transports = pytest.mark.parametrize("transport", [ObjectTransport, SealedT
 
 
 class QuietLiar(LyingMember):
-    """Answers for the dead, and keeps to itself that they do not answer its own probes."""
+    """Answers for all, dead or silent, and keeps to itself that they do not answer its own probes."""
+
+    def _answer_for(self, request: PingReq) -> Ack:
+        return Ack(request.number, self.node.engine.membership.hash.hint)
 
     def _own(self, claims: tuple[Claim, ...]) -> tuple[Claim, ...]:
         return tuple(claim for claim in super()._own(claims) if isinstance(claim.statement, Record))
