@@ -55,5 +55,5 @@ def test_room_within_any_limit(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_room_where_the_system_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
     """A limit that cannot be raised counts as it is."""
-    FakeLimit(monkeypatch, 1_024, INFINITY, refuses=True)
-    assert connection_room(2_560, 512) == 1_024 - FILES_ELSEWHERE
+    FakeLimit(monkeypatch, 2_048, INFINITY, refuses=True)
+    assert connection_room(2_560, 512) == 2_048 - FILES_ELSEWHERE
