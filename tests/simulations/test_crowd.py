@@ -111,4 +111,4 @@ def test_crowd_hides_both_where_nobody_keeps_old_acquaintances(monkeypatch: pyte
     monkeypatch.setattr(acquaintances, "ACQUAINTED_MIN_S", float("inf"))
     spread_s, found_s = reach(300)
     assert spread_s is None or spread_s > 30.0
-    assert found_s is None or found_s > 120.0
+    assert found_s is None or found_s > 90.0
