@@ -130,6 +130,9 @@ class Dispatcher:
         if context.silent:  # a peer that still pings has not received this node's leave
             own = context.membership.get(context.own_id)
             left = [] if own is None else [Claim(own.record)]
+            revocation = context.membership.revocations.get(context.own_id)
+            if revocation is not None and revocation.revoked:  # its issuer may have died before anybody else had it
+                left.append(Claim(revocation))
             self._gossip.send(now, sender, (ack,), self._updates.take_answers() + left, piggyback=False)
             return
         if member is None and (forgotten := context.membership.forgotten(sender)) is not None:

@@ -210,9 +210,10 @@ def test_revocation_wins_over_a_reinstatement_of_one_moment() -> None:
 # --- issuers ------------------------------------------------------------------------------------
 
 
-def test_revocation_whose_issuer_dies_at_once_reaches_all() -> None:
-    """A revocation whose issuer dies at once reaches all by way of the subject, whose sync has it."""
-    world, nodes = lan_cluster(5)
+@pytest.mark.parametrize("seed", range(1, 7))
+def test_revocation_whose_issuer_dies_at_once_reaches_all(seed: int) -> None:
+    """A revocation whose issuer dies at once reaches all by way of the subject, whose acks have it."""
+    world, nodes = lan_cluster(5, seed)
     issuer, subject, others = nodes[0], nodes[4], nodes[1:4]
     world.revoke(issuer, subject.id)
     world.crash(issuer)
@@ -248,13 +249,20 @@ def test_revocation_outlives_its_issuers_membership() -> None:
     assert world.run_until(lambda: is_out([*others, newcomer], subject), 5.0) is not None
 
 
-def test_two_members_that_revoke_each_other_are_both_revoked() -> None:
-    """Two members that revoke each other at one moment are both out."""
-    world, nodes = local_cluster(5)
-    one, other, rest = nodes[3], nodes[4], nodes[:3]
-    world.revoke(one, other.id)
-    world.revoke(other, one.id)
-    assert world.run_until(lambda: is_out(rest, one) and is_out(rest, other), 5.0) is not None
+def test_two_members_that_revoke_each_other_leave_one_view() -> None:
+    """Both are out for all; or one is a member for all, where the other's datagrams were dropped everywhere already."""
+    out_counts = set()
+    for seed in range(1, 9):
+        world, nodes = local_cluster(5, seed)
+        one, other, rest = nodes[3], nodes[4], nodes[:3]
+        world.revoke(one, other.id)
+        world.revoke(other, one.id)
+        world.run(5.0)
+        staying = [node for node in (one, other) if not is_out(rest, node)]
+        assert all_alive([*rest, *staying])
+        out_counts.add(2 - len(staying))
+    assert 2 in out_counts
+    assert 0 not in out_counts
 
 
 # --- partitions ---------------------------------------------------------------------------------
