@@ -10,6 +10,7 @@ import subprocess
 import sys
 import termios
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from select import select
 from time import monotonic
@@ -75,6 +76,11 @@ class Terminal:
         """End the command if it runs, and close the terminal."""
         if self.process.poll() is None:
             os.killpg(self.process.pid, number)
+        deadline = monotonic() + PATIENCE_S
+        with suppress(OSError):  # the other side of a terminal is closed
+            while self.process.poll() is None and monotonic() < deadline:
+                if select([self._output], [], [], 0.1)[0]:  # a command whose terminal is full waits, and does not end
+                    os.read(self._output, 65_536)
         self.process.wait(PATIENCE_S)
         os.close(self._output)
 
