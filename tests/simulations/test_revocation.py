@@ -250,7 +250,7 @@ def test_revocation_outlives_its_issuers_membership() -> None:
 
 
 def test_two_members_that_revoke_each_other_leave_one_view() -> None:
-    """Both are out for all; or one is a member for all, where the other's datagrams were dropped everywhere already."""
+    """Both are revoked for all; or one stays for all, where the datagrams of the other were dropped everywhere."""
     out_counts = set()
     for seed in range(1, 9):
         world, nodes = local_cluster(5, seed)
