@@ -145,7 +145,7 @@ class UpdateHandler:
         self._is_merging, self._has_newcomers = True, False
 
     def _end(self, now: float) -> None:
-        self._is_merging = False
+        self._is_merging, self._accused = False, frozenset()
         self._announce_unaccused(now)
         if self._has_newcomers:
             self._context.publish(now, MemberEvent.SEATS_CHANGED, self._context.own_id)

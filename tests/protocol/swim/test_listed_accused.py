@@ -138,3 +138,11 @@ def test_failed_holders_of_a_name_do_not_conflict_with_a_live_one() -> None:
         engine.membership.get(holder.id)
     ] * 2
     assert all(ChangeKind.CONFLICT not in kinds(advance(engine, 30.0), one.id) for one in former)
+
+
+def test_accusation_in_an_earlier_message_keeps_no_join_unannounced() -> None:
+    """A member whose accusation came when it was unknown is announced when its record comes alone, as in a join."""
+    engine = started(ME, None, PEER.record(5))
+    deliver_claim(engine, 0.0, PEER.accuse(SUBJECT.id, 5))
+    engine.updates.accept(0.0, SUBJECT.id, Claim(SUBJECT.record(5)))
+    assert kinds(engine.context.drain()) == [ChangeKind.JOIN]
