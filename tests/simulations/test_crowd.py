@@ -109,6 +109,6 @@ def test_silent_crowd_makes_nobody_doubt_itself() -> None:
 def test_crowd_hides_both_where_nobody_keeps_old_acquaintances(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without turns for old acquaintances a crowd hides both a change and a death."""
     monkeypatch.setattr(acquaintances, "ACQUAINTED_MIN_S", float("inf"))
-    spread_s, found_s = reach(300)
+    spread_s, found_s = reach(600)
     assert spread_s is None or spread_s > 30.0
-    assert found_s is None or found_s > 90.0
+    assert found_s is None or found_s > 120.0
