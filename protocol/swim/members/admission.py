@@ -78,9 +78,9 @@ class Admission:
         if len(self._recent) > RECENT_MAX:
             self._recent.popitem(last=False)
 
-    def note_among_others(self, since: float) -> None:
-        """Remember that this node has been among other members since a time, at the latest."""
-        self._member_since = min(self._member_since, since)
+    def note_among_others(self, now: float) -> None:
+        """Remember that this node is among other members; the first such time counts."""
+        self._member_since = min(self._member_since, now)
 
     def note_restarted(self) -> None:
         """Remember that this node was a member when it last ran."""
