@@ -12,6 +12,7 @@ from shoal.protocol.swim.effects import (
     Expelled,
     JoinEnded,
     RevocationTaken,
+    Send,
     SteppedDown,
     TwinFound,
 )
@@ -68,6 +69,8 @@ class Recorder:
     def see_step(self, step: Step) -> None:
         """Write down changes, and now and then how large the views are."""
         for effect in step.effects:
+            if isinstance(effect, Send):  # by far the most frequent
+                continue
             if isinstance(effect, Changed):
                 self._see_change(step, effect)
             elif isinstance(effect, Dial):

@@ -35,6 +35,15 @@ QUESTIONS = frozenset((Ping, PingReq, RecordReq, ShowKeys, TwinPing))
 """What one packet may hold one of."""
 
 
+def with_one_question(messages: tuple[Message, ...]) -> list[Message]:
+    """Return a packet's messages in order, without the questions behind the first.
+
+    No honest packet has two; 64 would send 64 answers to whatever address its sender's record names.
+    """
+    first = next((place for place, message in enumerate(messages) if type(message) in QUESTIONS), None)
+    return [message for place, message in enumerate(messages) if place == first or type(message) not in QUESTIONS]
+
+
 class Dispatcher:
     """Routes each message of a datagram to its component, and answers pings."""
 
@@ -63,16 +72,6 @@ class Dispatcher:
         self._seat_conflict = seat_conflict
         self._datagram_check = datagram_check
         self._keys = keys
-
-    def handle_all(self, now: float, sender: MemberId, messages: tuple[Message, ...]) -> None:
-        """Handle the messages of one packet; of its questions the first alone."""
-        asked = False
-        for message in messages:
-            if type(message) in QUESTIONS:
-                if asked:  # no honest packet has two; 64 would send 64 answers to whatever address its record names
-                    continue
-                asked = True
-            self.handle(now, sender, message)
 
     def handle(self, now: float, sender: MemberId, message: Message) -> None:  # noqa: PLR0912  # one for each kind
         """Handle one message of an authenticated sender."""

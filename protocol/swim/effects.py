@@ -96,7 +96,7 @@ class PersistPresence:
     left: bool
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class Contact:
     """A peer as the address book keeps it, longer than the list does."""
 
@@ -114,7 +114,7 @@ class Contact:
         return cls(record.id, record.public_key, record.name, record.address, record.incarnation, member_s)
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class PersistContact:
     """Store a contact, replacing an older one of the same id."""
 
@@ -144,7 +144,7 @@ class RevocationDropped:
     id: MemberId
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class FactTaken:
     """Store or publish a member's new fact; without `fact`, the member is gone with all its facts."""
 
@@ -185,7 +185,7 @@ class ChangeKind(Enum):
     CONFLICT = "member-conflict"
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class Change:
     """What an accepted statement, or a timer, did to the list."""
 
@@ -200,7 +200,7 @@ class Change:
     evidence: Evidence | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class Changed:
     """Publish a change of the member list."""
 

@@ -21,7 +21,7 @@ from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober, SettleProbe
 from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
-from shoal.protocol.swim.dispatch import Dispatcher
+from shoal.protocol.swim.dispatch import Dispatcher, with_one_question
 from shoal.protocol.swim.effects import ChangeKind, Contact, Effect, PersistPresence, StreamClose
 from shoal.protocol.swim.facts.coordinate_tracker import CoordinateTracker
 from shoal.protocol.swim.facts.publisher import FactPublisher
@@ -374,7 +374,8 @@ class Engine:
         self._observe(now)
         if packet.claims:
             self.updates.accept_gossip(now, sender, packet.claims)
-        self.dispatcher.handle_all(now, sender, packet.messages)
+        for message in with_one_question(packet.messages) if len(packet.messages) > 1 else packet.messages:
+            self.dispatcher.handle(now, sender, message)
         if answers := self.updates.take_answers():
             self.gossip.send(now, sender, (), answers, piggyback=False)
         return context.drain()

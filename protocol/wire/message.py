@@ -46,7 +46,7 @@ class Ack:
     view_hash: int | None
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class PingReq:
     """Ping `target` for the sender, which waits `budget_ms` more: a nack must arrive before that."""
 
@@ -63,7 +63,7 @@ class RecordReq:
     incarnation: int
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class Nack:
     """I, the relay, am alive, but your target did not answer me."""
 
@@ -108,7 +108,7 @@ class KeysShown:
     view_hash: int
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class Claim:
     """A verified statement as a relay passes it on, with the age of what it states.
 
@@ -210,7 +210,7 @@ class Topic(IntEnum):
 SyncKey = tuple[Topic, MemberId]
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class Summary:
     """One line of a sync's listing."""
 

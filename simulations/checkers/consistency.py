@@ -146,13 +146,14 @@ class PartsAgree(Checker):
 
 def _live(node: Node, members: list[Member]) -> str:
     membership, own = node.engine.membership, node.engine.context.own_id
-    live = {member.entry.record.id for member in members if member.is_live}
+    statuses = {member.entry.record.id: member.status for member in members}
+    live = {id for id, status in statuses.items() if status is Status.ALIVE or status is Status.SUSPECT}
     if set(membership.live_ids()) != live or membership.live_count != len(live):
         return f"the live list has {membership.live_count}, and {len(live)} are alive or suspect"
-    gone = {member.id for member in members if not member.is_live and member.id != own}
+    gone = statuses.keys() - live - {own}
     if set(membership._gone) != gone:
         return f"the list of the gone has {len(membership._gone)}, and {len(gone)} are failed or left"
-    failed = {member.id for member in members if member.status is Status.FAILED and member.id != own}
+    failed = {id for id in gone if statuses[id] is Status.FAILED}
     if membership._failed != failed:
         return f"{len(membership._failed)} are counted as failed, and {len(failed)} are"
     return ""

@@ -1,17 +1,17 @@
 """What each engine's list held after its last step, kept once for all checkers."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.member import NEVER, Member
 from shoal.protocol.swim.members.merge import MemberState
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.message import light_value
 from shoal.protocol.wire.statement import Record
 from shoal.simulations.world import Node
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class HeldState:
     """One row, as it was at one moment."""
 
@@ -41,7 +41,7 @@ class HeldState:
         return f"{self.status.value} at {self.incarnation}"
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class Transition:
     """A row's change: its record, what stands against it, or the verdict. None is not being on the list."""
 

@@ -75,9 +75,12 @@ class Watch:
         node, hooks = step.node, self._hooks
         if self._is_attacker(node):
             return
-        changes = [effect.change for effect in step.effects if type(effect) is Changed]
-        if any(type(effect) is OthersDropped for effect in step.effects):
-            self._shadow.drop_others(node)
+        changes = []
+        for effect in step.effects:
+            if type(effect) is Changed:
+                changes.append(effect.change)
+            elif type(effect) is OthersDropped:
+                self._shadow.drop_others(node)
         touched = _touched_by(step, changes) if changes or step.claims else (node.id,)
         transitions = self._shadow.compare(node, touched)
         record = node.engine.local.record

@@ -6,6 +6,7 @@ from enum import Enum
 
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.message import light_value
 
 LISTED_ACCUSED = "it was accused already when this node met it"
 GONE = "its port refuses connections: the process is gone"
@@ -57,7 +58,7 @@ def is_gone(paths: tuple[PathTried, ...]) -> bool:
     )
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class Evidence:
     """One change, and what led to it."""
 

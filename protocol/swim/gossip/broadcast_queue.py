@@ -5,6 +5,7 @@ member replaces older.
 """
 
 from collections.abc import Iterator
+from itertools import chain
 from math import ceil, log10
 
 from shoal.protocol.ulid import MemberId
@@ -40,18 +41,18 @@ def retransmit_limit(mult: int, member_count: int) -> int:
 
 def _key_of(statement: Statement) -> BroadcastKey:
     match statement:
-        case KeyChange():
-            return (None, KEYS_KIND, MemberId(bytes((statement.step,)) + statement.key_id))
-        case Fact():
-            return (None, 6, fact_id(statement.owner, statement.key))
-        case Revocation():  # not about a membership: no record of its subject's replaces it
-            return (None, 5, statement.subject)
         case Record():
             return (statement.id, 1, None)
         case Accusation():
             return (statement.subject, 2, statement.accuser)
         case Eviction():
             return (statement.subject, 3, None)
+        case KeyChange():
+            return (None, KEYS_KIND, MemberId(bytes((statement.step,)) + statement.key_id))
+        case Revocation():  # not about a membership: no record of its subject's replaces it
+            return (None, 5, statement.subject)
+        case Fact():
+            return (None, 6, fact_id(statement.owner, statement.key))
 
 
 class BroadcastQueue:
@@ -123,8 +124,7 @@ class BroadcastQueue:
         return claims
 
     def _fewest_first(self) -> Iterator[tuple[BroadcastKey, tuple[Claim, int]]]:
-        for group in self._classes:
-            yield from group.items()
+        return chain.from_iterable(map(dict.items, self._classes))
 
     def _put(self, key: BroadcastKey, broadcast: Claim, size: int) -> None:
         self._remove(key)

@@ -5,7 +5,6 @@ It decides whether a claim is news; what follows from news (timers, broadcasts, 
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from enum import Enum, auto
 from random import Random
 
@@ -25,7 +24,7 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.key_change import KeyChange
-from shoal.protocol.wire.message import Claim
+from shoal.protocol.wire.message import Claim, light_value
 from shoal.protocol.wire.statement import Record, Revocation, statement_subject
 
 FORGOTTEN_MAX = 4_096
@@ -51,7 +50,7 @@ class MergeOutcome(Enum):
     """The rules of admission keep the subject out."""
 
 
-@dataclass(frozen=True, slots=True)
+@light_value
 class MergeResult:
     """What became of one claim: the member (None if not on the list) and what it was before."""
 

@@ -136,6 +136,8 @@ class ViewHash:
         )
 
     def _refresh(self) -> None:
+        if self._digest:
+            return
         if self._changed:
             digests = list(self._digests)
             for bucket in self._changed:
