@@ -66,12 +66,13 @@ def build_http_app(
 ) -> QuartTrio:
     """Build the app of --http: the Nomad dialect, the Peers API and the native routes.
 
-    Several listeners of one node may share a `counter`, whose counts are part of `/metrics`.
+    Several listeners of one node may share a `counter`, whose counts are part of `/metrics`; their reads then share
+    one pace.
     """
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
     app = _bare_app()
-    fast_path = FastPath(app.url_map.converters)
+    fast_path = FastPath(app.url_map.converters, counter.reads)
     add_nomad_routes(app, view, Access(view, nomad_token, settings.acl, NOMAD_WORDING), counter, fast_path)
     add_peer_routes(app, view, Access(view, bearer_token, settings.acl, NATIVE_WORDING), fast_path)
     add_native_routes(app, view, Access(view, nomad_token, settings.acl, NATIVE_WORDING), counter, fast_path)
@@ -92,7 +93,7 @@ def build_consul_app(
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
     app = _bare_app()
-    fast_path = FastPath(app.url_map.converters)
+    fast_path = FastPath(app.url_map.converters, counter.reads)
     add_consul_routes(app, view, Access(view, consul_token, settings.acl, CONSUL_WORDING), counter, fast_path)
     add_native_routes(app, view, Access(view, consul_header_token, settings.acl, NATIVE_WORDING), counter, fast_path)
     add_ui_routes(app, fast_path)

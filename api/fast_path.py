@@ -14,17 +14,24 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMappi
 from functools import wraps
 from typing import Any, Final, NamedTuple
 
+import trio
 from quart import Response, request
 from quart_trio import QuartTrio
 from werkzeug.datastructures import Headers
 from werkzeug.routing import BaseConverter
 
 from shoal.api.query import Query
+from shoal.api.read_pace import ReadPace
 from shoal.api.responses import RawResponse
 
 GET: Final = ("GET",)
 GET_HEAD: Final = ("GET", "HEAD")
 """The server omits the body of the answer to a HEAD."""
+
+SLOT: Final = "shoal.slot"
+"""Key of an ASGI scope: the request's `api.middleware.ConcurrencySlot`."""
+UNPACED: Final = ("/livez", "/readyz")
+"""They cost nothing, and a supervisor ends a node that answers them late."""
 
 TokenReader = Callable[[Headers, bytes], str]
 """Returns the token in a request's headers or in its query, as bytes; empty: none."""
@@ -120,9 +127,10 @@ class _Prefix(NamedTuple):
 class FastPath:
     """The reads of one listener, by path."""
 
-    def __init__(self, converters: Mapping[str, type[BaseConverter]]) -> None:
+    def __init__(self, converters: Mapping[str, type[BaseConverter]], pace: ReadPace) -> None:
         """`converters` are Quart's, by the names that its rules use."""
         self._converters = converters
+        self._pace = pace
         self._reads: dict[tuple[str, str], Read] = {}
         self._prefixes: dict[tuple[str, str], _Prefix] = {}
         self._depths: list[int] = []
@@ -143,12 +151,27 @@ class FastPath:
         async def handler(**parameters: str) -> Response:
             current = current_request()
             while True:
+                if rule not in UNPACED:
+                    await self._rest(current)
                 try:
-                    return read(current, *parameters.values()).as_quart()
+                    return self._timed(trio.current_time(), read, current, *parameters.values()).as_quart()
                 except MustWait as pending:
                     await pending.wait()
 
         return handler
+
+    async def _rest(self, request: RawRequest) -> None:
+        """Wait until a read may begin, without a slot among the requests in service."""
+        while not self._pace.allows(trio.current_time()):
+            request.scope[SLOT].release()
+            await self._pace.wait()
+            await request.scope[SLOT].acquire()
+
+    def _timed(self, began: float, read: Read, request: RawRequest, *parameters: str) -> RawResponse:
+        try:
+            return read(request, *parameters)
+        finally:
+            self._pace.note(began, trio.current_time())
 
     def _add(self, rule: str, method: str, read: Read) -> None:
         parameter = _PARAMETER.search(rule)
@@ -163,11 +186,14 @@ class FastPath:
     def answer(self, request: RawRequest) -> RawResponse | None:
         """Answer a request; None: Quart is to answer, as the path is not here, or there is a refusal or a wait."""
         method, path = request.scope["method"], request.scope["path"]
+        now = trio.current_time()
+        if not self._pace.allows(now) and path not in UNPACED:
+            return None
         read = self._reads.get((method, path))
         try:
             if read is not None:
                 request.rule = path
-                return read(request)
+                return self._timed(now, read, request)
             for depth in self._depths:
                 parts = path.split("/", depth)
                 if len(parts) <= depth:
@@ -176,7 +202,7 @@ class FastPath:
                 found = self._prefixes.get((method, path[: len(path) - len(rest)]))
                 if found is not None and found.takes(rest):
                     request.rule = found.rule
-                    return found.read(request, rest)
+                    return self._timed(now, found.read, request, rest)
         except Exception:  # Quart's route fails in the same way, words the refusal, and logs an internal error
             return None
         return None

@@ -7,7 +7,7 @@ A layer below Quart, because Quart's own hooks cost more than all of this.
    failure detector. A complete answer releases its slot before it is sent, so a client that does not read holds
    none; a stream of events releases it once its answer has begun; a request that waits for a change releases it
    meanwhile (`ConcurrencySlot`).
-3. Reads are answered here (`api.fast_path`), the rest by Quart.
+3. Reads are answered here (`api.fast_path`), the rest by Quart; so are reads that have to rest (`api.read_pace`).
 """
 
 from collections import Counter
@@ -18,7 +18,8 @@ from typing import Any, Final
 
 import trio
 
-from shoal.api.fast_path import FastPath, RawRequest
+from shoal.api.fast_path import SLOT, FastPath, RawRequest
+from shoal.api.read_pace import ReadPace
 from shoal.api.responses import NOSNIFF, Problem, RawResponse, refusal_bytes
 from shoal.api.validator import Receive, RequestRefusal, RequestValidator, Scope, hand_out, read_body
 from shoal.protocol.distribution import Distribution
@@ -50,9 +51,6 @@ ON_END: Final = "shoal.on_end"
 RULE: Final = "shoal.rule"
 """Key of an ASGI scope: the route that takes the request, as it is written in the code."""
 
-SLOT: Final = "shoal.slot"
-"""Key of an ASGI scope: the request's `ConcurrencySlot`."""
-
 CLOSING: Final = "shoal.closing"
 """Key of an ASGI scope's `state`: a trio.Event that is set when the server is about to stop, for streams."""
 
@@ -64,7 +62,7 @@ The server cancels them when it is about to stop. A task for each that waits for
 
 
 class RequestCounter:
-    """What the listeners of one node count, for its metrics."""
+    """What the listeners of one node count, for its metrics and for the pace of its reads."""
 
     def __init__(self) -> None:
         self.times: dict[tuple[str, int], Distribution] = {}
@@ -73,6 +71,7 @@ class RequestCounter:
         """Requests that wait for a change."""
         self.streams = 0
         """Clients that follow the events."""
+        self.reads = ReadPace()
 
     def by_status(self) -> Counter[int]:
         """Return how many answers there were of each status."""
@@ -148,7 +147,7 @@ class Middleware:
         """Wrap `app`, and answer here what `fast_path` can."""
         self._app = app
         self._validator = validator
-        self._fast_path = fast_path or FastPath({})
+        self._fast_path = fast_path or FastPath({}, counter.reads)
         self._counter = counter
         self._slots = trio.Semaphore(SERVICE_MAX, max_value=SERVICE_MAX)
         self._aside = trio.Semaphore(ASIDE_MAX, max_value=ASIDE_MAX)

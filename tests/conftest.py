@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from shoal.api import read_pace
 from shoal.node.process.repeat_limit import REPEATS
 from tests.effort import examples
 
@@ -83,6 +84,15 @@ def _log_as_found() -> Iterator[None]:
     logger.handlers[:], logger.propagate = handlers, propagate
     logger.setLevel(level)
     REPEATS.forget()  # else a test would not see a warning that the one before it logged
+
+
+@pytest.fixture(autouse=True)
+def _reads_without_rest(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let no read in this process rest: which way a request takes would depend on the machine's load.
+
+    tests/api/test_read_pace.py has the pace under a clock of its own; agents keep theirs.
+    """
+    monkeypatch.setattr(read_pace, "BURST_S", float("inf"))
 
 
 @pytest.fixture(autouse=True)

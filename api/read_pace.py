@@ -1,0 +1,40 @@
+"""The share of the node's time that reads may take: half, so that members are answered between two slow answers.
+
+An answer is built in one turn, and Trio runs all tasks that are ready before it reads a socket again. So 64 requests
+for different large lists, or as many blocking queries that one change wakes, kept a node from its members for 64 builds
+in a row: they held it failed. Now reads rest as long as they took, and those that come meanwhile stand in line.
+"""
+
+from typing import Final
+
+import trio
+
+BURST_S: Final = 0.05
+"""Seconds of reads in a row without a rest: half of what one turn may take. Small answers never add up to it, for
+sending one takes longer than making it."""
+REST_MAX_S: Final = 2.0
+"""As long as the largest answer takes. A process that was paused amid a read does not rest for its whole pause."""
+
+
+class ReadPace:
+    """The time that the reads of one node's listeners have taken lately. Times are seconds of Trio's clock."""
+
+    def __init__(self) -> None:
+        self._rested_at = float("-inf")
+        """When all reads so far will have had their rest."""
+        self._line = trio.StrictFIFOLock()
+
+    def allows(self, now: float) -> bool:
+        """Return whether a read may begin."""
+        return now >= self._rested_at - BURST_S
+
+    def note(self, began: float, ended: float) -> None:
+        """Count a read, whether it answered or raised."""
+        rest_s = max(0.0, self._rested_at - began) + ended - began
+        self._rested_at = ended + min(rest_s, REST_MAX_S)
+
+    async def wait(self) -> None:
+        """Wait in line until a read may begin; the caller begins it before its next checkpoint."""
+        async with self._line:
+            while not self.allows(trio.current_time()):  # noqa: ASYNC110  # a read that came in between moves the end
+                await trio.sleep_until(self._rested_at)

@@ -1,0 +1,152 @@
+"""Members are answered between two slow answers, however many are asked for at once."""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import Any
+
+import pytest
+import trio
+from trio.testing import MockClock, wait_all_tasks_blocked
+
+from shoal.api.app import build_consul_app, build_http_app
+from shoal.api.middleware import SERVICE_MAX, RequestCounter
+from shoal.api.read_pace import BURST_S, REST_MAX_S, ReadPace
+from shoal.api.view.catalog import CatalogNode, TopicWatch
+from shoal.protocol.catalog.listed import Indexed
+from shoal.protocol.catalog.service import Service
+from tests.api.fake_view import FakeView
+from tests.api.http_client import ADMIN, HttpResponse, fetch_app
+from tests.node.agent.catalog_harness import CatalogHarness
+
+CLIENTS = SERVICE_MAX + 16
+"""More than are served at once."""
+TICK_S = 0.005
+ROUTES = ((True, "health/service"), (False, "service"), (True, "catalog/service"), (False, "cluster/services"))
+"""Of both listeners: whether it is Consul's, and the path before a service's name."""
+
+
+@pytest.fixture(autouse=True)
+def _reads_without_rest() -> None:
+    """Keep the pace that tests/conftest.py takes away."""
+
+
+@dataclass
+class SlowNode:
+    """Both listeners of a node whose every list of instances takes `build_s`."""
+
+    clock: MockClock
+    build_s: float
+    harness: CatalogHarness = field(default_factory=CatalogHarness)
+    built: list[str] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        view: Any = FakeView(1)
+        view.catalog, self._instances = self.harness.view, self.harness.view.instances
+        view.catalog.instances = self._slow_instances
+        counter = RequestCounter()
+        self._apps = build_http_app(view, None, counter), build_consul_app(view, None, counter)
+
+    def _slow_instances(self, name: str) -> Sequence[tuple[CatalogNode, Indexed[Service]]]:
+        self.built.append(name)
+        self.clock.jump(self.build_s)
+        return self._instances(name)
+
+    async def get(self, path: str, *, is_consul: bool = True) -> HttpResponse:
+        """Send one request."""
+        return await fetch_app(self._apps[is_consul], "GET", path, ADMIN)
+
+    async def change(self) -> HttpResponse:
+        """Send a request that changes something."""
+        return await fetch_app(self._apps[False], "PUT", "/v1/cluster/tags", ADMIN, b'{"set": {"a": "b"}}')
+
+    async def read_service(self, client: int, *, blocks: bool = False) -> None:
+        """Read the service of one client; with `blocks` after its next change."""
+        is_consul, path = ROUTES[client % len(ROUTES)]
+        index = self.harness.view.index(TopicWatch("service", f"s{client}")) if blocks else 0
+        assert (await self.get(f"/v1/{path}/s{client}?index={index}", is_consul=is_consul)).status == 200
+
+
+@asynccontextmanager
+async def ticking() -> AsyncIterator[list[float]]:
+    """Yield the times at which a task runs that sleeps in between, as the engine's does."""
+    ticks = [trio.current_time()]
+
+    async def tick() -> None:
+        while True:
+            await trio.sleep(TICK_S)
+            ticks.append(trio.current_time())
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(tick)
+        yield ticks
+        ticks.append(trio.current_time())
+        nursery.cancel_scope.cancel()
+
+
+async def longest_gap_s(node: SlowNode, *, blocks: bool) -> float:
+    """Return for how long the node did nothing but read, when all clients ask, or are woken, at one moment."""
+    async with ticking() as ticks, trio.open_nursery() as clients:
+        for client in range(CLIENTS):
+            clients.start_soon(lambda client=client: node.read_service(client, blocks=blocks))
+        if blocks:
+            await wait_all_tasks_blocked()
+            assert not node.built
+            for client in range(CLIENTS):
+                node.harness.put_service(0, str(client), f"s{client}")
+    assert len(node.built) == CLIENTS
+    return max(later - earlier for earlier, later in pairwise(ticks))
+
+
+@pytest.mark.parametrize("blocks", [False, True])
+@pytest.mark.parametrize("build_s", [0.02, 0.3])
+async def test_members_are_answered_between_two_slow_answers(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, build_s: float, blocks: bool
+) -> None:
+    """Without the pace dozens are built in a row."""
+    assert await longest_gap_s(SlowNode(autojump_clock, build_s), blocks=blocks) <= BURST_S + build_s + 2 * TICK_S
+    monkeypatch.setattr(ReadPace, "allows", lambda pace, now: True)
+    assert await longest_gap_s(SlowNode(autojump_clock, build_s), blocks=blocks) >= 20 * build_s
+
+
+async def test_slow_reads_take_half_of_the_time_and_come_in_order(autojump_clock: MockClock) -> None:
+    """Eight of a second each have seven rests between them."""
+    node, began = SlowNode(autojump_clock, 1.0), trio.current_time()
+    async with trio.open_nursery() as clients:
+        for client in range(8):
+            clients.start_soon(node.read_service, client)
+            await wait_all_tasks_blocked()
+    assert node.built == [f"s{client}" for client in range(8)]
+    assert trio.current_time() - began == 15
+
+
+async def test_probes_and_changes_do_not_wait_behind_slow_reads(autojump_clock: MockClock) -> None:
+    """Reads that rest hold no slot, and /livez and /readyz do not rest."""
+    node = SlowNode(autojump_clock, 1.0)
+    async with trio.open_nursery() as clients:
+        for client in range(CLIENTS):
+            clients.start_soon(node.read_service, client)
+        await wait_all_tasks_blocked()
+        began = trio.current_time()
+        assert [(await node.get(path)).status for path in ("/livez", "/readyz")] == [200, 200]
+        assert (await node.change()).status == 200
+        assert (trio.current_time(), len(node.built)) == (began, 1)
+
+
+async def test_pause_amid_a_read_is_followed_by_a_short_rest(autojump_clock: MockClock) -> None:
+    """A process that was stopped for an hour does not rest for another."""
+    node = SlowNode(autojump_clock, 3_600.0)
+    await node.read_service(0)
+    began = trio.current_time()
+    assert (await node.get("/v1/catalog/datacenters")).status == 200
+    assert trio.current_time() - began == REST_MAX_S
+
+
+def test_small_reads_never_rest() -> None:
+    """Each takes as long as the rest of its request."""
+    pace = ReadPace()
+    for number in range(10_000):
+        began = number * 0.002
+        assert pace.allows(began)
+        pace.note(began, began + 0.001)
