@@ -2,7 +2,8 @@
 
 Reading order: `trial` (one run, and its result even where it raises), `pool` (who computes trials, and how results are
 put in order), `process_pool` (worker processes of this machine), `dask_pool` (many machines), `tally` (sums over
-results) and `campaign`, which joins them. Results do not depend on who computed them.
+results) and `campaign`, which joins them. `result_file` reads what it wrote. Results do not depend on who computed
+them.
 """
 
 from shoal.simulations.campaign.campaign import Campaign, open_pool

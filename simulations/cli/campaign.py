@@ -12,6 +12,7 @@ from rich.progress import MofNCompleteColumn, TextColumn
 from shoal.node.cli.output import format_duration, print_table, print_text
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.campaign import Campaign, ScenarioTally, Tally, open_pool
+from shoal.simulations.campaign.result_file import iterate_results
 from shoal.simulations.cli.arguments import check_nodes, choose_scenarios, parse_seeds, scenarios_option
 from shoal.simulations.cli.printing import print_object, violation_line
 from shoal.simulations.cli.root import EXIT_INTERRUPTED, EXIT_VIOLATED
@@ -113,8 +114,6 @@ def _take_done(campaign: Campaign, tally: Tally, file: Path) -> int:
     Raises:
         InvalidRequest: the file is of another campaign, or cannot be read or written.
     """
-    from shoal.simulations.report import iterate_results
-
     try:
         if not file.exists():
             return 0

@@ -9,6 +9,7 @@ from rich.progress import MofNCompleteColumn
 
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.campaign import Campaign, Tally, open_pool
+from shoal.simulations.campaign.result_file import read_results
 from shoal.simulations.cli.arguments import choose_scenarios, parse_seeds, scenarios_option
 from shoal.simulations.machine import core_count, this_machine
 from shoal.simulations.pool import progress
@@ -47,7 +48,7 @@ def command(
       python -m simulations campaign --seeds 1..100 --out results.jsonl
       python -m simulations report --in results.jsonl
     """
-    from shoal.simulations.report import read_results, write_report
+    from shoal.simulations.report import write_report
 
     words = ["report", *(["--scenarios", names] if names else [])]
     scenarios = choose_scenarios(names)

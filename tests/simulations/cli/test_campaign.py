@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from shoal.simulations.campaign import Trial, run_trial
+from shoal.simulations.campaign.result_file import read_results
 from shoal.simulations.machine import this_machine
 from shoal.simulations.plan import decode_plan
-from shoal.simulations.report import read_results
 from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.cli.invocation import break_engine, invoke
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from shoal.protocol.error import InvalidRequest
-from shoal.simulations.report import read_results
+from shoal.simulations.campaign.result_file import read_results
 from tests.simulations.report.invented import invent_campaign, invent_result
 
 
