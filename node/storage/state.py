@@ -331,7 +331,11 @@ async def _open_keyring(config: Config, store: Store, given: Keyring | None) -> 
             f"{config.data_dir} belongs to cluster {format_ulid(held.cluster_id)}, and {config.key_file} is the key "
             f"file of {format_ulid(given.cluster_id)}: give this node its own key file, or another --data-dir"
         )
-    return held, held.merge(given) or is_older
+    is_changed = held.merge(given)
+    if given.primary not in held.key_ids:
+        stale, own = given.primary.hex(), held.primary.hex()
+        _log.info("the key in use in %s (%s) is older than this node's (%s): ignored", config.key_file, stale, own)
+    return held, is_changed or is_older
 
 
 async def _drop_cluster(store: Store, given: Keyring, given_file: Path | None) -> None:

@@ -21,7 +21,7 @@ from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, 
 from shoal.protocol.swim.own_record import RESERVE_STEP
 from shoal.protocol.ulid import MemberId
 from tests.node.token_fixture import refuse_commit
-from tests.protocol.security.sample import add_key
+from tests.protocol.security.sample import add_key, retire_key, use_key
 
 
 def _contact(number: int, incarnation: int = 1) -> Contact:
@@ -130,6 +130,25 @@ async def test_flush_does_not_wait_for_the_next_repetition(
             with pytest.raises(StoreError, match="the disk is full"):
                 await state.flush()
     nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("is_stale", [False, True])
+async def test_stale_key_file_is_named_in_the_log(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, is_stale: bool
+) -> None:
+    """An operator who expects the file to take effect reads why it does not."""
+    key_file = tmp_path / "cluster.key"
+    write_key_file(key_file)
+    state = await _opened(tmp_path / "d", key_file=key_file)
+    former = state.keyring.primary
+    if is_stale:
+        use_key(state.keyring, add_key(state.keyring, bytes(range(32)), 1_900_000_000_000), 1_900_000_000_001)
+        retire_key(state.keyring, former, 1_900_000_000_002)
+    state.put_keyring(state.keyring)
+    await state.aclose()
+    with caplog.at_level(logging.INFO, "shoal"):
+        await (await _opened(tmp_path / "d", key_file=key_file)).aclose()
+    assert (f"{key_file} ({former.hex()}) is older than this node's" in caplog.text) == is_stale
 
 
 async def test_key_file_brings_its_keys_and_cluster(tmp_path: Path) -> None:
