@@ -355,7 +355,9 @@ class Catalog:
         facts = self._nodes.setdefault(id, NodeFacts(create_index=newest, modify_index=newest))
         match key.part:
             case Part.NODE:
-                self._show_external_node(id, facts, _read(body, ExternalNode.decode))
+                node = _read(body, ExternalNode.decode)
+                is_named_so = node is not None and fold_name(node.name) == key.node
+                self._show_external_node(id, facts, node if is_named_so else None)
             case Part.SERVICE:
                 self._put_service(id, facts, key.id, _read(body, partial(Service.decode, key.id)))
             case Part.CHECK:

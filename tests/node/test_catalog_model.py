@@ -161,6 +161,15 @@ def test_catalog_shows_what_the_engine_holds(monkeypatch: pytest.MonkeyPatch, se
             node.perform(node.engine.join(node.now, HOME)[1])
 
 
+@pytest.mark.parametrize(("name", "is_shown"), [("x", True), ("X", True), ("y", False), ("xx", False)])
+def test_external_node_is_shown_under_the_name_in_its_key_alone(name: str, is_shown: bool) -> None:
+    """Else a member could list two nodes of one name, one of which nobody finds or deregisters by it."""
+    node, key = FedNode(), ExternalKey("x", Part.NODE).encode()
+    for version, one in enumerate(("x", name), 1):
+        node.receive(sign_fact(PEER, key, version, ExternalEntry(version, ExternalNode(one, "host").encode()).encode()))
+    assert [one.name for one in node.catalog.external_nodes().values()] == [name] * is_shown
+
+
 def _offers(who: Author, numbers: range) -> list[Statement]:
     return [sign_fact(who, service_key(str(n)), 1 + n, Service(str(n), "web").encode()) for n in numbers]
 
