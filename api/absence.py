@@ -110,6 +110,9 @@ ABSENT: Final = {
 }
 """Parts of Consul and Nomad that Shoal does not have, by prefix, with what there is instead."""
 
+DEPTH_MAX: Final = 12
+"""Segments of a path that are searched for: twice as many as any route has."""
+
 
 class Absence:
     """The sentences for unknown paths on one listener."""
@@ -137,7 +140,7 @@ class Absence:
 
     def _list_names(self, path: str) -> str:
         """Return the names under the nearest parent that exists."""
-        parent = path.rpartition("/")[0]
+        parent = _shorten(path).rpartition("/")[0]
         while parent and not (names := self._names_under(parent)):
             parent = parent.rpartition("/")[0]
         if not parent:
@@ -149,9 +152,14 @@ class Absence:
         return sorted({path[len(start) :].partition("/")[0] for path in self._paths if path.startswith(start)})
 
 
+def _shorten(path: str) -> str:
+    """Return a path's first segments: each further one would cost a search, and find nothing."""
+    return "/".join(path.split("/", DEPTH_MAX + 1)[: DEPTH_MAX + 1])
+
+
 def _find(table: dict[str, str], path: str) -> str:
     """Return the entry of the longest prefix that ends at a slash; empty: there is none."""
-    prefix = path.rstrip("/")
+    prefix = _shorten(path).rstrip("/")
     while prefix:
         if prefix in table:
             return table[prefix]

@@ -23,6 +23,7 @@ from werkzeug.routing import BaseConverter
 from shoal.api.query import Query
 from shoal.api.read_pace import ReadPace
 from shoal.api.responses import RawResponse
+from shoal.turns import take_turn
 
 GET: Final = ("GET",)
 GET_HEAD: Final = ("GET", "HEAD")
@@ -30,7 +31,7 @@ GET_HEAD: Final = ("GET", "HEAD")
 
 SLOT: Final = "shoal.slot"
 """Key of an ASGI scope: the request's `api.middleware.ConcurrencySlot`."""
-UNPACED: Final = ("/livez", "/readyz")
+UNPACED: Final = ("/livez", "/readyz", "/v1/agent/health")
 """They cost nothing, and a supervisor ends a node that answers them late."""
 
 TokenReader = Callable[[Headers, bytes], str]
@@ -162,10 +163,12 @@ class FastPath:
 
     async def _rest(self, request: RawRequest) -> None:
         """Wait until a read may begin, without a slot among the requests in service."""
-        while not self._pace.allows(trio.current_time()):
+        await take_turn()
+        if not self._pace.allows(trio.current_time()):
             request.scope[SLOT].release()
             await self._pace.wait()
             await request.scope[SLOT].acquire()
+            await take_turn()
 
     def _timed(self, began: float, read: Read, request: RawRequest, *parameters: str) -> RawResponse:
         try:

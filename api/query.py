@@ -1,11 +1,11 @@
-"""Query parameters, read as Go's servers read them.
+"""Query parameters, read as Go's servers read them; and the bytes of a body.
 
 Text for people (a note, a reason) may have any bytes; all else must be UTF-8 and well escaped where it is read.
 """
 
 import re
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, cast
 from urllib.parse import unquote_to_bytes
 
 from quart import request
@@ -14,6 +14,7 @@ from shoal.api.responses import quote_input
 from shoal.protocol.catalog.duration import parse_duration
 from shoal.protocol.catalog.text import is_unicode, replace_surrogates
 from shoal.protocol.error import InvalidRequest
+from shoal.turns import take_turn
 
 PARAMETER_COUNT_MAX: Final = 256
 """More than a join through 64 addresses with every option needs."""
@@ -177,3 +178,10 @@ def current_query() -> Query:
         InvalidRequest: as `Query.parse`.
     """
     return Query.parse(request.scope["query_string"])
+
+
+async def current_body() -> bytes:
+    """Return the body of Quart's current request, when it is its turn to be decoded."""
+    body = cast(bytes, await request.get_data(as_text=False))
+    await take_turn()
+    return body

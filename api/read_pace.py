@@ -34,7 +34,6 @@ class ReadPace:
         self._rested_at = ended + min(rest_s, REST_MAX_S)
 
     async def wait(self) -> None:
-        """Wait in line until a read may begin; the caller begins it before its next checkpoint."""
+        """Wait in line for one rest; the read then begins whether or not a newcomer's was quicker, and none starves."""
         async with self._line:
-            while not self.allows(trio.current_time()):  # noqa: ASYNC110  # a read that came in between moves the end
-                await trio.sleep_until(self._rested_at)
+            await trio.sleep_until(self._rested_at - BURST_S)

@@ -63,6 +63,8 @@ class PathCleaner:
         """Each prefix precedes an id, and begins and ends with a slash."""
         self._prefixes = frozenset(prefixes)
         self._depth = max((prefix.count("/") for prefix in self._prefixes), default=0)
+        self._length = max(map(len, self._prefixes), default=0)
+        """A segment of so many characters is in no prefix, whatever follows them."""
         self._ways = frozenset(
             prefix[: end + 1] for prefix in self._prefixes for end, letter in enumerate(prefix) if letter == "/"
         )
@@ -73,11 +75,12 @@ class PathCleaner:
             return path
         segments = path.split(b"/")[1:]
         done: list[bytes] = []
+        decoded = {one: unquote(one.decode("ascii", "replace"))[: self._length] for one in set(segments)}
         for number, segment in enumerate(segments):
             is_name = segment not in (b"", b".", b"..")
             if is_name and len(done) <= self._depth:
-                way = _way(done)
-                if way in self._prefixes and _way([*done, segment]) not in self._ways:
+                way = "".join(f"/{decoded[one]}" for one in done) + "/"
+                if way in self._prefixes and f"{way}{decoded[segment]}/" not in self._ways:
                     return way.encode() + b"/".join(segments[number:])  # the rest is an id
             if segment == b"..":
                 del done[-1:]
@@ -85,7 +88,3 @@ class PathCleaner:
                 done.append(segment)
         end = b"/" if segments[-1] == b"" and done else b""
         return b"/" + b"/".join(done) + end
-
-
-def _way(segments: list[bytes]) -> str:
-    return "".join(f"/{unquote(segment.decode('ascii', 'replace'))}" for segment in segments) + "/"

@@ -88,9 +88,9 @@ def _log_as_found() -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def _reads_without_rest(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let no read in this process rest: which way a request takes would depend on the machine's load.
+    """Switch the rests of reads off in this process: which way a request takes would depend on the machine's load.
 
-    tests/api/test_read_pace.py has the pace under a clock of its own; agents keep theirs.
+    tests/api/test_read_pace.py has the pace under a mock clock; agents keep theirs.
     """
     monkeypatch.setattr(read_pace, "BURST_S", float("inf"))
 

@@ -1,11 +1,11 @@
 """The bodies of requests to Consul's dialect: JSON of any bytes, as Go's decoder reads it."""
 
 import json
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import msgspec
-from quart import request
 
+from shoal.api.query import current_body
 from shoal.protocol.catalog.fields import Fields, Undecoded, kind_of
 
 _BLANKS: Final = " \t\r\n"
@@ -17,7 +17,7 @@ async def read_fields() -> Fields:
     Raises:
         InvalidRequest: the body is no JSON object; the text begins as Consul's does.
     """
-    body = cast(bytes, await request.get_data(as_text=False))
+    body = await current_body()
     if not body.strip():
         raise Undecoded("EOF")
     try:

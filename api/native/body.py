@@ -1,12 +1,12 @@
 """JSON in the body of a request, whatever its Content-Type, and of its response."""
 
 import re
-from typing import Final, TypeVar, cast
+from typing import Final, TypeVar
 
 import msgspec
-from quart import Response, request
+from quart import Response
 
-from shoal.api.query import current_query
+from shoal.api.query import current_body, current_query
 from shoal.api.responses import encode_json, json_answer
 from shoal.protocol.error import InvalidRequest
 
@@ -41,7 +41,7 @@ async def read_body(wanted: type[Wanted], empty: Wanted | None = None) -> Wanted
     Raises:
         InvalidRequest: not JSON, not UTF-8, nested too deeply, or of another shape.
     """
-    body = cast(bytes, await request.get_data(as_text=False))
+    body = await current_body()
     if not body.strip():
         if empty is not None:
             return empty

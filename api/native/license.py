@@ -1,10 +1,9 @@
 """The cluster's license: shown with the right to read members, renewed by an admin."""
 
 from collections.abc import Sequence
-from typing import cast
 
 import trio
-from quart import Response, request
+from quart import Response
 from quart_trio import QuartTrio
 
 from shoal.api.access import Access
@@ -12,6 +11,7 @@ from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import PRETTY
 from shoal.api.fast_path import FastPath, RawRequest, current_request
 from shoal.api.native.answers import LicenseAnswer, LicenseTermsAnswer
+from shoal.api.query import current_body
 from shoal.api.responses import RawResponse, encode_json
 from shoal.api.timestamps import format_moment
 from shoal.api.view.license import LicenseView, LicensingView
@@ -46,7 +46,7 @@ class LicenseRoute:
     async def apply(self) -> Response:
         """Apply a renewal: the body is the license file as it is. Once begun, it is finished."""
         self._access.require(Scope.ADMIN)
-        body = cast(bytes, await request.get_data(as_text=False))
+        body = await current_body()
         if not body.strip():
             raise InvalidRequest("the body is empty, and this route takes a license file as it is")
         try:

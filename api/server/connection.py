@@ -14,12 +14,14 @@ import trio
 
 from shoal.api.middleware import REPLAY, App
 from shoal.api.responses import NOSNIFF, TEXT_TYPE
-from shoal.api.server.exchange import RequestExchange
+from shoal.api.server.exchange import JOINED_SIZE_MAX, RequestExchange
 from shoal.api.server.malformed import VERSION, describe
 from shoal.api.server.places import Places
 from shoal.api.server.replay import Replays
 from shoal.api.server.transport import Gone, Transport
 from shoal.api.server.wire import answer_bytes, make_scope
+from shoal.http_parser import make_server_parser
+from shoal.turns import take_next_turn, take_turn
 
 HEAD_SIZE_MAX: Final = 64 << 10
 """The request line and headers. A query that the middleware refuses as too long still fits."""
@@ -69,7 +71,7 @@ class Connection:
         self._replays = listener.replays
         self._client = client
         self._server = server
-        self._parser = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_SIZE_MAX)
+        self._parser = make_server_parser(HEAD_SIZE_MAX)
         self._is_reserved = False
         self._is_ending = False
 
@@ -106,9 +108,10 @@ class Connection:
                     await self._linger()
                     return
             else:
-                if (sent := self._transport.send_now(answer)) < len(answer):
-                    self._places.begin(self)
-                    await self._send_rest(memoryview(answer)[sent:])
+                for piece in answer:
+                    if (sent := self._transport.send_now(piece)) < len(piece):
+                        self._places.begin(self)
+                        await self._send_rest(piece, sent)
                 self._places.end(self)
 
     async def _send(self, data: bytes) -> None:
@@ -117,14 +120,17 @@ class Connection:
         Raises:
             Gone: the client does not read it; the connection is closed.
         """
+        if len(data) > JOINED_SIZE_MAX:  # one change may wake thousands that all get a large answer
+            await take_turn()
         sent = self._transport.send_now(data)
         if sent < len(data):
-            await self._send_rest(memoryview(data)[sent:])
+            await self._send_rest(data, sent)
 
-    async def _send_rest(self, data: memoryview) -> None:
+    async def _send_rest(self, data: bytes, sent: int) -> None:
         self._places.begin_sending(self)
+        self._places.hold(self, data)
         try:
-            await self._transport.send(data, lambda: self._places.begin_sending(self))
+            await self._transport.send(memoryview(data)[sent:], lambda: self._places.begin_sending(self))
         except Gone:
             self.abort()
             raise
@@ -157,7 +163,7 @@ class Connection:
                     return False
                 head, begin, line_count = b"", parser.trailing_data[0][:SHOWN_SIZE_MAX], 0
                 if begin:
-                    await trio.lowlevel.checkpoint()  # other tasks run between pipelined requests
+                    await take_next_turn()  # other tasks run between pipelined requests
             if event is not h11.NEED_DATA:  # the client has closed
                 return False
             if not parser.trailing_data[0]:

@@ -6,7 +6,7 @@ reads no answer is closed. Where there is none of these either (all wait for a c
 open to supervisors alone: they are answered only at /livez and /readyz.
 """
 
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from math import inf
 from typing import Final, Protocol
 
@@ -18,6 +18,9 @@ WAITING_CONNECTIONS_MAX: Final = 2_560
 """Of a listener whose requests may wait for a change: 2,000 of them, and room for other requests."""
 RESERVED_MAX: Final = 16
 """Further places, for supervisors alone."""
+HELD_SIZE_MAX: Final = 256 << 20
+"""Bytes of different answers that wait for their clients to read them: seven of the largest. Each connection may hold
+one, for as long as its client reads a byte now and then."""
 
 FIRST_HEAD_S: Final = 3.0
 """The first request of a new connection is complete by then: a client connects to send one."""
@@ -52,6 +55,10 @@ class Places:
         self._idle: OrderedDict[Occupant, float] = OrderedDict()
         self._stuck: OrderedDict[Occupant, float] = OrderedDict()
         self._reserved: OrderedDict[Occupant, float] = OrderedDict()
+        self._held: dict[Occupant, tuple[int, int]] = {}
+        """The identity and size of the answer that each sends, in the order in which they began."""
+        self._holder_counts: Counter[tuple[int, int]] = Counter()
+        self._held_size = 0
         self._look_at = inf
         self._look_sooner = trio.Event()
         self._left = trio.Event()
@@ -106,6 +113,7 @@ class Places:
         self._open.discard(occupant)
         for queue in (self._fresh, self._idle, self._stuck, self._reserved):
             queue.pop(occupant, None)
+        self._drop_held(occupant)
         self._left.set()
 
     def _end(self, occupant: Occupant) -> None:
@@ -131,9 +139,30 @@ class Places:
             self._stuck[occupant] = trio.current_time()
             self._stuck.move_to_end(occupant)
 
+    def hold(self, occupant: Occupant, answer: bytes) -> None:
+        """Count an answer until `end_sending`, once however many send it; beyond the bound close who began first."""
+        if occupant not in self._open:
+            return
+        held = self._held[occupant] = (id(answer), len(answer))
+        if not self._holder_counts[held]:
+            self._held_size += len(answer)
+        self._holder_counts[held] += 1
+        while self._held_size > HELD_SIZE_MAX and len(self._holder_counts) > 1:
+            self._end(next(iter(self._held)))
+
     def end_sending(self, occupant: Occupant) -> None:
         """Mark a connection as having sent all."""
         self._stuck.pop(occupant, None)
+        self._drop_held(occupant)
+
+    def _drop_held(self, occupant: Occupant) -> None:
+        held = self._held.pop(occupant, None)
+        if held is None:
+            return
+        self._holder_counts[held] -= 1
+        if not self._holder_counts[held]:
+            del self._holder_counts[held]
+            self._held_size -= held[1]
 
     # --- time -----------------------------------------------------------------------------------
 

@@ -40,7 +40,10 @@ class Replayed(Protocol):
 
 
 KEPT_SIZE_MAX: Final = 32 << 10
-"""A larger answer is encoded again each time: 512 heads may ask for the same one."""
+"""The body of a larger answer is sent behind its head, and not copied: thousands may ask for the same one at once."""
+
+Pieces = tuple[bytes, ...]
+"""An answer's bytes, to be sent one after the other."""
 
 Replay = Callable[[], Replayed | None]
 """Answers one request again with the current state. None: it has to take the long way (it waits, or is refused)."""
@@ -54,18 +57,19 @@ class _Known:
     def __init__(self, replay: Replay) -> None:
         self._replay = replay
         self._answer: Replayed | None = None
-        self._date = self._wire = b""
+        self._date = b""
+        self._wire: Pieces = ()
 
-    def answer(self) -> bytes | None:
+    def answer(self) -> Pieces | None:
         """Return the bytes of the answer, the same object as last time where nothing has changed."""
         answer = self._replay()
         if answer is None:
             return None
         now = date()
         if len(answer.body) > KEPT_SIZE_MAX:
-            return answer_bytes(answer.status, answer.header_list(), answer.body)
+            return answer_bytes(answer.status, answer.header_list(), b""), answer.body
         if answer is not self._answer or now is not self._date:
-            self._wire = answer_bytes(answer.status, answer.header_list(), answer.body)
+            self._wire = (answer_bytes(answer.status, answer.header_list(), answer.body),)
             self._answer, self._date = answer, now
         return self._wire
 
@@ -76,7 +80,7 @@ class Replays:
     def __init__(self) -> None:
         self._known: dict[bytes, _Known] = {}
 
-    def answer(self, head: bytes) -> bytes | None:
+    def answer(self, head: bytes) -> Pieces | None:
         """Return the answer to a head; None: it is unknown, or has to take the long way this time."""
         known = self._known.get(head)
         return None if known is None else known.answer()

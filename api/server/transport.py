@@ -12,6 +12,8 @@ from typing import Final, Protocol
 
 import trio
 
+from shoal.turns import take_turn
+
 RECEIVE_SIZE_MAX: Final = 64 << 10
 SEND_S: Final = 20.0
 """Seconds without a byte read by the client, after which an answer is abandoned and the connection closed."""
@@ -78,6 +80,7 @@ class PlainTransport:
                     self._is_new = False
                 else:
                     await trio.lowlevel.wait_readable(self._socket)
+                await take_turn()
                 return self._socket.recv(RECEIVE_SIZE_MAX)
             except BlockingIOError:
                 continue
@@ -99,6 +102,7 @@ class PlainTransport:
             try:
                 with trio.fail_after(SEND_S):
                     await trio.lowlevel.wait_writable(self._socket)
+                await take_turn()
                 data = data[self._socket.send(data) :]
                 note_progress()
             except BlockingIOError:
@@ -121,13 +125,40 @@ class PlainTransport:
             self._socket.close()
 
 
+class _TurnTakingStream(trio.abc.Stream):
+    """TCP below TLS: what was received is decrypted, or a handshake computed, in its turn."""
+
+    def __init__(self, stream: trio.SocketStream) -> None:
+        self._stream = stream
+
+    async def receive_some(self, max_bytes: int | None = None) -> bytes:
+        return await _hand_over(await self._stream.receive_some(max_bytes))
+
+    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
+        await self._stream.send_all(data)
+
+    async def wait_send_all_might_not_block(self) -> None:
+        await self._stream.wait_send_all_might_not_block()
+
+    async def aclose(self) -> None:
+        await self._stream.aclose()
+
+
+async def _hand_over(data: bytes) -> bytes:
+    """Return received bytes in the task's turn; cancelled meanwhile they would be lost."""
+    with trio.CancelScope(shield=True):
+        await take_turn()
+    return data
+
+
 class TlsTransport:
     """TLS over TCP."""
 
     def __init__(self, connection: socket, context: ssl.SSLContext) -> None:
         connection.setblocking(False)
         self._socket = trio.socket.from_stdlib_socket(connection)
-        self._stream = trio.SSLStream(trio.SocketStream(self._socket), context, server_side=True, https_compatible=True)
+        below = _TurnTakingStream(trio.SocketStream(self._socket))
+        self._stream = trio.SSLStream(below, context, server_side=True, https_compatible=True)
 
     async def begin(self) -> None:
         """Do the handshake, within HANDSHAKE_S; a client that is refused gets the reason."""
@@ -155,7 +186,7 @@ class TlsTransport:
     async def receive(self) -> bytes:
         """Return the content of the next records."""
         try:
-            return bytes(await self._stream.receive_some(RECEIVE_SIZE_MAX))
+            return await _hand_over(bytes(await self._stream.receive_some(RECEIVE_SIZE_MAX)))
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError) as error:
             raise Gone from error
 
@@ -168,6 +199,7 @@ class TlsTransport:
         """Send piece by piece; each piece has SEND_S."""
         try:
             for begin in range(0, len(data), RECORDS_SIZE_MAX):
+                await take_turn()
                 with trio.fail_after(SEND_S):
                     await self._stream.send_all(data[begin : begin + RECORDS_SIZE_MAX])
                 note_progress()

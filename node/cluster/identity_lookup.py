@@ -7,6 +7,7 @@ import h11
 import msgspec
 import trio
 
+from shoal.http_parser import make_client_parser
 from shoal.node.transport.tcp import connect
 from shoal.node.version import VERSION
 from shoal.protocol.address import PORT_MAX, Address, parse_address
@@ -78,7 +79,7 @@ def _encrypt(stream: trio.SocketStream) -> trio.SSLStream[trio.SocketStream]:
 
 
 async def _get(stream: trio.abc.Stream, address: Address) -> bytes:
-    connection = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_SIZE_MAX)
+    connection = make_client_parser(HEAD_SIZE_MAX)
     headers = [("Host", str(address)), ("User-Agent", f"shoal/{VERSION}"), ("Connection", "close")]
     request = h11.Request(method="GET", target=PATH, headers=headers)
     await stream.send_all((connection.send(request) or b"") + (connection.send(h11.EndOfMessage()) or b""))

@@ -11,6 +11,9 @@ from shoal.api.view.node import JoinReport
 from tests.api.fake_view import FakeView
 from tests.api.http_client import HttpResponse, RawClient, fetch, fetch_app, make_app, serving
 
+LONG_PATH = 500_000
+"""Segments; far more than the server's largest head has room for."""
+
 
 @pytest.mark.parametrize(
     "host", ["127.0.0.1", "127.0.0.1:4646", "[::1]:4646", "10.1.2.3:80", "localhost", "LocalHost:99", "Node.Example:1"]
@@ -62,6 +65,16 @@ async def test_guard_query_too_long() -> None:
     """A query beyond the limit is 414."""
     target = "/v1/agent/members?x=" + "y" * QUERY_SIZE_MAX
     assert (await fetch(FakeView(), "GET", target)).status == 414
+
+
+@pytest.mark.parametrize(
+    ("begin", "piece", "status"),
+    [("", "/a", 404), ("/v1/agent", "/%41", 404), ("/" + "%41" * LONG_PATH, "/a/..", 301)],
+    ids=["unknown", "escaped", "dots"],
+)
+async def test_guard_long_path_takes_linear_time(begin: str, piece: str, status: int) -> None:
+    """To clean one of 32 KB took ten seconds, to explain that it is unknown two; these would not end."""
+    assert (await fetch(FakeView(), "GET", begin + piece * LONG_PATH)).status == status
 
 
 async def test_guard_largest_body_passes() -> None:

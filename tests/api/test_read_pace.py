@@ -3,13 +3,16 @@
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import pairwise
+from math import inf
 from typing import Any
 
 import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
+from shoal import turns
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.middleware import SERVICE_MAX, RequestCounter
 from shoal.api.read_pace import BURST_S, REST_MAX_S, ReadPace
@@ -89,7 +92,7 @@ async def longest_gap_s(node: SlowNode, *, blocks: bool) -> float:
     """Return for how long the node did nothing but read, when all clients ask, or are woken, at one moment."""
     async with ticking() as ticks, trio.open_nursery() as clients:
         for client in range(CLIENTS):
-            clients.start_soon(lambda client=client: node.read_service(client, blocks=blocks))
+            clients.start_soon(partial(node.read_service, client, blocks=blocks))
         if blocks:
             await wait_all_tasks_blocked()
             assert not node.built
@@ -104,9 +107,10 @@ async def longest_gap_s(node: SlowNode, *, blocks: bool) -> float:
 async def test_members_are_answered_between_two_slow_answers(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, build_s: float, blocks: bool
 ) -> None:
-    """Without the pace dozens are built in a row."""
+    """Without pace and turns dozens are built in a row."""
     assert await longest_gap_s(SlowNode(autojump_clock, build_s), blocks=blocks) <= BURST_S + build_s + 2 * TICK_S
     monkeypatch.setattr(ReadPace, "allows", lambda pace, now: True)
+    monkeypatch.setattr(turns, "ROUND_S", inf)
     assert await longest_gap_s(SlowNode(autojump_clock, build_s), blocks=blocks) >= 20 * build_s
 
 
@@ -118,7 +122,7 @@ async def test_slow_reads_take_half_of_the_time_and_come_in_order(autojump_clock
             clients.start_soon(node.read_service, client)
             await wait_all_tasks_blocked()
     assert node.built == [f"s{client}" for client in range(8)]
-    assert trio.current_time() - began == 15
+    assert trio.current_time() - began == pytest.approx(15 - BURST_S)
 
 
 async def test_probes_and_changes_do_not_wait_behind_slow_reads(autojump_clock: MockClock) -> None:
@@ -130,8 +134,26 @@ async def test_probes_and_changes_do_not_wait_behind_slow_reads(autojump_clock: 
         await wait_all_tasks_blocked()
         began = trio.current_time()
         assert [(await node.get(path)).status for path in ("/livez", "/readyz")] == [200, 200]
+        assert (await node.get("/v1/agent/health", is_consul=False)).status == 200
         assert (await node.change()).status == 200
         assert (trio.current_time(), len(node.built)) == (began, 1)
+
+
+async def test_newcomers_starve_no_read_in_line(autojump_clock: MockClock) -> None:
+    """A client that asks whenever a rest is just over kept the first in line waiting for good."""
+    node = SlowNode(autojump_clock, 0.3)
+
+    async def ask_in_time() -> None:
+        for client in range(100):
+            await node.read_service(client)
+            await trio.sleep(0.3 - BURST_S / 2 if client == 0 else 0.3)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(ask_in_time)
+        await wait_all_tasks_blocked()
+        assert (await node.get("/v1/catalog/datacenters")).status == 200
+        assert len(node.built) <= 2
+        nursery.cancel_scope.cancel()
 
 
 async def test_pause_amid_a_read_is_followed_by_a_short_rest(autojump_clock: MockClock) -> None:
@@ -140,7 +162,7 @@ async def test_pause_amid_a_read_is_followed_by_a_short_rest(autojump_clock: Moc
     await node.read_service(0)
     began = trio.current_time()
     assert (await node.get("/v1/catalog/datacenters")).status == 200
-    assert trio.current_time() - began == REST_MAX_S
+    assert trio.current_time() - began == pytest.approx(REST_MAX_S - BURST_S)
 
 
 def test_small_reads_never_rest() -> None:

@@ -7,7 +7,9 @@ from dataclasses import dataclass, field
 import h11
 import trio
 
+from shoal.http_parser import make_client_parser
 from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, Pace
+from shoal.turns import take_turn
 
 _CONTROL = re.compile(rb"[\x00-\x1f\x7f]")
 
@@ -86,10 +88,11 @@ class HttpExchange:
             NoHttp: the answer is not HTTP.
             trio.BrokenResourceError: the connection broke before the answer's head was complete.
         """
-        connection = h11.Connection(h11.CLIENT)
+        connection = make_client_parser()
         await stream.send_all(self.ask.encode(connection))
         received, pace = 0, Pace()
         while True:
+            await take_turn()  # one read may hold thousands of events, and 128 checks may read at once
             try:
                 event = connection.next_event()
                 if event is h11.NEED_DATA:

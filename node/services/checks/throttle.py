@@ -2,6 +2,8 @@
 
 import trio
 
+from shoal.turns import take_turn
+
 READ_SIZE = 16_384
 RECEIVED_MAX = 128 * 1024
 """Bytes of an answer, head included, that are read so that the service need not see a reset; few send as much."""
@@ -18,7 +20,8 @@ class Pace:
         self._count = 0
 
     async def throttle(self) -> None:
-        """Wait a moment after a read, once there were many."""
+        """Wait a moment after a read, once there were many; return in the task's turn."""
         self._count += 1
         if self._count > FREE_READS_MAX:
             await trio.sleep(PAUSE_S)
+        await take_turn()

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+import pytest
 import trio
 import trio.testing
 from hypothesis import given
@@ -128,3 +129,23 @@ def test_places_bound_holds(steps: list[tuple[str, int]]) -> None:
             assert still == {one for one in known if not one.aborted_at and one not in left}
 
     trio.run(run)
+
+
+async def test_places_hold_a_bounded_size_of_unread_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An answer that many read counts once; beyond the bound those go that began first, and one answer always fits."""
+    monkeypatch.setattr("shoal.api.server.places.HELD_SIZE_MAX", 250)
+    places, answers = Places(10), [bytes([number]) * 100 for number in range(4)]
+    connections = enter_many(places, 6)
+
+    def closed() -> list[int]:
+        return [number for number, connection in enumerate(connections) if connection.aborted_at]
+
+    for connection, answer in zip(connections, (0, 0, 1), strict=False):
+        places.hold(connection, answers[answer])
+    places.end_sending(connections[2])
+    places.hold(connections[3], answers[2])
+    assert closed() == []
+    places.hold(connections[4], answers[3])
+    assert closed() == [0, 1]
+    places.hold(connections[5], bytes(300))
+    assert closed() == [0, 1, 3, 4]

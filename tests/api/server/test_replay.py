@@ -10,7 +10,8 @@ import trio
 import trio.testing
 
 from shoal.api.fast_path import FastPath
-from shoal.api.server.replay import HEAD_SIZE_MAX, HEADS_MAX, Replays
+from shoal.api.responses import RawResponse
+from shoal.api.server.replay import HEAD_SIZE_MAX, HEADS_MAX, KEPT_SIZE_MAX, Pieces, Replays
 from shoal.api.server.wire import answer_bytes
 from shoal.api.view.node import Health
 from shoal.api.view.tokens import Scope
@@ -119,7 +120,7 @@ async def test_replay_sends_the_same_bytes_as_the_route(name: str, acl: bool, mo
     replayed = 0
     answer = Replays.answer
 
-    def counted(self: Replays, head: bytes) -> bytes | None:
+    def counted(self: Replays, head: bytes) -> Pieces | None:
         nonlocal replayed
         found = answer(self, head)
         replayed += found is not None
@@ -168,7 +169,22 @@ def test_replay_bounds() -> None:
     for number in range(HEADS_MAX + 1):
         replays.keep(b"%d" % number, Ready)
     assert replays.answer(b"0") is None
-    assert replays.answer(b"1") == answer_bytes(200, [], b"x")
+    assert replays.answer(b"1") == (answer_bytes(200, [], b"x"),)
+
+
+async def test_replay_copies_no_large_body() -> None:
+    """400 clients that read a list of 3 MB at once cost the node 1.2 GB. They get the same bytes as before."""
+    large, replays = RawResponse(b"x" * (KEPT_SIZE_MAX + 1)), Replays()
+    replays.keep(b"head", lambda: large)
+    pieces = replays.answer(b"head")
+    assert pieces is not None
+    assert pieces[-1] is large.body
+
+    async with serving(make_app(FakeView(KEPT_SIZE_MAX // 200))) as address:
+        client = await RawClient.connect(address)
+        first, *again = [(await client.fetch("GET", "/v1/agent/members")).body for _ in range(3)]
+    assert len(first) > KEPT_SIZE_MAX
+    assert again == [first, first]
 
 
 async def test_replay_ignores_pieces_of_requests() -> None:

@@ -1,0 +1,74 @@
+"""Turns: many tasks that become ready together share out their work over several rounds of Trio's loop.
+
+Trio runs all tasks that are ready before it looks at a socket or a timer again, and the engine is served once a round.
+So small costs add up: a thousand TLS handshakes that began together kept a node from its members for six seconds. A
+task that works for somebody outside calls `take_turn` right before that work.
+"""
+
+from typing import Final
+
+import trio
+
+ROUND_S: Final = 0.05
+"""After so much of a round no further turn begins in it: half of a tenth of the probe interval."""
+FRONT_MAX: Final = 32
+"""Tasks at the front of the line, which try again in each round; the others sleep. Small turns pass so many a round."""
+
+
+class _Rounds(trio.abc.Instrument):
+    """The rounds of one run of Trio, and the tasks that wait for one with time left."""
+
+    def __init__(self) -> None:
+        self._clock = trio.lowlevel.current_clock().current_time
+        self._began = self._clock()
+        self._places = trio.Semaphore(FRONT_MAX)
+        self._front: list[trio.lowlevel.Task] = []
+        self._has_first_passed = False
+        """Whether the first in line has had its turn in this round, which it gets however long the round is."""
+
+    def after_io_wait(self, timeout: float) -> None:
+        """Begin a round."""
+        del timeout
+        self._began = self._clock()
+        self._has_first_passed = False
+
+    @property
+    def is_spent(self) -> bool:
+        """Whether this round has taken its time."""
+        return self._clock() - self._began > ROUND_S
+
+    async def wait(self) -> None:
+        """Stand in line until a round has time left, or this task is the first."""
+        task = trio.lowlevel.current_task()
+        async with self._places:
+            self._front.append(task)
+            try:
+                await trio.lowlevel.checkpoint()
+                while self.is_spent and (self._has_first_passed or self._front[0] is not task):
+                    await trio.lowlevel.checkpoint()
+                self._has_first_passed |= self._front[0] is task
+            finally:
+                self._front.remove(task)
+
+
+_rounds: trio.lowlevel.RunVar[_Rounds | None] = trio.lowlevel.RunVar("shoal-rounds", default=None)
+
+
+async def take_turn() -> None:
+    """Return at once, and be no checkpoint, unless this round has taken `ROUND_S`; else return in a later round.
+
+    So a round takes `ROUND_S` and two turns at most. Nobody sleeps for it, and nobody waits for ever.
+    """
+    rounds = _rounds.get()
+    if rounds is None:
+        rounds = _Rounds()
+        _rounds.set(rounds)
+        trio.lowlevel.add_instrument(rounds)
+    if rounds.is_spent:
+        await rounds.wait()
+
+
+async def take_next_turn() -> None:
+    """Return in a later round that has time left; for a task whose work comes in portions."""
+    await trio.lowlevel.checkpoint()
+    await take_turn()

@@ -1,0 +1,30 @@
+"""Answers that are cut into as many events as their bytes allow."""
+
+from math import inf
+
+import pytest
+import trio
+from trio.testing import memory_stream_pair
+
+from shoal.node.services.checks.exchange import Ask, HttpExchange
+from tests.rounds import counting_rounds
+
+CHECKS, CHUNKS = 8, 50
+
+
+@pytest.mark.parametrize(("round_s", "is_one_a_round"), [(-1.0, True), (inf, False)])
+async def test_events_of_many_answers_take_turns(round_s: float, is_one_a_round: bool) -> None:
+    """128 checks whose service sends chunks of one byte kept a node from its members for seconds."""
+    answer = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + b"1\r\na\r\n" * CHUNKS + b"0\r\n\r\n"
+
+    async def check() -> None:
+        own, service = memory_stream_pair()
+        await service.send_all(answer)
+        await HttpExchange(Ask("GET", b"/", [("Host", "x")])).run(own, rounds.note)
+
+    with counting_rounds(round_s) as rounds:
+        async with trio.open_nursery() as nursery:
+            for _ in range(CHECKS):
+                nursery.start_soon(check)
+    assert rounds.counts.total() == CHECKS * CHUNKS
+    assert (rounds.most == 1) == is_one_a_round
