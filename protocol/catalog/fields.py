@@ -16,6 +16,8 @@ from shoal.protocol.catalog.text import is_unicode, replace_surrogates
 from shoal.protocol.error import InvalidRequest
 
 _INTEGER_MAX: Final = (1 << 63) - 1
+PARTS_MAX: Final = 4_096
+"""Objects in one list or object: as many checks as a node may have. A body has room for 340,000."""
 
 
 class Undecoded(InvalidRequest):
@@ -133,6 +135,7 @@ class Fields:
         value = self._values.get(name, {})
         if not isinstance(value, dict) or not all(item is None or isinstance(item, dict) for item in value.values()):
             raise _wrong(name, "an object of objects", value)
+        _check_count(name, len(value))
         return {_key(name, key): Fields(item or {}) for key, item in value.items()}
 
     def part(self, name: str) -> "Fields | None":
@@ -147,7 +150,13 @@ class Fields:
         value = self._values.get(name, [])
         if not isinstance(value, list) or not all(item is None or isinstance(item, dict) for item in value):
             raise _wrong(name, "a list of objects", value)
+        _check_count(name, len(value))
         return [Fields(item) for item in value if item is not None]
+
+
+def _check_count(name: str, count: int) -> None:
+    if count > PARTS_MAX:
+        raise Undecoded(f"{name} has {count} objects, at most {PARTS_MAX}")
 
 
 def _number(name: str, value: object) -> float:

@@ -123,7 +123,7 @@ class ExternalRoutes:
     def _read_datacenter(self, fields: Fields) -> str:
         catalog = self._view.catalog
         wanted = fields.text("datacenter") or catalog.datacenter
-        if wanted not in catalog.datacenters():
+        if wanted != catalog.datacenter and wanted not in catalog.datacenters():
             raise failed(NO_PATH)
         return wanted
 

@@ -16,7 +16,7 @@ from typing import Any, Final
 from shoal.api.consul.filter.expression import BadFilter, Every, Expression, Match, Not, Operator, Some
 from shoal.api.consul.filter.grammar import parse_filter
 from shoal.api.consul.filter.literal import INVALID, parse_integer
-from shoal.api.consul.filter.regexp import BadRegexp, Regexp, SlowRegexp
+from shoal.api.consul.filter.regexp import BadRegexp, Regexp, SlowRegexp, TimeSpent
 from shoal.api.consul.filter.schema import Field, FieldKind, Schema
 from shoal.api.consul.messages import failed
 from shoal.api.query import parse_bool
@@ -134,21 +134,25 @@ def bind_filter(expression: Expression, schema: Schema) -> Filter:
         BadFilter: an unknown selector, an operator that its field does not have, or a value of another type, in the
             words of go-bexpr; the first from left to right.
     """
+    return _bind(expression, schema, TimeSpent())
+
+
+def _bind(expression: Expression, schema: Schema, spent: TimeSpent) -> Filter:
     match expression:
         case Match():
-            return _bind_match(expression, Field(FieldKind.STRUCT, schema))
+            return _bind_match(expression, Field(FieldKind.STRUCT, schema), spent)
         case Not(part):
-            kept = bind_filter(part, schema)
+            kept = _bind(part, schema, spent)
             return lambda shape: not kept(shape)
         case Every(parts):
-            every = [bind_filter(part, schema) for part in parts]
+            every = [_bind(part, schema, spent) for part in parts]
             return lambda shape: all(keep(shape) for keep in every)
         case Some(parts):
-            some = [bind_filter(part, schema) for part in parts]
+            some = [_bind(part, schema, spent) for part in parts]
             return lambda shape: any(keep(shape) for keep in some)
 
 
-def _bind_match(match: Match, whole: Field) -> Filter:
+def _bind_match(match: Match, whole: Field, spent: TimeSpent) -> Filter:
     fields = [whole]
     for position, name in enumerate(match.selector, 1):
         found = fields[-1].find(name)
@@ -159,7 +163,7 @@ def _bind_match(match: Match, whole: Field) -> Filter:
     if match.operator not in _OPERATORS[kind]:
         operator_name = quote(match.operator.value)
         raise BadFilter(f"Invalid match operator {operator_name} for selector {_quoted(match.selector)}")
-    test = _bind_test(match, kind)
+    test = _bind_test(match, kind, spent)
     without_key = match.operator not in _FALSE_WITHOUT_KEY
     for field, name in zip(reversed(fields), reversed(match.selector), strict=True):
         test = _inside(field.kind, name, test, without_key)
@@ -179,13 +183,15 @@ def _inside(kind: FieldKind, name: str, test: _Test, without_key: bool) -> _Test
     return lambda held: test(held.get(name) if held else None)
 
 
-def _bind_test(match: Match, kind: FieldKind) -> _Test:
+def _bind_test(match: Match, kind: FieldKind, spent: TimeSpent) -> _Test:
     applied = _OPPOSITES.get(match.operator, match.operator)
-    test = _bind_plain_test(applied, "" if match.value is None else match.value, kind, match.selector)
+    test = _bind_plain_test(applied, "" if match.value is None else match.value, kind, match.selector, spent)
     return test if applied is match.operator else lambda held: not test(held)
 
 
-def _bind_plain_test(applied: Operator, value: str, kind: FieldKind, selector: tuple[str, ...]) -> _Test:
+def _bind_plain_test(
+    applied: Operator, value: str, kind: FieldKind, selector: tuple[str, ...], spent: TimeSpent
+) -> _Test:
     if applied is Operator.EMPTY:
         return operator.not_
     zero = _ZEROS[kind]
@@ -195,7 +201,7 @@ def _bind_plain_test(applied: Operator, value: str, kind: FieldKind, selector: t
         wanted = _coerce(value, kind, selector)
         return lambda held: (zero if held is None else held) == wanted
     try:
-        regexp = Regexp(value)
+        regexp = Regexp(value, spent)
     except BadRegexp as error:
         raise BadFilter(str(error)) from None
     return lambda held: regexp.is_in(held or "")

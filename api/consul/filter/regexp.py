@@ -5,9 +5,10 @@ answers probes too. Go's expressions have the syntax of RE2. It is a C++ library
 extra; without it `matches` is refused.
 
 Linear time can still be long: a large expression over long outputs takes tens of microseconds per character. So both
-the size of an expression and its total time in one listing are bounded.
+the size of an expression and the total time of a filter's expressions in one listing are bounded.
 """
 
+from dataclasses import dataclass
 from time import perf_counter
 from typing import Final
 
@@ -20,7 +21,7 @@ A text of 4,096 bytes, the longest output of a check, took 0.06 s for the slowes
 MEMORY_MAX: Final = 256 << 10
 """Bytes for one expression, compiled and running. RE2's module caches the last 128."""
 LISTING_S_MAX: Final = 0.25
-"""Seconds that one expression may take in total: half of the shortest probe timeout."""
+"""Seconds that the expressions of one filter may take in total: half of the shortest probe timeout."""
 
 PACKAGE_MISSING: Final = "matches needs google-re2, which is not installed here: pip install 'shoal[matches]'"
 TOO_LARGE: Final = "error parsing regexp: expression too large"
@@ -52,11 +53,18 @@ class SlowRegexp(Exception):
     """An expression that exceeded its time. The text is the reason."""
 
 
+@dataclass(slots=True)
+class TimeSpent:
+    """What the expressions of one filter have taken so far."""
+
+    total_s: float = 0.0
+
+
 class Regexp:
     """One expression, for one listing."""
 
-    def __init__(self, text: str) -> None:
-        """Compile an expression.
+    def __init__(self, text: str, spent: TimeSpent) -> None:
+        """Compile an expression, which adds its time to `spent`.
 
         Raises:
             BadRegexp: it is malformed or too large, or RE2 is not installed.
@@ -75,7 +83,7 @@ class Regexp:
             raise BadRegexp(f"{refused}: {_go_message(error)}") from None
         if self._compiled.programsize > STEP_COUNT_MAX:
             raise BadRegexp(f"{refused}: {TOO_LARGE}")
-        self._spent_s = 0.0
+        self._spent = spent
 
     def is_in(self, text: str) -> bool:
         """Return whether it matches anywhere in a text.
@@ -83,11 +91,11 @@ class Regexp:
         Raises:
             SlowRegexp: it exceeded its time.
         """
-        if self._spent_s > LISTING_S_MAX:
+        if self._spent.total_s > LISTING_S_MAX:
             raise SlowRegexp(TOO_SLOW)
         begun = perf_counter()
         found = self._compiled.search(text.encode(errors="replace"))
-        self._spent_s += perf_counter() - begun
+        self._spent.total_s += perf_counter() - begun
         return found is not None
 
 

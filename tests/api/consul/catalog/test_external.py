@@ -6,6 +6,7 @@ import pytest
 
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalNode
+from shoal.protocol.catalog.fields import PARTS_MAX
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
 from tests.api.fake_view import FakeView
@@ -37,6 +38,28 @@ async def test_whole_registration_is_read() -> None:
         Check("c1", "alive", CheckStatus.PASSING, "n", service_id="pg1"),
     ]
     assert view.calls == [("register external", node, service, checks, True)]
+
+
+@pytest.mark.parametrize("path", [REGISTER, "/v1/agent/service/register"])
+async def test_objects_are_counted_before_they_are_read(path: str) -> None:
+    """A body with 100,000 checks took twenty seconds to be refused."""
+    addresses = {"TaggedAddresses": {str(number): None for number in range(PARTS_MAX + 1)}}
+    surplus: list[dict[str, Any]] = [
+        {"Checks": [{}] * (PARTS_MAX + 1)},
+        {**addresses, "Service": {"Service": "pg", **addresses}},
+    ]
+    for more in surplus:
+        view = FakeView()
+        answer = await fetch_consul(view, "PUT", path, {**DB, "Name": "pg", **more})
+        assert (answer.status, view.calls) == (400, [])
+        assert answer.text.endswith(f"has {PARTS_MAX + 1} objects, at most {PARTS_MAX}")
+
+
+async def test_own_data_centre_is_not_searched_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    """To list the data centres reads every member."""
+    view = FakeView()
+    monkeypatch.setattr(view.catalog, "datacenters", pytest.fail)
+    assert [(await fetch_consul(view, "PUT", path, DB)).status for path in (REGISTER, DEREGISTER)] == [200, 200]
 
 
 async def test_service_alone_leaves_the_node_as_it_is() -> None:

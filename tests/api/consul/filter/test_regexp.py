@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.api.consul.filter.filter import read_filter
-from shoal.api.consul.filter.regexp import LISTING_S_MAX, PACKAGE_MISSING, BadRegexp, Regexp
+from shoal.api.consul.filter.regexp import LISTING_S_MAX, PACKAGE_MISSING, BadRegexp, Regexp, TimeSpent
 from shoal.api.consul.filter.schema import NODE
 from shoal.api.responses import Problem
 
@@ -33,13 +33,13 @@ def test_matches_without_the_package_is_refused(monkeypatch: pytest.MonkeyPatch)
 )
 def test_regexp_matches_anywhere(text: str, found: bool) -> None:
     """An expression matches a part of a text unless it is anchored."""
-    assert Regexp(text).is_in("abc") is found
+    assert Regexp(text, TimeSpent()).is_in("abc") is found
 
 
 @needs_re2
 def test_regexp_takes_linear_time() -> None:
     """An expression that makes Python's `re` backtrack for ever returns at once."""
-    assert not Regexp("(a+)+$").is_in("a" * 4_000 + "b")
+    assert not Regexp("(a+)+$", TimeSpent()).is_in("a" * 4_000 + "b")
 
 
 @needs_re2
@@ -47,7 +47,7 @@ def test_regexp_takes_linear_time() -> None:
 def test_regexp_that_is_too_large_is_refused(text: str) -> None:
     """An expression with too many steps, or too large for RE2, is refused."""
     with pytest.raises(BadRegexp, match=r"expression too large|invalid repeat count"):
-        Regexp(text)
+        Regexp(text, TimeSpent())
 
 
 @needs_re2
@@ -65,11 +65,20 @@ def test_regexp_has_so_much_time_in_one_listing(monkeypatch: pytest.MonkeyPatch)
 
 
 @needs_re2
+def test_expressions_of_one_filter_share_their_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A filter has room for forty."""
+    clock = iter(range(100))
+    monkeypatch.setattr("shoal.api.consul.filter.regexp.perf_counter", lambda: next(clock))
+    with pytest.raises(Problem):
+        read_filter("Node matches x or not (Node matches y and Node matches z)", NODE)({"Node": "n1"})
+
+
+@needs_re2
 @given(st.text(alphabet="ab()[]{}*+?|\\^$.,-:<>=!PpQEd01\u00e9\ud800", max_size=20), st.text(max_size=20))
 def test_regexp_is_compiled_or_refused(text: str, searched: str) -> None:
     """Any text is an expression that works, or is refused in one line."""
     try:
-        found = Regexp(text).is_in(searched)
+        found = Regexp(text, TimeSpent()).is_in(searched)
     except BadRegexp as error:
         assert "error parsing regexp: " in str(error)
         assert "\n" not in str(error)
