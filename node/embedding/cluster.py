@@ -1,5 +1,6 @@
 """What a cluster offers to programs on asyncio and to those on threads: reading, and what both ask the engine for."""
 
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from types import TracebackType
@@ -125,10 +126,12 @@ async def list_instances(node: Node, name: str) -> list[Instance]:
         if not member.is_live:
             continue
         facts = node.catalog.of(member.id)
-        checks = [held.value for held in facts.checks.values()]
+        by_service: dict[str, set[CheckStatus]] = defaultdict(set)
+        for check in (held.value for held in facts.checks.values()):
+            by_service[check.service_id].add(check.status)
         for service in (held.value for held in facts.services.values()):
             if service.name == name:
-                statuses = {check.status for check in checks if check.service_id in ("", service.id)}
+                statuses = by_service[""] | by_service[service.id]
                 status = next((one for one in WORST_FIRST if one in statuses), CheckStatus.PASSING)
                 found.append(Instance(read_member(node, member), service, status))
     return found
