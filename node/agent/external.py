@@ -6,6 +6,7 @@ from shoal.api.view.catalog import Coordinate
 from shoal.api.view.external import MemberNamed
 from shoal.node.agent.stored import stored
 from shoal.node.node import Node
+from shoal.node.services.external_registry import REMEMBERED_MAX
 from shoal.node.services.naming import name_service
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, external_id
@@ -44,7 +45,10 @@ class AgentExternalNodes:
         await stored(self._node.external.save(bodies))
 
     async def deregister(self, node: str, *, service_id: str = "", check_id: str = "") -> bool:
-        """Remove a service with its checks, or a check, or the node with all."""
+        """Remove a service with its checks, or a check, or the node with all.
+
+        Of more entries than a node remembers deregistrations the first go: the node's own, its services, its checks.
+        """
         self._refuse_member(node)
         standing = self._entries.standing(node)
         if service_id:
@@ -53,6 +57,7 @@ class AgentExternalNodes:
             removed = [key for key in standing if (key.part, key.id) == (Part.CHECK, check_id)]
         else:
             removed = standing
+        removed = sorted(removed, key=lambda key: list(Part).index(key.part))[:REMEMBERED_MAX]
         await stored(self._node.external.save(dict.fromkeys(removed, b"")))
         return bool(removed)
 

@@ -22,6 +22,7 @@ from shoal.protocol.catalog.external import ExternalEntry, ExternalKey
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
+from shoal.turns import take_turn
 
 ENTRIES_MAX = 1_000
 """Held by one node. With deregistrations, services, checks and its coordinate it stays below the facts that a node may
@@ -97,6 +98,7 @@ class ExternalRegistry:
         with trio.CancelScope(shield=True):  # else it would be on the disk, and not published
             await self._store.save(edit)
             for key, entry in edit.items():
+                await take_turn()  # each is signed
                 if entry is None:
                     self._own.pop(key, None)
                 else:

@@ -1,0 +1,40 @@
+"""External nodes that another member has filled with entries."""
+
+from pathlib import Path
+
+import pytest
+
+from shoal.node.agent import external
+from shoal.node.agent.external import AgentExternalNodes
+from shoal.node.config.config import Config
+from shoal.node.startup import bring_up
+from shoal.protocol.catalog.check import Check
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.fact import Fact
+from tests.rounds import counting_rounds
+
+SOMEBODY = MemberId(b"\1\x8b" + b"\5" * 14)
+REMEMBERED = 10
+
+
+async def test_deregistration_is_bounded_and_signed_in_turns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A member may publish thousands of checks of one node: that node goes first, whatever is left of them."""
+    monkeypatch.setattr(external, "REMEMBERED_MAX", REMEMBERED)
+    bodies = {ExternalKey("x", Part.CHECK, f"c{n}"): Check(f"c{n}", "c").encode() for n in range(20 * REMEMBERED)}
+    bodies[ExternalKey("x", Part.NODE)] = ExternalNode("x", "host").encode()
+    async with bring_up(Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")) as node:
+        monkeypatch.setattr(node.external, "_live_ids", lambda: ())  # it takes nothing over
+        for key, body in bodies.items():
+            node.catalog.apply_fact(SOMEBODY, Fact(b"", SOMEBODY, key.encode(), 1, ExternalEntry(1, body).encode()))
+        publish = node.external._publish
+        with counting_rounds() as rounds:
+
+            def counted(key: bytes, value: bytes | None) -> None:
+                rounds.note()
+                publish(key, value)
+
+            monkeypatch.setattr(node.external, "_publish", counted)
+            assert await AgentExternalNodes(node).deregister("x")
+        assert (rounds.counts.total(), rounds.most) == (REMEMBERED, 1)
+        assert not node.catalog.external_nodes()
