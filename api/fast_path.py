@@ -166,9 +166,9 @@ class FastPath:
         await take_turn()
         if not self._pace.allows(trio.current_time()):
             request.scope[SLOT].release()
-            await self._pace.wait()
-            await request.scope[SLOT].acquire()
-            await take_turn()
+            async with self._pace.first_in_line():
+                await request.scope[SLOT].acquire()
+                await take_turn()
 
     def _timed(self, began: float, read: Read, request: RawRequest, *parameters: str) -> RawResponse:
         try:

@@ -5,6 +5,8 @@ for different large lists, or as many blocking queries that one change wakes, ke
 in a row: they held it failed. Now reads rest as long as they took, and those that come meanwhile stand in line.
 """
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Final
 
 import trio
@@ -33,7 +35,12 @@ class ReadPace:
         rest_s = max(0.0, self._rested_at - began) + ended - began
         self._rested_at = ended + min(rest_s, REST_MAX_S)
 
-    async def wait(self) -> None:
-        """Wait in line for one rest; the read then begins whether or not a newcomer's was quicker, and none starves."""
+    @asynccontextmanager
+    async def first_in_line(self) -> AsyncIterator[None]:
+        """Wait in line for one rest; the read begins right behind the block, and the next in line rests for it.
+
+        It begins even if a newcomer's read was quicker, so that none starves.
+        """
         async with self._line:
             await trio.sleep_until(self._rested_at - BURST_S)
+            yield

@@ -37,21 +37,33 @@ class _Rounds(trio.abc.Instrument):
         """Whether this round has taken its time."""
         return self._clock() - self._began > ROUND_S
 
-    async def wait(self) -> None:
-        """Stand in line until a round has time left, or this task is the first."""
+    async def wait(self, *, may_overtake: bool) -> None:
+        """Stand in line until this task is the first; if it may overtake, only until a round has time left."""
         task = trio.lowlevel.current_task()
         async with self._places:
             self._front.append(task)
             try:
                 await trio.lowlevel.checkpoint()
-                while self.is_spent and (self._has_first_passed or self._front[0] is not task):
+                while not self._may_pass(task, may_overtake):
                     await trio.lowlevel.checkpoint()
                 self._has_first_passed |= self._front[0] is task
             finally:
                 self._front.remove(task)
 
+    def _may_pass(self, task: trio.lowlevel.Task, may_overtake: bool) -> bool:
+        if self._front[0] is task:
+            return not (self.is_spent and self._has_first_passed)
+        return may_overtake and not self.is_spent
+
 
 _rounds: trio.lowlevel.RunVar[_Rounds | None] = trio.lowlevel.RunVar("shoal-rounds", default=None)
+
+
+def _watch_rounds() -> _Rounds:
+    rounds = _Rounds()
+    _rounds.set(rounds)
+    trio.lowlevel.add_instrument(rounds)
+    return rounds
 
 
 async def take_turn() -> None:
@@ -59,16 +71,17 @@ async def take_turn() -> None:
 
     So a round takes `ROUND_S` and two turns at most. Nobody sleeps for it, and nobody waits for ever.
     """
-    rounds = _rounds.get()
-    if rounds is None:
-        rounds = _Rounds()
-        _rounds.set(rounds)
-        trio.lowlevel.add_instrument(rounds)
+    rounds = _rounds.get() or _watch_rounds()
     if rounds.is_spent:
-        await rounds.wait()
+        await rounds.wait(may_overtake=True)
 
 
 async def take_next_turn() -> None:
     """Return in a later round that has time left; for a task whose work comes in portions."""
     await trio.lowlevel.checkpoint()
     await take_turn()
+
+
+async def wait_for_line() -> None:
+    """Return once all tasks that wait for a turn now have had it; for a task that judges whether others are late."""
+    await (_rounds.get() or _watch_rounds()).wait(may_overtake=False)

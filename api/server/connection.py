@@ -102,17 +102,21 @@ class Connection:
         is_replayed = not self._is_reserved
         while not self._is_ending:
             data = await self._transport.receive()
-            answer = self._replays.answer(data) if is_replayed else None
-            if answer is None:
-                if not await self._parse(data):
-                    await self._linger()
-                    return
-            else:
-                for piece in answer:
-                    if (sent := self._transport.send_now(piece)) < len(piece):
-                        self._places.begin(self)
-                        await self._send_rest(piece, sent)
-                self._places.end(self)
+            if not (is_replayed and await self._replay(data)) and not await self._parse(data):
+                await self._linger()
+                return
+
+    async def _replay(self, head: bytes) -> bool:
+        """Answer a head as the last time; return False if it takes the long way. No answer outlives this call."""
+        answer = self._replays.answer(head)
+        if answer is None:
+            return False
+        for piece in answer:
+            if (sent := self._transport.send_now(piece)) < len(piece):
+                self._places.begin(self)
+                await self._send_rest(piece, sent)
+        self._places.end(self)
+        return True
 
     async def _send(self, data: bytes) -> None:
         """Send all of it.

@@ -12,6 +12,8 @@ from typing import Final, Protocol
 
 import trio
 
+from shoal.turns import wait_for_line
+
 CONNECTIONS_MAX: Final = 512
 """Open at once. Stays below the usual 1,024 open files."""
 WAITING_CONNECTIONS_MAX: Final = 2_560
@@ -176,14 +178,16 @@ class Places:
     async def close_idle(self) -> None:
         """Close each connection whose time is up; sleeps until the next one is due. Runs until cancelled."""
         while True:
+            now = trio.current_time()
+            await wait_for_line()  # a request that came in time may wait there, unread
             self._look_sooner = trio.Event()
-            self._look_at = self._close_due()
+            self._look_at = self._close_due(now)
             with trio.move_on_at(self._look_at):
                 await self._look_sooner.wait()
 
-    def _close_due(self) -> float:
-        """Close what is due; return when the next one is."""
-        now, next_due = trio.current_time(), inf
+    def _close_due(self, now: float) -> float:
+        """Close what was due at a time; return when the next one is."""
+        next_due = inf
         for queue, patience_s in ((self._fresh, FIRST_HEAD_S), (self._idle, KEEP_ALIVE_S)):
             while queue:
                 occupant, since = next(iter(queue.items()))

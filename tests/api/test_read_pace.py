@@ -43,6 +43,7 @@ class SlowNode:
     build_s: float
     harness: CatalogHarness = field(default_factory=CatalogHarness)
     built: list[str] = field(default_factory=list)
+    began: list[float] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         view: Any = FakeView(1)
@@ -53,6 +54,7 @@ class SlowNode:
 
     def _slow_instances(self, name: str) -> Sequence[tuple[CatalogNode, Indexed[Service]]]:
         self.built.append(name)
+        self.began.append(trio.current_time())
         self.clock.jump(self.build_s)
         return self._instances(name)
 
@@ -154,6 +156,24 @@ async def test_newcomers_starve_no_read_in_line(autojump_clock: MockClock) -> No
         assert (await node.get("/v1/catalog/datacenters")).status == 200
         assert len(node.built) <= 2
         nursery.cancel_scope.cancel()
+
+
+async def test_reads_rest_also_while_others_wait_for_turns(autojump_clock: MockClock) -> None:
+    """A read that has rested may still wait for its turn; the next one's rest begins behind it."""
+    node = SlowNode(autojump_clock, 1.0)
+
+    async def work() -> None:
+        await turns.take_turn()
+        autojump_clock.jump(0.02)
+
+    async with trio.open_nursery() as nursery:
+        for client in range(12):
+            nursery.start_soon(node.read_service, client)
+        await wait_all_tasks_blocked()
+        await trio.sleep(0.9)
+        for _ in range(100):
+            nursery.start_soon(work)
+    assert min(later - earlier for earlier, later in pairwise(node.began)) >= 2 - 2 * BURST_S
 
 
 async def test_pause_amid_a_read_is_followed_by_a_short_rest(autojump_clock: MockClock) -> None:

@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.api.server.places import FIRST_HEAD_S, KEEP_ALIVE_S, RESERVED_MAX, STUCK_S, Places
+from shoal.turns import take_turn
 
 
 @dataclass(eq=False)
@@ -149,3 +150,23 @@ async def test_places_hold_a_bounded_size_of_unread_answers(monkeypatch: pytest.
     assert closed() == [0, 1]
     places.hold(connections[5], bytes(300))
     assert closed() == [0, 1, 3, 4]
+
+
+async def test_places_close_no_connection_that_waits_for_its_turn(autojump_clock: trio.testing.MockClock) -> None:
+    """Its request is there, and the node is late; one that sent nothing is closed as ever."""
+    places = Places(200)
+    silent, *asking = enter_many(places, 100)
+
+    async def serve(connection: FakeConnection) -> None:
+        await take_turn()
+        places.begin(connection)
+        autojump_clock.jump(FIRST_HEAD_S / 20)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(places.close_idle)
+        for connection in asking:
+            nursery.start_soon(serve, connection)
+        await trio.sleep(10 * FIRST_HEAD_S)
+        nursery.cancel_scope.cancel()
+    assert silent.aborted_at
+    assert not any(connection.aborted_at for connection in asking)
