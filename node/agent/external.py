@@ -35,11 +35,12 @@ class AgentExternalNodes:
             bodies[_key(name, Part.NODE)] = node.checked().encode()
         if service is not None:
             service = name_service(service)
-            bodies[_key(name, Part.SERVICE, service.id)] = service.encode()
         for check in checks:
             if check.service_id and not self._has_service(name, check.service_id, service):
                 raise NoSuchService(check.service_id)
             bodies[_key(name, Part.CHECK, check.id)] = check.checked().encode()
+        if service is not None:  # published before its checks it would seem to pass
+            bodies[_key(name, Part.SERVICE, service.id)] = service.encode()
         for key in bodies:
             key.encode()  # refuses what cannot be published, before any of it is stored
         await stored(self._node.external.save(bodies))

@@ -1,4 +1,4 @@
-"""External nodes that another member has filled with entries."""
+"""The entries of external nodes are published in turns."""
 
 from pathlib import Path
 
@@ -10,6 +10,7 @@ from shoal.node.config.config import Config
 from shoal.node.startup import bring_up
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
+from shoal.protocol.catalog.service import Service
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 from tests.rounds import counting_rounds
@@ -38,3 +39,13 @@ async def test_deregistration_is_bounded_and_signed_in_turns(tmp_path: Path, mon
             assert await AgentExternalNodes(node).deregister("x")
         assert (rounds.counts.total(), rounds.most) == (REMEMBERED, 1)
         assert not node.catalog.external_nodes()
+
+
+async def test_checks_are_published_before_their_service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Others may read between two entries, and a service without its critical check would seem to pass."""
+    keys: list[bytes] = []
+    async with bring_up(Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")) as node:
+        monkeypatch.setattr(node.external, "_publish", lambda key, value: keys.append(key))
+        service, checks = Service("s", "s"), [Check("c", "c", service_id="s")]
+        await AgentExternalNodes(node).register(ExternalNode("x", "host"), service, checks, replace_node=True)
+    assert keys[1:] == [ExternalKey("x", Part.CHECK, "c").encode(), ExternalKey("x", Part.SERVICE, "s").encode()]
