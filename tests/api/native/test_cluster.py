@@ -55,6 +55,7 @@ async def test_members_follow_changes() -> None:
         ("name=n1", ["n1"]),
         ("name=n*", ["n1", "n2", "n3"]),
         ("name=N1", []),
+        ("name=n[12]", []),
         ("name=?2&name=n3", ["n2", "n3"]),
         ("tag=role%3Dweb", ["n2"]),
         ("tag=role", ["n2", "n3"]),
@@ -82,6 +83,7 @@ async def test_members_are_filtered(query: str, shown: list[str]) -> None:
         ("status=dead", "'dead' is no status: there are alive, suspect, failed, left"),
         ("status=", "'' is no status: there are alive, suspect, failed, left"),
         ("&".join(["name=n1"] * 9 + ["tag=a"] * 8), "17 names and tags to filter by, at most 16"),
+        ("name=" + "[" * 161, "a name of 161 characters to filter by, at most 160"),
         ("name=%zz", "the query has a % that is no escape in name"),
     ],
 )
