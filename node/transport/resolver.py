@@ -12,6 +12,8 @@ from shoal.protocol.error import InvalidRequest
 
 RESOLVED_MAX = 4_096
 """Addresses used of one name: more do not fit a DNS answer of 65,535 bytes."""
+HOST_LENGTH_MAX = 254
+"""Of a name in DNS, with the dot at its end. Python takes seconds to encode one of some thousand letters."""
 HOST_SHOWN_MAX = 80
 """Characters quoted of a name that cannot be resolved."""
 
@@ -141,12 +143,14 @@ class Resolver:
             return [Address(canonical_host(host), port)]
         except ValueError:
             pass
+        shown = host if len(host) <= HOST_SHOWN_MAX else host[:HOST_SHOWN_MAX] + "..."
+        if len(host) > HOST_LENGTH_MAX:
+            raise InvalidRequest(f"the name {shown!r} cannot be resolved: not a host name")
         ask = partial(socket.getaddrinfo, host, port, type=socket.SOCK_DGRAM)
         try:
             found = await trio.to_thread.run_sync(ask, abandon_on_cancel=True, limiter=self._threads)
         except (OSError, UnicodeError) as error:
             reason = error.strerror if isinstance(error, OSError) and error.strerror else "not a host name"
-            shown = host if len(host) <= HOST_SHOWN_MAX else host[:HOST_SHOWN_MAX] + "..."
             sentence = f"the name {shown!r} cannot be resolved: {reason}"
             if isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_NAME:
                 raise NoSuchName(sentence) from None

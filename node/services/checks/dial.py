@@ -89,9 +89,10 @@ def join_address(host: str, port: str) -> str:
 def encode_host(host: str) -> str:
     """Encode a name in ASCII; one that cannot be encoded stays as it is.
 
-    Python's own codec maps as Go does here: ß is ss, and symbols are taken.
+    Python's own codec maps as Go does here: ß is ss, and symbols are taken. Its time grows with the square of the
+    length, so what is too long for a name is not tried.
     """
-    if host.isascii():
+    if host.isascii() or len(host) > NAME_LENGTH_MAX:
         return host
     try:
         return host.encode("idna").decode()

@@ -21,6 +21,12 @@ from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, Pace
 from shoal.node.services.checks.tls import wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.turns import take_turn
+
+SLICE_SIZE: Final = 256
+"""Bytes that h2 reads in one turn: a frame of nine may cost it a millisecond, after many settings."""
+EVENTS_MAX: Final = 256
+"""Of one call; an answer has some eight."""
 
 METHOD_PATH: Final = "/grpc.health.v1.Health/Check"
 CONTENT_TYPE: Final = "application/grpc"
@@ -113,6 +119,7 @@ class _Call:
         self._headers: dict[str, str] = {}
         """Headers and trailers."""
         self._body = b""
+        self._event_count = 0
 
     async def run(self, stream: trio.abc.Stream) -> int:
         """Send the request and return the status in the answer.
@@ -129,11 +136,22 @@ class _Call:
                 received += len(data)
                 if not data or received > RECEIVED_MAX:
                     raise CallFailed("Unavailable", "transport is closing" if not data else "the answer does not end")
-                for event in self._connection.receive_data(bytes(data)):
-                    is_complete |= self._handle_event(event)
+                is_complete = await self._take(bytes(data))
         except (h2.exceptions.ProtocolError, trio.BrokenResourceError):
             raise CallFailed("Unavailable", "connection closed") from None
         return self._read_answer()
+
+    async def _take(self, data: bytes) -> bool:
+        """Pass received bytes to h2, a slice a turn; return whether the answer is complete."""
+        is_complete = False
+        for begin in range(0, len(data), SLICE_SIZE):
+            await take_turn()
+            for event in self._connection.receive_data(data[begin : begin + SLICE_SIZE]):
+                self._event_count += 1
+                is_complete |= self._handle_event(event)
+            if self._event_count > EVENTS_MAX:
+                raise CallFailed("Unavailable", "the answer does not end")
+        return is_complete
 
     def _handle_event(self, event: h2.events.Event) -> bool:
         """Handle an event of HTTP/2; return whether the answer is complete."""

@@ -19,11 +19,14 @@ from shoal.node.services.checks.tls import wrap_tls
 from shoal.node.services.checks.url import BadUrl, Url, hide_password, quote_go
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.turns import take_turn
 
 USER_AGENT = "Consul Health Check"
 """Services recognize checks by it, and leave them out of their logs."""
 ACCEPT = "text/plain, text/*, */*"
 REDIRECTS_MAX = 10
+TARGET_SIZE_MAX = 16_384
+"""Bytes of path and query that redirects may lead to: each relative one can add as much as a head holds."""
 TOO_MANY_REQUESTS = 429
 TIMED_OUT = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
 _REDIRECTS = frozenset({301, 302, 303, 307, 308})
@@ -150,6 +153,7 @@ class _Visit:
         _check_headers(self._definition)
         first: _Place | None = None
         for _ in range(REDIRECTS_MAX):
+            await take_turn()
             place = _Place.find(self.url)
             first = first or place
             headers = self._headers(place, place.shares_secrets_of(first))
@@ -162,6 +166,7 @@ class _Visit:
                 await trio.aclose_forcefully(stream)
             if not self.is_redirected:
                 return
+            await take_turn()
             self._follow(self.reply)
         raise ValueError(f"stopped after {REDIRECTS_MAX} redirects")
 
@@ -174,6 +179,9 @@ class _Visit:
             is_elsewhere = bool(Url.parse(reply.location).scheme)
         except BadUrl as error:
             raise ValueError(f"failed to parse Location header {quote_go(reply.location)}: {error}") from None
+        if len(self.url.target) > TARGET_SIZE_MAX:
+            self.url = before
+            raise ValueError(f"redirected to a path and query of over {TARGET_SIZE_MAX} bytes")
         self._host = "" if is_elsewhere else self._host
         is_hidden = before.scheme == "https" and self.url.scheme == "http"
         self._referer = "" if is_hidden else replace(before, user=None, password=None).show()
@@ -222,8 +230,14 @@ def _clean_host(text: str) -> str:
     try:
         host, port = split_address(text)
     except ValueError:
-        return _ZONE.sub("", encode_host(text))
-    return _ZONE.sub("", join_address(encode_host(host), port))
+        return _without_zone(encode_host(text))
+    return _without_zone(join_address(encode_host(host), port))
+
+
+def _without_zone(text: str) -> str:
+    """Remove each % with what follows it up to a bracket; behind the last bracket the search would be quadratic."""
+    head, bracket, tail = text.rpartition("]")
+    return _ZONE.sub("", head + bracket) + tail
 
 
 async def _open(place: _Place, definition: CheckDefinition) -> trio.abc.Stream:

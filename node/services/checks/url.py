@@ -298,7 +298,7 @@ def _clean(path: str) -> str:
     parts = path.split("/")
     for part in parts:
         if part == "..":
-            kept = kept[:-1]
+            del kept[-1:]
         elif part != ".":
             kept.append(part)
     if parts[-1] in (".", ".."):

@@ -175,3 +175,10 @@ def test_bind_sentence_of_a_port_in_use_names_the_address() -> None:
     assert "on one socket" in bind_sentence(OSError(errno.EINVAL, "x"), Address("::", 7), "gossip")
     assert "no such address" in bind_sentence(OSError(errno.EADDRNOTAVAIL, "x"), address, "HTTP")
     assert bind_sentence(OSError(errno.EMFILE, "Too many open files"), address, "HTTP").endswith("Too many open files")
+
+
+async def test_resolve_refuses_a_long_name_unasked(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Anybody may ask for a join, and Python took five seconds to encode a name of 3,500 letters."""
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: pytest.fail("it was asked"))
+    with pytest.raises(InvalidRequest, match="not a host name"):
+        await Resolver().resolve("\u4e00" * (resolver.HOST_LENGTH_MAX + 1), 1)

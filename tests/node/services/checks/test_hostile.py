@@ -1,0 +1,54 @@
+"""Services and definitions whose texts once cost a check seconds. The sizes here would have taken hours."""
+
+import struct
+
+import pytest
+import trio
+from trio.testing import memory_stream_pair
+
+from shoal.node.services.checks import grpc
+from shoal.node.services.checks.http import TARGET_SIZE_MAX, _clean_host, check_http
+from shoal.node.services.checks.url import Url
+from tests.node.services.checks.sample import answer_with, definition, serving
+from tests.rounds import counting_rounds
+
+LONG = 1 << 20
+LETTERS = "".join(map(chr, range(0x20000, 0x2A000)))
+"""All different: punycode goes through the text once for each."""
+
+
+@pytest.mark.parametrize("host", [LETTERS * 8, "%" * LONG, "[]" + "%" * LONG], ids=["letters", "zones", "bracket"])
+def test_long_host_is_read_in_linear_time(host: str) -> None:
+    """From a redirect, or from a check's Host header."""
+    assert _clean_host(host) == host
+
+
+def test_dots_are_resolved_in_linear_time() -> None:
+    """Each `..` copied all that was before it."""
+    assert Url.parse("http://a/" + "b/" * (LONG // 4)).resolve("../" * (LONG // 4)).target == b"/"
+
+
+async def test_relative_redirects_do_not_grow_without_a_bound() -> None:
+    """Each adds to the path of the last."""
+    redirect = b"HTTP/1.1 302 Found\r\nLocation: %b\r\nContent-Length: 0\r\n\r\n" % (b"a/" * (TARGET_SIZE_MAX // 5))
+    async with serving(answer_with(redirect)) as server:
+        result = await check_http(definition(http=server.url("/")))
+    assert len(server.heads) == 3
+    assert result.status.value == "critical"
+
+
+async def test_frames_of_grpc_are_read_in_turns_and_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For each frame of settings h2 goes through all that it has got."""
+    own, service = memory_stream_pair()
+    empty_settings = struct.pack(">3sBBI", bytes(3), 4, 0, 0)
+    await service.send_all(empty_settings * 8 * grpc.EVENTS_MAX)
+    with counting_rounds() as rounds, pytest.raises(grpc.CallFailed, match="does not end"), trio.fail_after(60):
+
+        def count(*_: object) -> bool:
+            rounds.note()
+            return False
+
+        monkeypatch.setattr(grpc._Call, "_handle_event", count)
+        await grpc._Call("http", "a", "").run(own)
+    assert rounds.most <= grpc.SLICE_SIZE // len(empty_settings) + 1
+    assert rounds.counts.total() < 2 * grpc.EVENTS_MAX
