@@ -15,7 +15,7 @@ BURST_S: Final = 0.05
 """Seconds of reads in a row without a rest: half of what one turn may take. Small answers never add up to it, for
 sending one takes longer than making it."""
 REST_MAX_S: Final = 2.0
-"""As long as the largest answer takes. A process that was paused amid a read does not rest for its whole pause."""
+"""Nearly what the largest answer takes. A process that was paused amid a read does not rest for its whole pause."""
 
 
 class ReadPace:
