@@ -185,7 +185,7 @@ class ChangeKind(Enum):
     CONFLICT = "member-conflict"
 
 
-@light_value
+@dataclass(frozen=True, slots=True)
 class Change:
     """What an accepted statement, or a timer, did to the list."""
 

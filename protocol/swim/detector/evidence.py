@@ -6,7 +6,6 @@ from enum import Enum
 
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.message import light_value
 
 LISTED_ACCUSED = "it was accused already when this node met it"
 GONE = "its port refuses connections: the process is gone"
@@ -58,7 +57,7 @@ def is_gone(paths: tuple[PathTried, ...]) -> bool:
     )
 
 
-@light_value
+@dataclass(frozen=True, slots=True)
 class Evidence:
     """One change, and what led to it."""
 
