@@ -2,8 +2,6 @@
 
 import trio
 
-from shoal.turns import take_turn
-
 READ_SIZE = 16_384
 RECEIVED_MAX = 128 * 1024
 """Bytes of an answer, head included, that are read so that the service need not see a reset; few send as much."""
@@ -20,8 +18,7 @@ class Pace:
         self._count = 0
 
     async def throttle(self) -> None:
-        """Wait a moment after a read, once there were many; return in the task's turn."""
+        """Wait a moment after a read, once there were many."""
         self._count += 1
         if self._count > FREE_READS_MAX:
             await trio.sleep(PAUSE_S)
-        await take_turn()
