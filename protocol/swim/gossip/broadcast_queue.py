@@ -100,16 +100,17 @@ class BroadcastQueue:
         for key in list(self._by_subject.get(subject, ())):
             self._remove(key)
 
-    def take(self, room: int, limit: int | None) -> list[Claim]:
-        """Choose what fits into `room` bytes, count it as sent, and remove what was sent `limit` times.
+    def take(self, room: int, limit: int | None, *, reserve: int = 0) -> list[Claim]:
+        """Choose what fits into `room` bytes, the least sent first; count it, and remove what was sent `limit` times.
 
         Without a limit nothing is counted: the receiver may well be dead. Ages are those of the moment of queueing, at
-        most some seconds behind.
+        most some seconds behind. What has only `reserve` transmissions left is not chosen.
         """
+        below = None if limit is None or not reserve else max(0, limit - reserve)
         claims: list[Claim] = []
         taken: list[BroadcastKey] = []
         misses = 0
-        for key, (broadcast, size) in self._fewest_first():
+        for key, (broadcast, size) in self._fewest_first(below):
             if size > room:
                 misses += 1
                 if misses > LOOK_AHEAD_MAX or room < CLAIM_SIZE_MIN:
@@ -123,8 +124,9 @@ class BroadcastQueue:
                 self._count_sent(key, limit * KEYS_FACTOR if key[1] == KEYS_KIND else limit)
         return claims
 
-    def _fewest_first(self) -> Iterator[tuple[BroadcastKey, tuple[Claim, int]]]:
-        return chain.from_iterable(map(dict.items, self._classes))
+    def _fewest_first(self, below: int | None = None) -> Iterator[tuple[BroadcastKey, tuple[Claim, int]]]:
+        """Yield the broadcasts, or those that were sent fewer than `below` times."""
+        return chain.from_iterable(map(dict.items, self._classes[:below]))
 
     def _put(self, key: BroadcastKey, broadcast: Claim, size: int) -> None:
         self._remove(key)

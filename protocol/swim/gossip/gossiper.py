@@ -12,7 +12,7 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import Send
-from shoal.protocol.swim.gossip.broadcast_queue import BroadcastQueue, retransmit_limit
+from shoal.protocol.swim.gossip.broadcast_queue import RETRANSMITS_MIN, BroadcastQueue, retransmit_limit
 from shoal.protocol.swim.members.address_proof import AddressProofs, Credit
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -44,8 +44,8 @@ change a second in a hundred members cost each of them 5,400 B/s."""
 FACT_BROADCAST_SIZE_MAX = 1_150
 """Bytes. A larger fact does not fit one datagram: a sync brings it."""
 PIGGYBACKS_BURST = 3
-"""Pings and answers at once whose piggybacked claims count as sent, before one per round of gossip. Members that ping
-without end would else get all transmissions of a claim, and others none."""
+"""Pings and answers at once, and then one per round of gossip, that may take one of a claim's last `RETRANSMITS_MIN`
+transmissions. Members that ping without end would else get them all, and others none (decision 42)."""
 FORMER_KEYS_MAX = 512
 """Keys of the last revoked peers, kept until what was sent to them is sealed; no one message revokes more."""
 
@@ -165,15 +165,16 @@ class Gossiper:
         """Return the broadcasts that fit so many bytes; what is sent to a member that is not alive is not counted."""
         membership = self._context.membership
         member = membership.get(to)
-        counts = member is not None and member.status is Status.ALIVE and (is_round or self._piggybacks.take(now))
+        counts = member is not None and member.status is Status.ALIVE
+        reserve = RETRANSMITS_MIN if counts and not is_round and not self._piggybacks.take(now) else 0
         limit = retransmit_limit(self._context.settings.retransmit_mult, membership.live_count)
         had = len(self.queue)
-        chosen = self.queue.take(room, limit if counts else None)
+        chosen = self.queue.take(room, limit if counts else None, reserve=reserve)
         if had and not len(self.queue):
             self.quiet_since = now
         if len(self.fact_queue):
             room -= sum(encoded_claim_size(claim) for claim in chosen)
-            chosen += self.fact_queue.take(room, min(limit, FACT_RETRANSMITS) if counts else None)
+            chosen += self.fact_queue.take(room, min(limit, FACT_RETRANSMITS) if counts else None, reserve=reserve)
         return chosen
 
     def send_to_former(self, id: MemberId, public_key: bytes, address: Address, claim: Claim) -> None:

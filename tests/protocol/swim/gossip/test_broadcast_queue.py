@@ -50,6 +50,15 @@ def test_broadcast_that_comes_back_is_sent_less_often() -> None:
     assert [len(queue.take(ROOM, limit)) for _ in range(limit)] == [1] * RETRANSMITS_MIN + [0] * 4
 
 
+@pytest.mark.parametrize(("limit", "spare"), [(2, 0), (6, 0), (7, 1), (12, 6)])
+def test_reserve_of_a_broadcast_is_kept_for_who_may_take_it(limit: int, spare: int) -> None:
+    """Takers that must leave six get the rest, and the claim is sent as often in all as without them."""
+    queue = BroadcastQueue()
+    queue.add(Claim(A.record()))
+    assert sum(len(queue.take(ROOM, limit, reserve=6)) for _ in range(20)) == spare
+    assert sum(len(queue.take(ROOM, limit)) for _ in range(20)) == limit - spare
+
+
 def test_broadcast_is_not_counted_for_another_claim() -> None:
     """An older record of the member, and a claim that is not queued, count for nothing."""
     queue, limit = BroadcastQueue(), RETRANSMITS_MIN + 4

@@ -13,10 +13,11 @@ QUIET_AT = 0.9
 """All earlier claims have been sent, and no probe has failed yet."""
 
 
+@pytest.mark.parametrize("mult", [4, 12])
 @pytest.mark.parametrize("question", [Ping(7), PingReq(7, ME.id, 500), PingReq(7, PEER.id, 500)])
-def test_member_that_asks_without_end_takes_no_news_from_others(question: Ping | PingReq) -> None:
-    """Each answer to it carries a new record, which a round of gossip still brings to the others."""
-    settings = Settings.lan(piggyback_probe=False)
+def test_member_that_asks_without_end_takes_no_news_from_others(question: Ping | PingReq, mult: int) -> None:
+    """Answers to it carry a new record, which a round of gossip still brings to the others."""
+    settings = Settings.lan(piggyback_probe=False, retransmit_mult=mult)
     engine = started(ME, settings, *(who.record(FIRST) for who in (PEER, SUBJECT, ACCUSER)))
     advance(engine, QUIET_AT)
     engine.set_tags(QUIET_AT, {"colour": "green"}, ())
@@ -24,6 +25,15 @@ def test_member_that_asks_without_end_takes_no_news_from_others(question: Ping |
         deliver_message(engine, QUIET_AT, question)
     sends = only(Send, advance(engine, QUIET_AT + settings.gossip_interval_s / 2))
     assert {SUBJECT.id, ACCUSER.id} <= {send.to for send in sends if Claim(engine.local.record) in send.packet.claims}
+
+
+@pytest.mark.parametrize(("mult", "expected"), [(4, PIGGYBACKS_BURST), (12, 12 - RETRANSMITS_MIN)])
+def test_claim_goes_with_no_answer_that_is_not_counted(mult: int, expected: int) -> None:
+    """Of many pings at once a few get the claim, or all that leave it its last six transmissions."""
+    engine = started(ME, Settings.lan(piggyback_probe=False, retransmit_mult=mult), PEER.record(FIRST))
+    sends = [send for _ in range(40) for send in only(Send, deliver_message(engine, 0.0, Ping(7)))]
+    assert sum(Claim(engine.local.record) in send.packet.claims for send in sends) == expected
+    assert engine.gossip.has_broadcasts
 
 
 def test_answers_count_as_transmissions_at_the_pace_of_rounds() -> None:
