@@ -1,9 +1,11 @@
 """TLS from a check to a service."""
 
 import ssl
+from contextlib import suppress
 
 import trio
 
+from shoal.node.services.checks.dial import NAME_LENGTH_MAX, encode_host
 from shoal.protocol.catalog.definition import CheckDefinition
 
 _contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
@@ -18,19 +20,28 @@ async def wrap_tls(
     The host's certificate has to name it, or the `tls_server_name` of the check.
 
     Raises:
-        OSError, trio.BrokenResourceError: the handshake failed, for example as the certificate is not trusted.
+        OSError, trio.BrokenResourceError: the handshake failed, for example as the certificate is not trusted; or no
+            server can have that name.
     """
     try:
         key = not definition.tls_skip_verify, protocols
         if key not in _contexts:
             _contexts[key] = await trio.to_thread.run_sync(_make_context, *key)
-        name = definition.tls_server_name or host.partition("%")[0] or "localhost"
-        tls = trio.SSLStream(tcp, _contexts[key], server_hostname=name, https_compatible=True)
+        tls = _open(tcp, _contexts[key], definition.tls_server_name or host.partition("%")[0] or "localhost")
         await tls.do_handshake()
     except BaseException:
         await trio.aclose_forcefully(tcp)
         raise
     return tls
+
+
+def _open(tcp: trio.SocketStream, context: ssl.SSLContext, name: str) -> trio.SSLStream[trio.SocketStream]:
+    """Return the stream before its handshake; OSError if no server can have that name."""
+    encoded = encode_host(name)  # ssl would encode a name of any length, in quadratic time
+    if encoded.isascii() and len(encoded.removesuffix(".")) <= NAME_LENGTH_MAX:
+        with suppress(ValueError, TypeError):  # an empty or a long label; a NUL
+            return trio.SSLStream(tcp, context, server_hostname=encoded, https_compatible=True)
+    raise OSError(f"tls: invalid server name {name[:NAME_LENGTH_MAX]!a}")
 
 
 def _make_context(verify: bool, protocols: tuple[str, ...]) -> ssl.SSLContext:

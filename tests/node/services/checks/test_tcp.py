@@ -47,6 +47,8 @@ async def test_tcp_with_tls(certificate: tuple[Path, Path], monkeypatch: pytest.
                              ("other.internal", CheckStatus.CRITICAL)):  # fmt: skip
             result = await check_tcp(definition(tcp=text, tcp_use_tls=True, tls_server_name=name))
             assert result.status is status, result
+        result = await check_tcp(definition(tcp=text, tcp_use_tls=True, tls_server_name=".internal"))
+        assert result == CheckResult(CheckStatus.CRITICAL, "tls: invalid server name '.internal'")
     async with serving(answer_with(b"")) as server:
         result = await check_tcp(definition(tcp=f"127.0.0.1:{server.port}", tcp_use_tls=True, timeout_s=0.2))
         assert result.status is CheckStatus.CRITICAL
