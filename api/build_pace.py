@@ -5,16 +5,17 @@ it again and again, for over a second each time, however short the answer was.
 """
 
 from collections import OrderedDict
-from collections.abc import Callable, Hashable
+from collections.abc import Hashable
 from typing import Final, TypeVar
 
 import trio
 
 from shoal.api.blocking import require_rest
 from shoal.api.fast_path import RawRequest
+from shoal.api.steps import Steps
 
 SLOW_S: Final = 0.1
-"""A tenth of a probe interval: a build that takes longer delays answers to members."""
+"""A tenth of a probe interval: several turns."""
 REST_FACTOR: Final = 9
 """The rest as a multiple of the build, so that following one answer costs a tenth of the time."""
 REST_MAX_S: Final = 20.0
@@ -32,7 +33,7 @@ class BuildPace:
         self._slow: OrderedDict[Hashable, tuple[object, float]] = OrderedDict()
         """By answer: the version that was built last, and until when no other is."""
 
-    def build(self, request: RawRequest, key: Hashable, version: object, wait_s: float, build: Callable[[], T]) -> T:
+    def build(self, request: RawRequest, key: Hashable, version: object, wait_s: float, steps: Steps[T]) -> Steps[T]:
         """Build a version of an answer; `wait_s` is how long the request may wait in all, 0 if it has no index.
 
         Raises:
@@ -43,7 +44,7 @@ class BuildPace:
         if built_version != version and not request.has_rested:  # once: other requests' builds move the end
             request.has_rested = True
             require_rest(request, min(rests_until - began, wait_s - request.waited_s))
-        built = build()
+        built = yield from steps
         now = trio.current_time()
         if now - began > SLOW_S:
             rests_until = max(rests_until, now) + REST_FACTOR * (now - began)

@@ -5,12 +5,16 @@ called in three places: `api.middleware` finds it by the path; Quart's route, ma
 where the answer has not changed yet (`MustWait`); and the server replays it for a client that repeats its request
 (`api.server.replay`).
 
+A route that lists returns the steps that build its answer (`api.steps`). Only Quart's route can go on with them after
+the first portion.
+
 Routes that change something, stream, read files, or refuse everybody are not made so: tests/api/read_routes.py lists
 them, each with its reason.
 """
 
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMapping, Sequence
+from contextlib import closing
 from functools import wraps
 from typing import Any, Final, NamedTuple
 
@@ -23,7 +27,8 @@ from werkzeug.routing import BaseConverter
 from shoal.api.query import Query
 from shoal.api.read_pace import ReadPace
 from shoal.api.responses import RawResponse
-from shoal.turns import take_turn
+from shoal.api.steps import Steps
+from shoal.turns import take_next_turn, take_turn
 
 GET: Final = ("GET",)
 GET_HEAD: Final = ("GET", "HEAD")
@@ -31,8 +36,13 @@ GET_HEAD: Final = ("GET", "HEAD")
 
 SLOT: Final = "shoal.slot"
 """Key of an ASGI scope: the request's `api.middleware.ConcurrencySlot`."""
+BEGUN: Final = "shoal.begun"
+"""Key of an ASGI scope: the steps that are left of an answer that the fast path began."""
 UNPACED: Final = ("/livez", "/readyz", "/v1/agent/health")
 """They cost nothing, and a supervisor ends a node that answers them late."""
+
+PORTION_S: Final = 0.02
+"""Seconds of steps in one turn. A round of the loop has 50 ms and two turns, and may take 100 ms."""
 
 TokenReader = Callable[[Headers, bytes], str]
 """Returns the token in a request's headers or in its query, as bytes; empty: none."""
@@ -107,12 +117,12 @@ class MustWait(Exception):
         self.wait = wait
 
 
-Read = Callable[..., RawResponse]
+Read = Callable[..., RawResponse | Steps[RawResponse]]
 """Answers a path from memory: called with the request and, where the rule ends with a parameter, its text.
 
 Raises:
     Problem, InvalidRequest: the request is refused.
-    MustWait: the answer is not due yet.
+    MustWait: the answer is not due yet; never after the first step.
 """
 
 
@@ -151,13 +161,15 @@ class FastPath:
         @wraps(read)
         async def handler(**parameters: str) -> Response:
             current = current_request()
-            while True:
+            answer = current.scope.pop(BEGUN, None)
+            while answer is None:
                 if rule not in UNPACED:
                     await self._rest(current)
                 try:
-                    return self._timed(trio.current_time(), read, current, *parameters.values()).as_quart()
+                    answer = self._begin(trio.current_time(), read, current, *parameters.values())
                 except MustWait as pending:
                     await pending.wait()
+            return (answer if isinstance(answer, RawResponse) else await self._finish(answer)).as_quart()
 
         return handler
 
@@ -170,11 +182,34 @@ class FastPath:
                 await request.scope[SLOT].acquire()
                 await take_turn()
 
-    def _timed(self, began: float, read: Read, request: RawRequest, *parameters: str) -> RawResponse:
+    def _begin(
+        self, began: float, read: Read, request: RawRequest, *parameters: str
+    ) -> RawResponse | Steps[RawResponse]:
+        """Return an answer, or the steps that are left of it after one portion."""
         try:
-            return read(request, *parameters)
+            made = read(request, *parameters)
+            return made if isinstance(made, RawResponse) else _run_portion(began, made) or made
         finally:
             self._pace.note(began, trio.current_time())
+
+    async def _finish(self, steps: Steps[RawResponse]) -> RawResponse:
+        with closing(steps):
+            async with self._pace.long_read:
+                while True:
+                    await take_next_turn()
+                    began = trio.current_time()
+                    try:
+                        if answer := _run_portion(began, steps):
+                            return answer
+                    finally:
+                        self._pace.note(began, trio.current_time())
+
+    def _try(self, began: float, read: Read, request: RawRequest, *parameters: str) -> RawResponse | None:
+        made = self._begin(began, read, request, *parameters)
+        if isinstance(made, RawResponse):
+            return made
+        request.scope[BEGUN] = made
+        return None
 
     def _add(self, rule: str, method: str, read: Read) -> None:
         parameter = _PARAMETER.search(rule)
@@ -187,7 +222,7 @@ class FastPath:
         self._depths = sorted({*self._depths, prefix.count("/")})
 
     def answer(self, request: RawRequest) -> RawResponse | None:
-        """Answer a request; None: Quart is to answer, as the path is not here, or there is a refusal or a wait."""
+        """Answer a request; None: Quart is to answer, for an unknown path, a refusal, a wait or a long answer."""
         method, path = request.scope["method"], request.scope["path"]
         now = trio.current_time()
         if not self._pace.allows(now) and path not in UNPACED:
@@ -196,7 +231,7 @@ class FastPath:
         try:
             if read is not None:
                 request.rule = path
-                return self._timed(now, read, request)
+                return self._try(now, read, request)
             for depth in self._depths:
                 parts = path.split("/", depth)
                 if len(parts) <= depth:
@@ -205,7 +240,20 @@ class FastPath:
                 found = self._prefixes.get((method, path[: len(path) - len(rest)]))
                 if found is not None and found.takes(rest):
                     request.rule = found.rule
-                    return self._timed(now, found.read, request, rest)
+                    return self._try(now, found.read, request, rest)
         except Exception:  # Quart's route fails in the same way, words the refusal, and logs an internal error
             return None
         return None
+
+
+def _run_portion(began: float, steps: Steps[RawResponse]) -> RawResponse | None:
+    """Run steps until `PORTION_S` after `began`, one at least; None: there are more."""
+    clock, until = trio.lowlevel.current_clock().current_time, began + PORTION_S
+    try:
+        next(steps)
+        while clock() < until:
+            next(steps)
+    except StopIteration as end:
+        answer: RawResponse = end.value
+        return answer
+    return None

@@ -7,7 +7,8 @@ A layer below Quart, because Quart's own hooks cost more than all of this.
    failure detector. A complete answer releases its slot before it is sent, so a client that does not read holds
    none; a stream of events releases it once its answer has begun; a request that waits for a change releases it
    meanwhile (`ConcurrencySlot`).
-3. Reads are answered here (`api.fast_path`), the rest by Quart; so are reads that have to rest (`api.read_pace`).
+3. Reads are answered here (`api.fast_path`), the rest by Quart; so are reads that have to rest (`api.read_pace`),
+   and what is left of a long one (`api.steps`).
 """
 
 from collections import Counter
@@ -18,7 +19,7 @@ from typing import Any, Final
 
 import trio
 
-from shoal.api.fast_path import SLOT, FastPath, RawRequest
+from shoal.api.fast_path import BEGUN, SLOT, FastPath, RawRequest
 from shoal.api.read_pace import ReadPace
 from shoal.api.responses import NOSNIFF, Problem, RawResponse, refusal_bytes
 from shoal.api.validator import Receive, RequestRefusal, RequestValidator, Scope, hand_out, read_body
@@ -203,6 +204,7 @@ class Middleware:
                 return None
             began = perf_counter()
             answer = self._fast_path.answer(kept)
+            kept.scope.pop(BEGUN, None)  # a long answer begins anew on the long way
             if answer is not None:
                 self._counter.note(kept.rule, answer.status, perf_counter() - began)
             return answer

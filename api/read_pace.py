@@ -1,8 +1,9 @@
-"""The share of the node's time that reads may take: half, so that members are answered between two slow answers.
+"""The share of the node's time that reads may take: half, and one long answer at a time.
 
-An answer is built in one turn, and Trio runs all tasks that are ready before it reads a socket again. So 64 requests
-for different large lists, or as many blocking queries that one change wakes, kept a node from its members for 64 builds
-in a row: they held it failed. Now reads rest as long as they took, and those that come meanwhile stand in line.
+Trio runs all tasks that are ready before it reads a socket again. So 64 requests for different large lists, or as many
+blocking queries that one change wakes, kept a node from its members for 64 builds in a row: they held it failed. Now
+reads rest as long as they took, and those that come meanwhile stand in line. So do those that come while a long answer
+is built in portions: 64 such answers at once would take gigabytes.
 """
 
 from collections.abc import AsyncIterator
@@ -25,13 +26,15 @@ class ReadPace:
         self._rested_at = float("-inf")
         """When all reads so far will have had their rest."""
         self._line = trio.StrictFIFOLock()
+        self.long_read = trio.StrictFIFOLock()
+        """Held by a read from the end of its first portion to the end of its last."""
 
     def allows(self, now: float) -> bool:
         """Return whether a read may begin."""
-        return now >= self._rested_at - BURST_S
+        return now >= self._rested_at - BURST_S and not self.long_read.locked()
 
     def note(self, began: float, ended: float) -> None:
-        """Count a read, whether it answered or raised."""
+        """Count a read, or a portion of one, whether it answered or raised."""
         rest_s = max(0.0, self._rested_at - began) + ended - began
         self._rested_at = ended + min(rest_s, REST_MAX_S)
 
@@ -42,5 +45,8 @@ class ReadPace:
         It begins even if a newcomer's read was quicker, so that none starves.
         """
         async with self._line:
+            if self.long_read.locked():
+                async with self.long_read:
+                    pass
             await trio.sleep_until(self._rested_at - BURST_S)
             yield

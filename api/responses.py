@@ -7,14 +7,12 @@ import msgspec
 import trio
 from quart import Response
 
+from shoal.api.steps import PRETTY_INDENT, Steps, write_json
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 
 JSON_TYPE: Final = "application/json"
 TEXT_TYPE: Final = "text/plain; charset=utf-8"
 HTML_TYPE: Final = "text/html; charset=utf-8"
-
-PRETTY_INDENT: Final = 4
-"""As Nomad and Consul indent."""
 
 NOSNIFF: Final = (b"x-content-type-options", b"nosniff")
 """Sent with every answer: no browser may take one for a script or a page."""
@@ -109,43 +107,27 @@ class RawResponse:
 class ReadyJson:
     """The JSON of one listing, encoded once per version, plain and pretty."""
 
-    def __init__(
-        self,
-        version: Callable[[], object],
-        build: Callable[[], object],
-        is_same: Callable[[object, object], bool],
-    ) -> None:
-        """`version` returns the current version, `build` the value; `is_same` compares two versions."""
+    def __init__(self, version: Callable[[], object], build: Callable[[], object]) -> None:
+        """`version` returns the current version, `build` what `write_json` writes."""
         self._version = version
         self._build = build
-        self._is_same = is_same
-        self._held: object = None
-        self._plain = b""
-        self._pretty = b""
-        self._response = RawResponse(b"")
+        self._held: dict[bool, tuple[object, RawResponse]] = {}
+        """A version and its response, by whether it is pretty."""
 
-    def plain(self) -> bytes:
-        """Return the current listing."""
-        version = self._version()
-        if not self._plain or not self._is_same(version, self._held):
-            self._plain = encode_json(self._build())
-            self._pretty = b""
-            self._held = version
-        return self._plain
+    def response(self, is_pretty: bool) -> RawResponse | Steps[RawResponse]:
+        """Return the current listing: the same object until it changes, and then the steps that build the next."""
+        version, held = self._version(), self._held.get(is_pretty)
+        return held[1] if held is not None and held[0] == version else self._write(version, is_pretty)
 
-    def pretty(self) -> bytes:
-        """Return the current listing, indented."""
-        plain = self.plain()
-        if not self._pretty:
-            self._pretty = prettify(plain)
-        return self._pretty
+    def _write(self, version: object, is_pretty: bool) -> Steps[RawResponse]:
+        response = yield from write_response(self._build(), is_pretty)
+        self._held[is_pretty] = (version, response)
+        return response
 
-    def response(self, is_pretty: bool) -> RawResponse:
-        """Return the current listing as a response: the same object until the listing changes."""
-        body = self.pretty() if is_pretty else self.plain()
-        if self._response.body is not body:
-            self._response = RawResponse(body)
-        return self._response
+
+def write_response(value: object, is_pretty: bool) -> Steps[RawResponse]:
+    """Return a 200 with what `write_json` writes."""
+    return RawResponse((yield from write_json(value, is_pretty)))
 
 
 class RecentAnswer:

@@ -1,4 +1,4 @@
-"""The checks that count for the instances of a service: each one's own, and those of its node.
+"""What all dialects tell of services: their tags, and the checks of each instance, its own and its node's.
 
 A check of a node counts for each service there. One member may offer 8,000 instances of a service and have as many
 checks of its node: an answer that repeats each check beside each instance would have 64 million. So beyond a limit only
@@ -6,11 +6,12 @@ the worst checks of each node are repeated, which leaves the status of each inst
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final
+from typing import Final, NamedTuple, Self
 
-from shoal.api.view.catalog import CatalogNode
+from shoal.api.steps import Steps, sort
+from shoal.api.view.catalog import CatalogNode, Offer
 from shoal.protocol.catalog.check import CheckStatus
-from shoal.protocol.catalog.listed import ListedCheck
+from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
 
 SEVERITIES: Final = (CheckStatus.PASSING, CheckStatus.WARNING, CheckStatus.CRITICAL)
@@ -41,31 +42,74 @@ class NodeChecks:
 
     def cut(self, count: int) -> None:
         """Keep so many checks of the node, the worst."""
-        self.of_node = sorted(self.of_node, key=_severity, reverse=True)[:count]
+        if len(self.of_node) > count:
+            self.of_node = sorted(self.of_node, key=_severity, reverse=True)[:count]
 
 
-class ServiceHealth:
-    """The checks of one answer about a service."""
+class Instance(NamedTuple):
+    """A service on a node, with the checks that the node had at the same moment."""
 
-    def __init__(
-        self,
-        checks_of: Callable[[CatalogNode], Sequence[ListedCheck]],
-        instances: Sequence[tuple[CatalogNode, object]],
-    ) -> None:
-        nodes = {node.member_id: node for node, _ in instances}
-        self._by_node = {id: NodeChecks(checks_of(node)) for id, node in nodes.items()}
-        if sum(len(self._by_node[node.member_id].of_node) for node, _ in instances) > REPEATED_MAX:
-            for checks in self._by_node.values():
-                checks.cut(max(1, REPEATED_MAX // len(instances)))
+    node: CatalogNode
+    service: Indexed[Service]
+    node_checks: NodeChecks
 
-    def status(self, node: CatalogNode, service: Service) -> CheckStatus:
-        """Return the status of an instance: without a check it is passing."""
-        return self._by_node[node.member_id].status(service)
+    @property
+    def status(self) -> CheckStatus:
+        """Passing without a check."""
+        return self.node_checks.status(self.service.value)
 
-    def checks(self, node: CatalogNode, service: Service) -> list[ListedCheck]:
-        """Return the checks that are shown beside an instance: its node's, then its own."""
-        checks = self._by_node[node.member_id]
-        return checks.of_node + checks.of_service(service)
+    @property
+    def checks(self) -> list[ListedCheck]:
+        """Those that are shown beside it: its node's, then its own."""
+        return self.node_checks.of_node + self.node_checks.of_service(self.service.value)
+
+
+def read_instances(
+    offers: Iterable[Offer], checks_of: Callable[[CatalogNode], Sequence[ListedCheck]]
+) -> Steps[list[Instance]]:
+    """Read a node a step: an instance that was deregistered between two steps would seem to pass, without a check."""
+    instances: list[Instance] = []
+    for node, services in offers:
+        if services:
+            checks = NodeChecks(checks_of(node))
+            instances += [Instance(node, service, checks) for service in services]
+        yield
+    return instances
+
+
+def limit_repeats(nodes: Sequence[NodeChecks]) -> Steps[None]:
+    """Cut the checks of nodes for an answer that would repeat too many; `nodes` has an entry for each instance."""
+    if sum(len(checks.of_node) for checks in nodes) > REPEATED_MAX:
+        for checks in nodes:
+            checks.cut(max(1, REPEATED_MAX // len(nodes)))
+            yield
+
+
+class TagsByService(dict[str, set[str]]):
+    """The tags of all instances, by the name of their service."""
+
+    @classmethod
+    def of(cls, offers: Iterable[Sequence[Indexed[Service]]]) -> Steps[Self]:
+        """Collect the tags of the services of some nodes."""
+        tags = cls()
+        for services in offers:
+            for service in services:
+                tags.add(service.value)
+                yield
+            yield
+        return tags
+
+    def add(self, service: Service) -> None:
+        """Add an instance's tags."""
+        self.setdefault(service.name, set()).update(service.tags)
+
+    def in_order(self) -> Steps[list[tuple[str, list[str]]]]:
+        """Return the names with their tags, both sorted."""
+        named = []
+        for name in (yield from sort(list(self))):
+            named.append((name, (yield from sort(list(self[name])))))
+            yield
+        return named
 
 
 def worst_status(checks: Iterable[ListedCheck]) -> CheckStatus:

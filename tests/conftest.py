@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from shoal.api import read_pace
+from shoal.api import fast_path, read_pace
 from shoal.node.process.repeat_limit import REPEATS
 from tests.effort import examples
 
@@ -88,11 +88,12 @@ def _log_as_found() -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def _reads_without_rest(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Switch the rests of reads off in this process: which way a request takes would depend on the machine's load.
+    """Switch rests and portions of reads off in this process: which way a request takes would depend on the load.
 
     tests/api/test_read_pace.py has the pace under a mock clock; agents keep theirs.
     """
     monkeypatch.setattr(read_pace, "BURST_S", float("inf"))
+    monkeypatch.setattr(fast_path, "PORTION_S", float("inf"))
 
 
 @pytest.fixture(autouse=True)

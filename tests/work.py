@@ -3,7 +3,11 @@
 import sys
 from collections.abc import Callable
 from types import FrameType
-from typing import Any
+from typing import Any, TypeVar
+
+from shoal.api.steps import Steps
+
+T = TypeVar("T")
 
 
 def count_lines(act: Callable[[], object]) -> int:
@@ -23,3 +27,13 @@ def count_lines(act: Callable[[], object]) -> int:
     finally:
         sys.settrace(before)
     return count
+
+
+def finish(steps: Steps[T]) -> T:
+    """Run all steps; return their result."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        result: T = end.value
+        return result

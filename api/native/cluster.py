@@ -27,7 +27,8 @@ from shoal.api.native.body import json_response, read_body
 from shoal.api.native.member import MemberTexts
 from shoal.api.native.member_filter import read_filter
 from shoal.api.query import current_query
-from shoal.api.responses import Problem, RawResponse, encode_json, prettify, quote_input
+from shoal.api.responses import Problem, RawResponse, encode_json, quote_input, write_response
+from shoal.api.steps import JsonObject, Steps
 from shoal.api.timestamps import format_moment
 from shoal.api.view.node import ExplainedChange, Explanation, NodeView
 from shoal.api.view.tokens import Scope
@@ -105,24 +106,22 @@ class ClusterRoutes:
         return RawResponse(encode_json(answer, request.query().is_pretty))
 
     @operation(Scope.NODE_READ, STATUS, NAME, MEMBER_TAG, PRETTY, answer=MembersAnswer)
-    def members(self, request: RawRequest) -> RawResponse:
+    def members(self, request: RawRequest) -> Steps[RawResponse]:
         """List the members, all or as filtered; a stream of events can start at the `index` of this list."""
         self._access.require(Scope.NODE_READ, request)
         view, query = self._view, request.query()
         is_wanted = read_filter(query)
-        head = encode_json(
-            {
-                "cluster_id": view.cluster_id,
-                "local_id": view.local().id,
-                "index": view.event_index,
-                "generation": view.generation,
-                "is_leaving": view.is_leaving,
-                "awareness": view.awareness,
-                "agreeing": view.agreeing,
-            }
-        )
-        body = b'%b,"members":%b}' % (head[:-1], self._members.join(is_wanted))
-        return RawResponse(prettify(body) if query.is_pretty else body)
+        fields: dict[str, object] = {
+            "cluster_id": view.cluster_id,
+            "local_id": view.local().id,
+            "index": view.event_index,
+            "generation": view.generation,
+            "is_leaving": view.is_leaving,
+            "awareness": view.awareness,
+        }
+        members = yield from self._members.choose(is_wanted, query.is_pretty)
+        fields |= {"agreeing": self._members.agreeing, "members": members}
+        return (yield from write_response(JsonObject(fields.items()), query.is_pretty))
 
     @operation(Scope.NODE_READ, PRETTY, answer=TagsAnswer)
     def own_tags(self, request: RawRequest) -> RawResponse:

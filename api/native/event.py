@@ -17,6 +17,7 @@ from functools import lru_cache
 from typing import Final
 
 import trio
+from msgspec import Raw
 from quart import Response, request
 from quart_trio import QuartTrio
 
@@ -27,7 +28,8 @@ from shoal.api.fast_path import FastPath, RawRequest
 from shoal.api.middleware import CLOSING, ON_END, RequestCounter
 from shoal.api.native.answers import EventAnswer, HistoryAnswer
 from shoal.api.query import current_query, parse_index
-from shoal.api.responses import Problem, RawResponse, encode_json, prettify, quote_input
+from shoal.api.responses import Problem, RawResponse, encode_json, quote_input, write_response
+from shoal.api.steps import JsonList, JsonObject, Steps
 from shoal.api.timestamps import format_moment
 from shoal.api.view.node import Event, NodeView
 from shoal.api.view.tokens import Scope
@@ -60,14 +62,14 @@ def add_event_routes(
     app.add_url_rule("/v1/cluster/events", "cluster events", streams.open, methods=("GET",))
 
     @operation(Scope.NODE_READ, SINCE, PRETTY, answer=HistoryAnswer)
-    def history(request: RawRequest) -> RawResponse:
+    def history(request: RawRequest) -> Steps[RawResponse]:
         """List the changes of the last hour, or since another time, as far as they are held: some 4,000."""
         access.require(Scope.NODE_READ, request)
         query = request.query()
         found = view.history(read_moment(query.first("since") or "1h"))
-        head = encode_json({"whole_since": format_moment(found.whole_since), "index": view.event_index})
-        body = b'%b,"events":[%b]}' % (head[:-1], b",".join(map(_event_json, found.events)))
-        return RawResponse(prettify(body) if query.is_pretty else body)
+        events = JsonList(Raw(_event_json(event)) for event in found.events)
+        fields = {"whole_since": format_moment(found.whole_since), "index": view.event_index, "events": events}
+        return write_response(JsonObject(fields.items()), query.is_pretty)
 
     app.add_url_rule(HISTORY_PATH, "cluster history", fast_path.route(HISTORY_PATH, history), methods=("GET",))
 

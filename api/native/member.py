@@ -1,12 +1,21 @@
 """How members are written, each encoded once for all requests."""
 
 from collections.abc import Callable
+from math import inf
+from typing import Final
+
+import trio
+from msgspec import Raw
 
 from shoal.api.native.answers import CoordinateAnswer, MemberAnswer
 from shoal.api.responses import encode_json
+from shoal.api.steps import JsonList, Steps, gather
 from shoal.api.timestamps import format_moment
 from shoal.api.view.catalog import Coordinate
 from shoal.api.view.node import MemberView, NodeView
+
+AGE_MAX_S: Final = 1.0
+"""How old the round trips in a list may be, and the count of members that agree."""
 
 
 class MemberTexts:
@@ -14,20 +23,25 @@ class MemberTexts:
 
     def __init__(self, view: NodeView) -> None:
         self._view = view
-        self._members: tuple[MemberView, ...] = ()
-        self._texts: list[bytes] = []
-        self._whole = b"[]"
+        self._members: list[tuple[MemberView, Raw]] = []
+        self._whole = Raw(b"[]")
+        self._generation = -1
+        self._made_at = -inf
+        self.agreeing = 1
+        """As `NodeView.agreeing`, when the texts were made."""
 
-    def join(self, is_wanted: Callable[[MemberView], bool] | None) -> bytes:
+    def choose(self, is_wanted: Callable[[MemberView], bool] | None, is_pretty: bool) -> Steps[Raw | JsonList]:
         """Return the list of the members that are wanted; None: of all."""
-        members = self._view.members()
-        if members is not self._members:
-            self._texts = [encode_json(member_answer(member)) for member in members]
-            self._members, self._whole = members, b"[%b]" % b",".join(self._texts)
-        if is_wanted is None:
+        generation = self._view.generation
+        if generation != self._generation or trio.current_time() - self._made_at > AGE_MAX_S:
+            agreeing = self._view.agreeing
+            members = yield from gather((one, Raw(encode_json(member_answer(one)))) for one in self._view.members())
+            self._members, self._whole = members, Raw(b"[%b]" % b",".join([text for _, text in members]))
+            self._generation, self._made_at, self.agreeing = generation, trio.current_time(), agreeing
+        if is_wanted is None and not is_pretty:
             return self._whole
-        chosen = (text for member, text in zip(members, self._texts, strict=True) if is_wanted(member))
-        return b"[%b]" % b",".join(chosen)
+        chosen = yield from gather(self._members, lambda pair: is_wanted is None or is_wanted(pair[0]))
+        return JsonList(text for _, text in chosen)
 
 
 def member_answer(member: MemberView) -> MemberAnswer:

@@ -4,9 +4,9 @@ The status of an instance is the worst among its checks and its node's; without 
 an answer waits, for `?wait=` at most, until its own `index` is above that, as in Consul's dialect.
 """
 
-from collections.abc import Callable
-from functools import partial
-from typing import Final, TypeVar
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from typing import Final
 
 from quart_trio import QuartTrio
 
@@ -16,23 +16,24 @@ from shoal.api.build_pace import BuildPace
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.native.answers import InstanceAnswer, InstancesAnswer, ServiceAnswer, ServicesAnswer
+from shoal.api.native.answers import InstanceAnswer, InstancesAnswer, ServicesAnswer
 from shoal.api.query import Query, parse_index
-from shoal.api.responses import RawResponse, ReadyJson, encode_json, prettify
-from shoal.api.service_health import SEVERITIES, NodeChecks, ServiceHealth
-from shoal.api.view.catalog import CatalogNode, CatalogView, TopicWatch
+from shoal.api.response_cache import AnswerCache
+from shoal.api.responses import RawResponse, write_response
+from shoal.api.service_health import Instance, NodeChecks, TagsByService, limit_repeats, read_instances
+from shoal.api.steps import JsonList, JsonObject, Steps, gather
+from shoal.api.view.catalog import CatalogView, TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.duration import SECOND, parse_duration
-from shoal.protocol.catalog.listed import ListedCheck
-from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 
 LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 """What the list shows: the instances, and the status of all checks."""
 
-T = TypeVar("T")
+Fields = dict[str, object]
+"""Of an answer, but for its index."""
 
 
 def add_service_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
@@ -52,23 +53,21 @@ class ServiceListRoutes:
         self._view = view
         self._access = access
         self._pace = BuildPace()
-        self._listing = ReadyJson(
-            lambda: index_of(view.catalog, LIST_WATCHES),
-            lambda: list_services(view.catalog),
-            lambda now, held: now == held,
-        )
+        self._kept: AnswerCache[RawResponse] = AnswerCache()
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=ServicesAnswer)
-    def list(self, request: RawRequest) -> RawResponse:
+    def list(self, request: RawRequest) -> Steps[RawResponse]:
         """List each service once, by name."""
         self._access.require(Scope.SERVICE_READ, request)
-        query, catalog = request.query(), self._view.catalog
-        listing = self._build_when_due(request, LIST_WATCHES, self._listing.plain)
-        body = b'{"index":%d,"services":%b}' % (index_of(catalog, LIST_WATCHES), listing)
-        return RawResponse(prettify(body) if query.is_pretty else body)
+        index, is_pretty = self._index_when_due(request, LIST_WATCHES), request.query().is_pretty
+        response = self._kept.find(is_pretty, index)
+        if response is None:
+            response = yield from self._build(request, LIST_WATCHES, index, list_services(self._view.catalog))
+            self._kept.keep(is_pretty, index, response, len(response.body))
+        return response
 
     @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, INDEX, WAIT, PRETTY, answer=InstancesAnswer)
-    def instances(self, request: RawRequest, name: str) -> RawResponse:
+    def instances(self, request: RawRequest, name: str) -> Steps[RawResponse]:
         """List the instances of a service by node and id; none of an unknown one.
 
         If no service has exactly this name, those that differ in case are listed.
@@ -78,67 +77,79 @@ class ServiceListRoutes:
         # given without a value it is true, as in Consul's dialect
         is_passing = query.first("passing") == "" or query.flag("passing")
         wanted = frozenset(query.every("tag"))
-        catalog = self._view.catalog
         watches = (TopicWatch("service", name),)
-        found = self._build_when_due(request, watches, partial(list_instances, catalog, name, wanted, is_passing))
-        answer = {"index": index_of(catalog, watches), "service": name, "instances": found}
-        return RawResponse(encode_json(answer, query.is_pretty))
+        index = self._index_when_due(request, watches)
+        return self._build(request, watches, index, list_instances(self._view.catalog, name, wanted, is_passing))
 
-    def _build_when_due(self, request: RawRequest, watches: tuple[TopicWatch, ...], build: Callable[[], T]) -> T:
+    def _index_when_due(self, request: RawRequest, watches: tuple[TopicWatch, ...]) -> int:
+        """Return the index of an answer.
+
+        Raises:
+            MustWait: it has not changed since the request's index.
+        """
+        require_change(request, self._view.catalog, watches, *_read_wait(request.query()))
+        return index_of(self._view.catalog, watches)
+
+    def _build(
+        self, request: RawRequest, watches: tuple[TopicWatch, ...], index: int, build: Steps[Fields]
+    ) -> Steps[RawResponse]:
         """Build an answer.
 
         Raises:
-            MustWait: it has not changed since the request's index, or it was slow to build a short while ago.
+            MustWait: it was slow to build a short while ago.
         """
-        catalog = self._view.catalog
-        index, wait_s = _read_wait(request.query())
-        require_change(request, catalog, watches, index, wait_s)
-        return self._pace.build(request, watches, index_of(catalog, watches), wait_s if index else 0.0, build)
+        known, wait_s = _read_wait(request.query())
+        steps = _write(index, build, request.query().is_pretty)
+        return self._pace.build(request, watches, index, wait_s if known else 0.0, steps)
 
 
-def list_services(catalog: CatalogView) -> list[ServiceAnswer]:
-    """Return all services by name; each instance is counted once, by its status."""
-    tags: dict[str, set[str]] = {}
-    counts: dict[str, dict[CheckStatus, int]] = {}
+def _write(index: int, build: Steps[Fields], is_pretty: bool) -> Steps[RawResponse]:
+    fields = {"index": index, **(yield from build)}
+    return (yield from write_response(JsonObject(fields.items()), is_pretty))
+
+
+def list_services(catalog: CatalogView) -> Steps[Fields]:
+    """Return all services by name, each a `ServiceAnswer`; each instance is counted once, by its status."""
+    tags = TagsByService()
+    counts: defaultdict[str, Counter[CheckStatus]] = defaultdict(Counter)
     for node in catalog.nodes():
-        checks = NodeChecks(catalog.checks_of(node))
-        for service in (held.value for held in catalog.services_of(node)):
-            tags.setdefault(service.name, set()).update(service.tags)
-            counts.setdefault(service.name, dict.fromkeys(SEVERITIES, 0))[checks.status(service)] += 1
-    return [
-        {
-            "name": name,
-            "tags": sorted(tags[name]),
-            "instances": sum(count.values()),
-            "passing": count[CheckStatus.PASSING],
-            "warning": count[CheckStatus.WARNING],
-            "critical": count[CheckStatus.CRITICAL],
-        }
-        for name, count in sorted(counts.items())
-    ]
+        services = catalog.services_of(node)
+        checks = NodeChecks(catalog.checks_of(node) if services else ())
+        yield
+        for service in (held.value for held in services):
+            tags.add(service)
+            counts[service.name][checks.status(service)] += 1
+            yield
+    named = yield from tags.in_order()
+    return {"services": JsonList(_service_answer(name, held, counts[name]) for name, held in named)}
 
 
-def list_instances(catalog: CatalogView, name: str, tags: frozenset[str], is_passing: bool) -> list[InstanceAnswer]:
+def _service_answer(name: str, tags: Sequence[str], count: Counter[CheckStatus]) -> JsonObject:
+    fields = {
+        "name": name,
+        "tags": JsonList(tags),
+        "instances": count.total(),
+        "passing": count[CheckStatus.PASSING],
+        "warning": count[CheckStatus.WARNING],
+        "critical": count[CheckStatus.CRITICAL],
+    }
+    return JsonObject(fields.items())
+
+
+def list_instances(catalog: CatalogView, name: str, tags: frozenset[str], is_passing: bool) -> Steps[Fields]:
     """Return the instances of a service that have all the tags and, with `is_passing`, pass."""
-    instances = catalog.instances(name)
-    is_exact = any(service.value.name == name for _, service in instances)
-    instances = [
-        (node, service)
-        for node, service in instances
-        if tags.issubset(service.value.tags) and (service.value.name == name or not is_exact)
-    ]
-    health = ServiceHealth(catalog.checks_of, instances)
-    return [
-        instance_answer(node, service.value, status, health.checks(node, service.value))
-        for node, service in instances
-        if (status := health.status(node, service.value)) is CheckStatus.PASSING or not is_passing
-    ]
+    instances = yield from read_instances(catalog.instances(name), catalog.checks_of)
+    instances = (yield from gather(instances, lambda one: one.service.value.name == name)) or instances
+    instances = yield from gather(instances, lambda one: tags.issubset(one.service.value.tags))
+    yield from limit_repeats([one.node_checks for one in instances])
+    if is_passing:
+        instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
+    return {"service": name, "instances": JsonList(map(instance_answer, instances))}
 
 
-def instance_answer(
-    node: CatalogNode, service: Service, status: CheckStatus, checks: list[ListedCheck]
-) -> InstanceAnswer:
+def instance_answer(instance: Instance) -> InstanceAnswer:
     """Return one instance with the checks that count for it."""
+    node, service = instance.node, instance.service.value
     return {
         "node": node.name,
         "node_id": node.member_id,
@@ -147,7 +158,7 @@ def instance_answer(
         "id": service.id,
         "tags": service.tags,
         "meta": dict(service.meta),
-        "status": status,
+        "status": instance.status,
         "checks": [
             {
                 "id": check.id,
@@ -158,7 +169,7 @@ def instance_answer(
                 "service_id": check.service_id,
                 "kind": check.type_name,
             }
-            for check in (listed.check for listed in checks)
+            for check in (listed.check for listed in instance.checks)
         ],
     }
 

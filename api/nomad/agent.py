@@ -4,7 +4,6 @@ Order of checks, as in Nomad: method, right, arguments; only the replacement of 
 Errors are plain text.
 """
 
-import operator
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -25,7 +24,16 @@ from shoal.api.nomad.region import check_region
 from shoal.api.nomad.service import service_reads
 from shoal.api.nomad.stats import stats_answer
 from shoal.api.query import Query, current_query, parse_bool
-from shoal.api.responses import RawResponse, ReadyJson, RecentAnswer, empty_answer, encode_json, json_answer
+from shoal.api.responses import (
+    RawResponse,
+    ReadyJson,
+    RecentAnswer,
+    empty_answer,
+    encode_json,
+    json_answer,
+    write_response,
+)
+from shoal.api.steps import Steps
 from shoal.api.telemetry import GoMetrics, Telemetry
 from shoal.api.view.node import Health, NodeView
 from shoal.api.view.tokens import Scope
@@ -83,7 +91,7 @@ class NomadAgent:
         self._access = access
         self._telemetry = Telemetry(view, counter)
         self._self = {is_pretty: self._recent_self(is_pretty) for is_pretty in (False, True)}
-        self._members = ReadyJson(lambda: view.generation, lambda: members_answer(view), operator.eq)
+        self._members = ReadyJson(lambda: view.generation, lambda: members_answer(view))
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=NomadSelf)
     def self(self, request: RawRequest) -> RawResponse:
@@ -106,7 +114,7 @@ class NomadAgent:
         return RecentAnswer(lambda: (view.generation, view.servers(), view.config_view()), build)
 
     @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers)
-    def members(self, request: RawRequest) -> RawResponse:
+    def members(self, request: RawRequest) -> RawResponse | Steps[RawResponse]:
         """List the members; the most frequent request, so its bytes are cached."""
         self._access.require(Scope.NODE_READ, request)
         query = request.query()
@@ -192,16 +200,17 @@ class NomadAgent:
         return RawResponse(encode_json(leader_address(self._view, query.text("region")), query.is_pretty))
 
     @operation(None, OF_REGION, PRETTY, answer=Texts)
-    def peers(self, request: RawRequest) -> RawResponse:
+    def peers(self, request: RawRequest) -> Steps[RawResponse]:
         """List the gossip addresses of the alive members."""
         query = self._read_query(request)
-        return RawResponse(encode_json(alive_addresses(self._view, query.text("region")), query.is_pretty))
+        addresses = yield from alive_addresses(self._view, query.text("region"))
+        return (yield from write_response(addresses, query.is_pretty))
 
     @operation(None, *NOMAD_READ, answer=Texts)
     def regions(self, request: RawRequest) -> RawResponse:
         """List the regions of the members."""
         query = self._read_query(request)
-        regions = sorted({member.region for member in self._view.members()})
+        regions = sorted(self._view.overview().leaders)
         return RawResponse(encode_json(regions, query.is_pretty))
 
     @operation(Scope.AGENT_READ, FORMAT, *NOMAD_READ, answer=GoMetrics)

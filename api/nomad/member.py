@@ -1,9 +1,9 @@
 """Members in Nomad's JSON: eleven keys, and tags that a Serf agent would have set."""
 
-from collections.abc import Iterator
 from typing import Any, Final
 
 from shoal.api.nomad.config import API_VERSION
+from shoal.api.steps import JsonList, JsonObject, Steps, gather
 from shoal.api.view.node import OWN_VERSION_KEY, MemberView, NodeView
 from shoal.protocol.status import Status
 
@@ -66,29 +66,32 @@ def _tags(member: MemberView, is_oldest: bool) -> dict[str, str]:
     return {name: value for name, value in member.tags.items() if name not in OWN_TAGS} | made
 
 
-def members_answer(view: NodeView) -> dict[str, Any]:
+def members_answer(view: NodeView) -> JsonObject:
     """Return the answer of /v1/agent/members."""
-    local = view.local()
-    members = view.members()
-    oldest = members[0].id if members else ""
-    return {
+    local, oldest = view.local(), view.overview().oldest_id
+    members = (member_answer(member, view.is_leaving, member.id == oldest) for member in view.members())
+    answer = {
         "ServerName": local.name,
         "ServerRegion": local.region,
         "ServerDC": local.datacenter,
-        "Members": [member_answer(member, view.is_leaving, member.id == oldest) for member in members],
+        "Members": JsonList(members),
     }
+    return JsonObject(answer.items())
 
 
 def local_answer(view: NodeView) -> dict[str, Any]:
     """Return the node itself, as the list shows it."""
     local = view.local()
-    members = view.members()
-    return member_answer(local, view.is_leaving, bool(members) and members[0].id == local.id)
+    return member_answer(local, view.is_leaving, local.id == view.overview().oldest_id)
 
 
-def alive_addresses(view: NodeView, region: str = "") -> list[str]:
+def alive_addresses(view: NodeView, region: str = "") -> Steps[JsonList]:
     """Return the gossip addresses of the members not failed or left, by id: of all regions, or of one."""
-    return list(_alive_addresses(view, region))
+    found = (
+        str(member.address) if member.serf_status is Status.ALIVE and region in ("", member.region) else ""
+        for member in view.members()
+    )
+    return JsonList((yield from gather(found, bool)))
 
 
 def leader_address(view: NodeView, region: str = "") -> str:
@@ -96,9 +99,6 @@ def leader_address(view: NodeView, region: str = "") -> str:
 
     It stands for the leader: there is none here.
     """
-    return next(_alive_addresses(view, region), "")
-
-
-def _alive_addresses(view: NodeView, region: str) -> Iterator[str]:
-    alive = (member for member in view.members() if member.serf_status is Status.ALIVE)
-    return (str(member.address) for member in alive if region in ("", member.region))
+    leaders = view.overview().leaders
+    address = leaders.get(region) if region else next(iter(leaders.values()), None)
+    return "" if address is None else str(address)

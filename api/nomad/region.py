@@ -16,5 +16,5 @@ def check_region(view: NodeView, query: Query) -> None:
         Problem: 500.
     """
     wanted = query.first("region")
-    if wanted and wanted != view.local().region and all(member.region != wanted for member in view.members()):
+    if wanted and wanted != view.local().region and wanted not in view.overview().leaders:
         raise Problem(500, "FAILED", NO_PATH)

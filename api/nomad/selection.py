@@ -6,6 +6,7 @@ In this order, as in Nomad: the page counts what the filter keeps, and the choic
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
+from operator import itemgetter
 from typing import Any, Final
 
 from shoal.api.consul.filter.expression import BadFilter
@@ -13,6 +14,7 @@ from shoal.api.consul.filter.filter import bind_filter, keep_all, read_expressio
 from shoal.api.consul.filter.regexp import SlowRegexp
 from shoal.api.consul.filter.schema import REGISTRATION
 from shoal.api.query import Query
+from shoal.api.steps import Steps, gather, sort
 from shoal.protocol.error import InvalidRequest
 
 PER_PAGE_MAX: Final = (1 << 31) - 1
@@ -49,7 +51,7 @@ class Selection:
         keep = _read_filter(query.first("filter") or "")
         return cls(keep, per_page, query.first("next_token") or "", choice)
 
-    def of(self, registrations: Sequence[Registration]) -> tuple[list[Registration], str]:
+    def of(self, registrations: Sequence[Registration]) -> Steps[tuple[list[Registration], str]]:
         """Return the selected registrations, and the token at which the next page begins, empty after the last.
 
         They are sorted by token; chosen ones by their hash with the key, so that a key chooses the same ones every
@@ -58,9 +60,9 @@ class Selection:
         Raises:
             InvalidRequest: the filter's regular expression takes too long.
         """
-        rows = sorted(registrations, key=_token)
+        rows = yield from sort(registrations, _token)
         try:
-            kept = [row for row in rows if _token(row) >= self.first_token and self.keep(row)]
+            kept = yield from gather(rows, lambda row: _token(row) >= self.first_token and self.keep(row))
         except SlowRegexp as slow:
             raise InvalidRequest(f"{PAGE_UNREAD}: {slow}") from None
         next_token = ""
@@ -69,7 +71,8 @@ class Selection:
             del kept[self.per_page :]
         if self.choice is not None:
             count, key = self.choice
-            kept = sorted(kept, key=lambda row: _hash(row, key))[:count]
+            hashed = yield from gather((_hash(row, key), row) for row in kept)
+            kept = [row for _, row in (yield from sort(hashed, itemgetter(0)))[:count]]
         return kept, next_token
 
 

@@ -4,7 +4,7 @@ Prometheus reads it with nomad_sd. There are no jobs and no allocations here, so
 an answer waits for a change, for `?wait=` at most. Unlike in Consul's dialect names are compared with case.
 """
 
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Sequence, Set
 from typing import Any, Final
 
 from shoal.api.access import Access
@@ -18,7 +18,9 @@ from shoal.api.nomad.region import check_region
 from shoal.api.nomad.selection import Registration, Selection
 from shoal.api.query import Query, parse_index
 from shoal.api.response_cache import AnswerCache
-from shoal.api.responses import RawResponse, encode_json
+from shoal.api.responses import RawResponse
+from shoal.api.service_health import TagsByService
+from shoal.api.steps import JsonList, JsonObject, Steps, gather, write_json
 from shoal.api.view.catalog import CatalogNode, TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
@@ -59,28 +61,32 @@ class NomadServices:
         self._pace = BuildPace()
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadServicesList)
-    def list(self, request: RawRequest) -> RawResponse:
+    def list(self, request: RawRequest) -> Steps[RawResponse]:
         """List the names of the services, each with the tags of all its instances."""
         query = self._begin(request)
 
-        def build() -> Built:
-            services = self._services_in(query)
-            shapes = [{"ServiceName": name, "Tags": sorted(tags)} for name, tags in sorted(services.items())]
-            return [{"Namespace": NAMESPACE, "Services": shapes}] if shapes and _is_here(query) else [], ""
+        def build() -> Steps[Built]:
+            tags = yield from self._tags_in(query)
+            if not (tags and _is_here(query)):
+                return [], ""
+            named = yield from tags.in_order()
+            shapes = (JsonObject((("ServiceName", name), ("Tags", JsonList(held)))) for name, held in named)
+            return JsonList((JsonObject((("Namespace", NAMESPACE), ("Services", JsonList(shapes)))),)), ""
 
-        return self._answer(request, TopicWatch("services"), build)
+        return self._answer(request, TopicWatch("services"), build())
 
     @operation(Scope.SERVICE_READ, *SELECTION, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadRegistrations)
-    def show(self, request: RawRequest, name: str) -> RawResponse:
+    def show(self, request: RawRequest, name: str) -> Steps[RawResponse]:
         """List a service's selected instances by id; none of an unknown one."""
         query = self._begin(request)
         selection = Selection.read(query)
 
-        def build() -> Built:
-            instances = self._instances(name, self._ids_elsewhere(query)) if _is_here(query) else ()
-            return selection.of([registration(node, service) for node, service in instances])
+        def build() -> Steps[Built]:
+            rows = (yield from self._registrations(name, query)) if _is_here(query) else ()
+            selected, next_token = yield from selection.of(rows)
+            return JsonList(selected), next_token
 
-        return self._answer(request, TopicWatch("service", name), build)
+        return self._answer(request, TopicWatch("service", name), build())
 
     @operation(Scope.SERVICE_READ, REGION, status=400)
     def refuse_unnamed(self, request: RawRequest) -> RawResponse:
@@ -92,27 +98,32 @@ class NomadServices:
         self._begin(request)
         raise InvalidRequest("missing service name")
 
-    def _services_in(self, query: Query) -> Mapping[str, frozenset[str]]:
+    def _tags_in(self, query: Query) -> Steps[TagsByService]:
         """Return the tags of each service in the wanted region."""
-        services, elsewhere = self._view.catalog.services(), self._ids_elsewhere(query)
+        catalog, elsewhere = self._view.catalog, (yield from self._ids_elsewhere(query))
         if not elsewhere:
-            return services
-        found: dict[str, set[str]] = {}
-        for spelling in {name.lower(): name for name in services}.values():  # all spellings of a name come as one list
-            for node, service in self._view.catalog.instances(spelling):
-                if node.member_id not in elsewhere:
-                    found.setdefault(service.value.name, set()).update(service.value.tags)
-        return {name: frozenset(tags) for name, tags in found.items()}
+            return (yield from TagsByService.of(catalog.services()))
+        offers = (() if node.member_id in elsewhere else catalog.services_of(node) for node in catalog.nodes())
+        return (yield from TagsByService.of(offers))
 
-    def _instances(self, name: str, elsewhere: Set[str]) -> Sequence[tuple[CatalogNode, Indexed[Service]]]:
-        """Return the instances of exactly this name, but for those of some members."""
-        instances = self._view.catalog.instances(name)
-        return [one for one in instances if one[1].value.name == name and one[0].member_id not in elsewhere]
+    def _registrations(self, name: str, query: Query) -> Steps[Sequence[Registration]]:
+        """Return the instances of exactly this name in the wanted region."""
+        elsewhere = yield from self._ids_elsewhere(query)
+        rows = []
+        for node, services in self._view.catalog.instances(name):
+            for service in services:
+                if service.value.name == name and node.member_id not in elsewhere:
+                    rows.append(registration(node, service))
+                yield
+        return rows
 
-    def _ids_elsewhere(self, query: Query) -> Set[str]:
+    def _ids_elsewhere(self, query: Query) -> Steps[Set[str]]:
         """Return the ids of the members in other regions than the wanted one; external nodes are in every region."""
         region = query.text("region")
-        return {member.id for member in self._view.members() if member.region != region} if region else frozenset()
+        if not region or self._view.overview().leaders.keys() == {region}:
+            return frozenset()
+        ids = (member.id if member.region != region else "" for member in self._view.members())
+        return frozenset((yield from gather(ids, bool)))
 
     def _begin(self, request: RawRequest) -> Query:
         self._access.require(Scope.SERVICE_READ, request)
@@ -121,7 +132,7 @@ class NomadServices:
         check_region(self._view, query)
         return query
 
-    def _answer(self, request: RawRequest, watch: TopicWatch, build: Callable[[], Built]) -> RawResponse:
+    def _answer(self, request: RawRequest, watch: TopicWatch, build: Steps[Built]) -> Steps[RawResponse]:
         """Return the answer that was built for the same request since the last change, or build it."""
         query, catalog = request.query(), self._view.catalog
         wait_s = parse_duration(query.first("wait") or "0") / SECOND
@@ -131,16 +142,22 @@ class NomadServices:
         key, version = (watch, request.raw_query), (index_of(catalog, (watch,)), self._view.generation)
         response = self._kept.find(key, version)
         if response is None:
-            value, next_token = self._pace.build(request, watch, version, wait_s if index else 0.0, build)
+            steps = _write(build, query.is_pretty)
+            body, next_token = yield from self._pace.build(request, watch, version, wait_s if index else 0.0, steps)
             headers = [
                 ("X-Nomad-Index", str(version[0])),
                 ("X-Nomad-LastContact", "0"),
                 ("X-Nomad-KnownLeader", "true" if catalog.has_leader() else "false"),
                 *(((NEXT_TOKEN_HEADER, next_token),) if next_token else ()),
             ]
-            response = RawResponse(encode_json(value, query.is_pretty), extra=headers)
+            response = RawResponse(body, extra=headers)
             self._kept.keep(key, version, response, len(response.body) + len(request.raw_query))
         return response
+
+
+def _write(build: Steps[Built], is_pretty: bool) -> Steps[tuple[bytes, str]]:
+    value, next_token = yield from build
+    return (yield from write_json(value, is_pretty)), next_token
 
 
 def registration(node: CatalogNode, instance: Indexed[Service]) -> Registration:

@@ -50,7 +50,7 @@ def _nomad(view: NodeView) -> dict[str, str]:
         "leader": _word(leader == str(view.local().address)),
         "leader_addr": leader,
         "bootstrap": "false",
-        "known_regions": str(len({member.region for member in view.members()})),
+        "known_regions": str(len(view.overview().leaders)),
     }
 
 
@@ -76,11 +76,11 @@ def _client(view: NodeView) -> dict[str, str]:
 
 def serf_group(view: NodeView) -> dict[str, str]:
     """Return the counts of members, with zeros for what Serf has and the gossip here does not."""
-    statuses = [member.status for member in view.members()]
+    counts = view.overview().counts
     return {
-        "members": str(len(statuses)),
-        "failed": str(statuses.count(Status.FAILED)),
-        "left": str(statuses.count(Status.LEFT)),
+        "members": str(sum(counts.values())),
+        "failed": str(counts[Status.FAILED]),
+        "left": str(counts[Status.LEFT]),
         "health_score": str(view.awareness),
         "encrypted": "true",
         "member_time": str(view.generation),

@@ -4,8 +4,6 @@ The right is checked before the peer's existence, and before the body is read. A
 the client hangs up.
 """
 
-import operator
-from collections.abc import Callable
 from typing import TypedDict
 
 import msgspec
@@ -22,6 +20,7 @@ from shoal.api.native.answers import Moment
 from shoal.api.native.body import json_response, read_body
 from shoal.api.query import parse_bool
 from shoal.api.responses import Problem, RawResponse, ReadyJson, encode_json
+from shoal.api.steps import JsonList, Keep, Steps
 from shoal.api.timestamps import format_second
 from shoal.api.view.node import NodeView
 from shoal.api.view.peers import PeerView
@@ -93,18 +92,16 @@ class PeerRoutes:
     def __init__(self, view: NodeView, access: Access) -> None:
         self._view = view
         self._access = access
-        self._all = self._listing(lambda _: True)
-        self._local = self._listing(lambda peer: peer.is_local)
-        self._remote = self._listing(lambda peer: not peer.is_local)
+        self._all = self._listing(None)
+        self._local = self._listing(lambda peer: peer["is_local"])
+        self._remote = self._listing(lambda peer: not peer["is_local"])
 
-    def _listing(self, shows: Callable[[PeerView], bool]) -> ReadyJson:
+    def _listing(self, shows: Keep | None) -> ReadyJson:
         peers = self._view.peers
-        return ReadyJson(
-            lambda: peers.version, lambda: [peer_answer(peer) for peer in peers.list() if shows(peer)], operator.eq
-        )
+        return ReadyJson(lambda: peers.version, lambda: JsonList(map(peer_answer, peers.list()), shows))
 
     @operation(Scope.PEERS_READ, IS_LOCAL, PRETTY, answer=PeerListAnswer)
-    def list(self, request: RawRequest) -> RawResponse:
+    def list(self, request: RawRequest) -> RawResponse | Steps[RawResponse]:
         """List the peers, all or with `is_local` the local or the remote ones, ordered by id."""
         self._access.require(Scope.PEERS_READ, request)
         query = request.query()

@@ -2,9 +2,12 @@
 
 Everything comes from this node's own memory. Each answer has an index: it is above 0, never falls while the process
 lives, and grows whenever what that answer shows may have changed. `TopicWatch` names what an answer shows.
+
+An iterator reads each node when it comes to it, and goes on whatever changed meanwhile: it leaves out nodes that have
+gone, and may leave out those that have come.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, Protocol
 
@@ -41,6 +44,10 @@ class CatalogNode:
     """Of an external node, as registered; a member's are made of its address."""
 
 
+Offer = tuple[CatalogNode, Sequence[Indexed[Service]]]
+"""A node and some of its services, by id."""
+
+
 @dataclass(frozen=True, slots=True)
 class TopicWatch:
     """What an answer shows, so that only changes of that wake the tasks that wait for it."""
@@ -62,24 +69,24 @@ class CatalogView(Protocol):
         """Return the data centres of all nodes, this node's first, the others by name."""
         ...
 
-    def nodes(self) -> Sequence[CatalogNode]:
-        """Return all nodes by name, failed ones too."""
+    def nodes(self) -> Iterator[CatalogNode]:
+        """Yield all nodes by name, failed ones too."""
         ...
 
     def node(self, name: str) -> CatalogNode | None:
         """Find a node by name, id or "name.region"; if none has exactly this name, by one that differs in case."""
         ...
 
-    def services(self) -> Mapping[str, frozenset[str]]:
-        """Return the tags of each service name as it was registered, over all nodes."""
+    def services(self) -> Iterator[Sequence[Indexed[Service]]]:
+        """Yield the services of each node, in any order; cheaper than `nodes` with `services_of`."""
         ...
 
     def services_of(self, node: CatalogNode) -> Sequence[Indexed[Service]]:
         """Return a node's services by id."""
         ...
 
-    def instances(self, service: str) -> Sequence[tuple[CatalogNode, Indexed[Service]]]:
-        """Return all instances of a service, whose names may differ in case, by node and id."""
+    def instances(self, service: str) -> Iterator[Offer]:
+        """Yield the nodes of a service by name, each with its instances, whose names may differ in case."""
         ...
 
     def checks_of(self, node: CatalogNode) -> Sequence[ListedCheck]:

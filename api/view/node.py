@@ -8,7 +8,7 @@ A request that is not possible (a bad address, a key that not all have shown) ra
 whose text is the one sentence that the client reads with status 400; nothing was changed then.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import Final, Literal, Protocol
@@ -166,10 +166,23 @@ class EventBatch:
 
 
 @dataclass(frozen=True, slots=True)
+class Overview:
+    """What answers tell of the member list without listing it."""
+
+    oldest_id: str
+    """The smallest id on the list."""
+    counts: Mapping[Status, int]
+    """Of every status."""
+    leaders: Mapping[str, Address | None]
+    """By region, of all that have a member: the address of the oldest alive one. The oldest of these comes first."""
+
+
+@dataclass(frozen=True, slots=True)
 class History:
     """The events since a time, oldest first."""
 
-    events: tuple[Event, ...]
+    events: Iterable[Event]
+    """To be read once."""
     whole_since: float
     """Since when none is missing, unix seconds."""
 
@@ -328,11 +341,16 @@ class NodeView(Protocol):
         """Return the node itself."""
         ...
 
-    def members(self) -> tuple[MemberView, ...]:
-        """Return every member on the list, this node included, ordered by id.
+    def members(self) -> Iterator[MemberView]:
+        """Yield every member on the list, this node included, by id; each as it is by then, if it is still listed."""
+        ...
 
-        The same tuple is returned until something changed; round trips in it may be a second old.
-        """
+    def member(self, name: str) -> MemberView | None:
+        """Find the member that is shown under exactly this name."""
+        ...
+
+    def overview(self) -> Overview:
+        """Return what is known of the list as a whole."""
         ...
 
     async def join(self, addresses: Sequence[str], timeout_s: float) -> JoinReport:

@@ -1,6 +1,6 @@
 """What the HTTP API needs of a node to serve the Peers API, and revocations."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -72,8 +72,8 @@ class PeersView(Protocol):
         """A value that changes whenever the list of peers, or anything on it, does."""
         ...
 
-    def list(self) -> tuple[PeerView, ...]:
-        """Return every peer, ordered by id; exactly one is local."""
+    def list(self) -> Iterator[PeerView]:
+        """Yield every peer by id, each as it is by then; exactly one is local."""
         ...
 
     def get(self, id: str) -> PeerView | None:

@@ -1,11 +1,11 @@
 """`api.view.catalog.CatalogView` over `node.services.catalog`."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from uuid import UUID
 
-from shoal.api.view.catalog import CatalogNode, Coordinate, TopicWatch
+from shoal.api.view.catalog import CatalogNode, Coordinate, Offer, TopicWatch
 from shoal.node.node import RESERVED_TAGS, Node
-from shoal.node.services.catalog import NodeFacts
+from shoal.node.services.catalog import NodeFacts, datacenter_of
 from shoal.node.services.naming import serf_health
 from shoal.node.services.topic_index import Topic
 from shoal.protocol.address import Address
@@ -35,13 +35,12 @@ class AgentCatalog:
 
     def datacenters(self) -> tuple[str, ...]:
         """Return the data centres of all nodes, this node's first."""
-        others = {_datacenter(member) for member in self._catalog.members()} - {self.datacenter}
+        others = self._catalog.datacenters() - {self.datacenter}
         return (self.datacenter, *sorted(others))
 
-    def nodes(self) -> Sequence[CatalogNode]:
-        """Return all nodes by name, external ones among them."""
-        external = [self._external_view(id, node) for id, node in self._catalog.external_nodes().items()]
-        return sorted([*map(self._view, self._catalog.members()), *external], key=lambda node: node.name)
+    def nodes(self) -> Iterator[CatalogNode]:
+        """Yield all nodes by name, external ones among them."""
+        return filter(None, map(self._view_of, self._catalog.shown_ids()))
 
     def node(self, name: str) -> CatalogNode | None:
         """Find a node by name, in another case if none has exactly this one."""
@@ -59,7 +58,7 @@ class AgentCatalog:
             member_id=format_ulid(member.id),
             name=self._node.membership.shown_name(member),
             address=member.address,
-            datacenter=_datacenter(member),
+            datacenter=datacenter_of(member),
             meta={key: value for key, value in member.record.tags if key not in RESERVED_TAGS},
             is_failed=member.serf_status is Status.FAILED,
             coordinate=show_coordinate(coordinate),
@@ -86,32 +85,28 @@ class AgentCatalog:
 
     # --- services and checks --------------------------------------------------------------------
 
-    def services(self) -> Mapping[str, frozenset[str]]:
-        """Return the tags of each service name."""
-        return self._catalog.names()
+    def services(self) -> Iterator[Sequence[Indexed[Service]]]:
+        """Yield the services of each node."""
+        return self._catalog.services()
 
     def services_of(self, node: CatalogNode) -> Sequence[Indexed[Service]]:
         """Return a node's services by id."""
         held = self._facts(node).services
         return [held[id] for id in sorted(held)]
 
-    def instances(self, service: str) -> Sequence[tuple[CatalogNode, Indexed[Service]]]:
-        """Return all instances of a service, in any case, by node and id."""
-        views: dict[MemberId, CatalogNode] = {}
-        found: list[tuple[CatalogNode, Indexed[Service]]] = []
-        for id, held in self._catalog.instances(service):
-            view = views.get(id) or self._view_of(id)
+    def instances(self, service: str) -> Iterator[Offer]:
+        """Yield the nodes of a service by name, each with its instances, in any case."""
+        for id in self._catalog.shown_ids(service):
+            view = self._view_of(id)
             if view is not None:
-                views[id] = view
-                found.append((view, held))
-        return sorted(found, key=lambda pair: (pair[0].name, pair[1].value.id))
+                yield view, self._catalog.instances(service, id)
 
     def _view_of(self, id: MemberId) -> CatalogNode | None:
         external = self._catalog.external_node(id)
         if external is not None:
             return self._external_view(id, external)
         member = self._node.membership.get(id)
-        return None if member is None else self._view(member)
+        return None if member is None or member.serf_status is Status.LEFT else self._view(member)
 
     def checks_of(self, node: CatalogNode) -> Sequence[ListedCheck]:
         """Return a node's checks by id; an external node has no serfHealth, as nobody probes it."""
@@ -154,26 +149,18 @@ class AgentCatalog:
 
     def leader(self, datacenter: str) -> str:
         """Return the address of the alive member with the smallest id in a data centre."""
-        oldest = min(self._alive_in(datacenter), key=lambda member: member.id, default=None)
-        return "" if oldest is None else str(oldest.address)
+        return next(self._addresses(sorted(self._catalog.alive_in(datacenter))), "")
 
     def has_leader(self) -> bool:
         """Return whether any member is alive."""
-        return any(True for _ in self._alive())
+        return any(member.serf_status is Status.ALIVE for member in self._node.membership)
 
     def alive_addresses(self, datacenter: str) -> Sequence[str]:
         """Return the addresses of all alive members in a data centre, sorted."""
-        return sorted(str(member.address) for member in self._alive_in(datacenter))
+        return sorted(self._addresses(self._catalog.alive_in(datacenter)))
 
-    def _alive_in(self, datacenter: str) -> Iterator[Member]:
-        return (member for member in self._alive() if _datacenter(member) == datacenter)
-
-    def _alive(self) -> Iterator[Member]:
-        return (member for member in self._node.membership if member.serf_status is Status.ALIVE)
-
-
-def _datacenter(member: Member) -> str:
-    return dict(member.record.tags).get("dc", "dc1")
+    def _addresses(self, ids: Sequence[MemberId]) -> Iterator[str]:
+        return (str(member.address) for member in map(self._node.membership.get, ids) if member is not None)
 
 
 def _topic(watch: TopicWatch) -> Topic:

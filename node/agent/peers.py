@@ -1,6 +1,6 @@
 """`api.view.peers.PeersView` over `node.cluster`."""
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Iterator, Sequence
 from http import HTTPStatus
 from typing import TypeVar
 
@@ -43,9 +43,9 @@ class AgentPeers:
         """The node's generation, and the version of its display names."""
         return self._node.generation, self._node.peer_names.version
 
-    def list(self) -> tuple[PeerView, ...]:
-        """Return every peer, ordered by id."""
-        return tuple(self._peer(member) for member in self._node.members() if self._counts(member))
+    def list(self) -> Iterator[PeerView]:
+        """Yield every peer by id, each as it is by then."""
+        return (self._peer(member) for member in self._node.members() if self._counts(member))
 
     def get(self, id: str) -> PeerView | None:
         """Find a peer."""

@@ -1,7 +1,7 @@
 """`api.view.node.NodeView` over `node.node.Node`."""
 
 import platform
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
 
 from shoal.api.view.node import (
@@ -15,6 +15,7 @@ from shoal.api.view.node import (
     KeyView,
     MemberView,
     Metric,
+    Overview,
     ReloadReport,
 )
 from shoal.node.agent.catalog import AgentCatalog, show_coordinate
@@ -40,8 +41,6 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import format_ulid, ulid_time_ms
 from shoal.protocol.version import common_version
 
-ROUND_TRIP_AGE_S = 1.0
-"""How old a listing's round trips may be."""
 RETRY_INTERVAL_S = 30.0
 
 HOLDERS_SHOWN = 5
@@ -70,10 +69,8 @@ class AgentView:
         """Unix seconds; None: there is no TLS."""
         self._reason_not_ready = reason_not_ready
         self._reload = reload
-        self._members: tuple[MemberView, ...] = ()
-        self._agreeing = 1
-        self._members_generation = -1
-        self._members_at = float("-inf")
+        self._overview: tuple[int, Overview] | None = None
+        """With its generation."""
 
     # --- the node -------------------------------------------------------------------------------
 
@@ -109,23 +106,28 @@ class AgentView:
 
     @property
     def agreeing(self) -> int:
-        """How many live members hold what this node holds, counted whenever the list is built."""
-        self.members()
-        return self._agreeing
+        """How many live members hold what this node holds."""
+        return self._node.engine.context.agreeing_count()
 
     def local(self) -> MemberView:
         """Return the node itself."""
         return self._member(self._node.local)
 
-    def members(self) -> tuple[MemberView, ...]:
-        """Return every member; built again when something changed, or round trips are a second old."""
-        now = self._node.driver.now
-        if self._members_generation != self._node.generation or now - self._members_at > ROUND_TRIP_AGE_S:
-            self._members = tuple(self._member(member) for member in self._node.members())
-            self._agreeing = self._node.engine.context.agreeing_count()
-            self._members_generation = self._node.generation
-            self._members_at = now
-        return self._members
+    def members(self) -> Iterator[MemberView]:
+        """Yield every member by id, each as it is by then."""
+        ids = [member.id for member in self._node.membership]
+        return (self._member(member) for member in map(self._node.membership.get, sorted(ids)) if member is not None)
+
+    def member(self, name: str) -> MemberView | None:
+        """Find the member that is shown under exactly this name."""
+        member = self._node.membership.find(name)
+        return None if member is None or self._node.membership.shown_name(member) != name else self._member(member)
+
+    def overview(self) -> Overview:
+        """Return what is known of the list as a whole; it is counted once for each generation."""
+        if self._overview is None or self._overview[0] != self.generation:
+            self._overview = (self.generation, _overview(self._node.members()))
+        return self._overview[1]
 
     def _member(self, member: Member) -> MemberView:
         node, record = self._node, member.record
@@ -228,7 +230,7 @@ class AgentView:
     def history(self, since: float) -> History:
         """Return the events that are held since a time."""
         log = self._node.event_log
-        return History(tuple(map(_event, log.after(since))), log.whole_since)
+        return History(map(_event, log.after(since)), log.whole_since)
 
     async def wait_for_event(self, index: int) -> None:
         """Return once there is an event above an index."""
@@ -352,9 +354,10 @@ class AgentView:
     def _protocol(self) -> dict[str, str]:
         """Return the versions of this node and of all live members, and who has none later than that."""
         own = self._node.local.record.protocol_range
-        live = [member for member in self._node.members() if member.is_live]
-        common = common_version(member.record.protocol_range for member in live)
-        behind = [member.record.name for member in live if member.record.protocol_range.current == common]
+        older = (member for member in self._node.membership if member.record.protocol_range.current < own.current)
+        records = sorted((member.record for member in older if member.is_live), key=lambda record: record.id)
+        common = common_version((own, *(record.protocol_range for record in records)))
+        behind = [record.name for record in records if record.protocol_range.current == common]
         shown = {"version": str(own.current), "lowest": str(own.lowest), "highest": str(own.highest)}
         if common < own.current:
             shown["held_back_by"] = ", ".join(behind[:HOLDERS_SHOWN]) + (", ..." if len(behind) > HOLDERS_SHOWN else "")
@@ -370,6 +373,21 @@ def _with_port(text: str) -> str:
         return format_host_port(*split_host_port(text, DEFAULT_GOSSIP_PORT))
     except ValueError as error:
         raise InvalidRequest(str(error)) from None
+
+
+def _overview(members: Sequence[Member]) -> Overview:
+    """Count members that are ordered by id."""
+    statuses = [member.status for member in members]
+    regions = [dict(member.record.tags).get("region", "global") for member in members]
+    leaders: dict[str, Address | None] = {}
+    for member, region in zip(members, regions, strict=True):
+        if region not in leaders and member.serf_status is Status.ALIVE:
+            leaders[region] = member.address
+    return Overview(
+        oldest_id=format_ulid(members[0].id) if members else "",
+        counts={status: statuses.count(status) for status in Status},
+        leaders=leaders | dict.fromkeys(set(regions) - set(leaders)),
+    )
 
 
 @lru_cache(RING_MAX)

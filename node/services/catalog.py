@@ -13,7 +13,7 @@ to Z is ignored. An external node that has the name of a member is not shown.
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
@@ -75,7 +75,6 @@ class _Shown:
     own_name: str
     """The name in its record: `name` without the suffix that makes it unique."""
     datacenter: str
-    """Empty: it has no tag for it."""
     details: tuple[object, ...]
     """Its address and tags."""
     is_failed: bool
@@ -134,26 +133,29 @@ class Catalog:
         """Return the external node of an id; None: it is a member's, or the node is not shown."""
         return self._external_nodes.get(id) if self._is_shown(id) else None
 
-    def names(self) -> Mapping[str, frozenset[str]]:
-        """Return the tags of each service name, over all members shown."""
-        found: dict[str, set[str]] = {}
-        for owners in self._by_name.values():
-            for id, service_ids in owners.items():
-                if self._is_shown(id):
-                    services = self._nodes[id].services
-                    for service in (services[service_id].value for service_id in service_ids):
-                        found.setdefault(service.name, set()).update(service.tags)
-        return {name: frozenset(tags) for name, tags in found.items()}
+    def shown_ids(self, service: str | None = None) -> list[MemberId]:
+        """Return the nodes that are shown, by name: all, or those that offer a service, its name in any case."""
+        ids = (*self._shown, *self._external_nodes) if service is None else self._by_name.get(service.lower(), ())
+        names = {id: shown.name for id in ids if (shown := self._shown.get(id) or self.external_node(id))}
+        return sorted(names, key=names.__getitem__)
 
-    def instances(self, name: str) -> list[tuple[MemberId, Indexed[Service]]]:
-        """Return all instances of a service that are shown, whose names may differ in case."""
-        owners = self._by_name.get(name.lower(), {})
-        return [
-            (id, self._nodes[id].services[service_id])
-            for id, service_ids in owners.items()
-            if self._is_shown(id)
-            for service_id in service_ids
-        ]
+    def services(self) -> Iterator[list[Indexed[Service]]]:
+        """Yield the services of each node as they are by then; none of a node that is not shown."""
+        for id in tuple(self._nodes):
+            yield list(self.of(id).services.values()) if self._is_shown(id) else []
+
+    def instances(self, name: str, owner: MemberId) -> list[Indexed[Service]]:
+        """Return a node's instances of a service by id, whose names may differ in case."""
+        ids = self._by_name.get(name.lower(), {}).get(owner, ())
+        return [self._nodes[owner].services[id] for id in sorted(ids)]
+
+    def datacenters(self) -> set[str]:
+        """Return the data centres of the members that are shown."""
+        return {shown.datacenter for shown in self._shown.values()}
+
+    def alive_in(self, datacenter: str) -> list[MemberId]:
+        """Return the members of a data centre that are shown, and not as failed."""
+        return [id for id, shown in self._shown.items() if shown.datacenter == datacenter and not shown.is_failed]
 
     def find(self, name: str) -> MemberId | None:
         """Return the id of the node that the catalog shows under a name, in any case: an external node, or a member."""
@@ -215,7 +217,7 @@ class Catalog:
         return _Shown(
             self._membership.shown_name(member),
             record.name,
-            dict(record.tags).get("dc", ""),
+            datacenter_of(member),
             (record.address, record.tags),
             member.serf_status is Status.FAILED,
         )
@@ -413,6 +415,11 @@ class Catalog:
         facts = self._nodes.get(owner)
         if facts is not None and facts.is_empty and self._membership.get(owner) is None:
             del self._nodes[owner]
+
+
+def datacenter_of(member: Member) -> str:
+    """Return the data centre in a member's tags, or the default."""
+    return dict(member.record.tags).get("dc", "dc1")
 
 
 def _read(data: bytes, decode: Callable[[bytes], T]) -> T | None:

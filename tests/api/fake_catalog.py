@@ -1,11 +1,11 @@
 """An in-memory catalog: satisfies `api.view.catalog.CatalogView`."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from uuid import UUID
 
 import trio
 
-from shoal.api.view.catalog import CatalogNode, Coordinate, TopicWatch
+from shoal.api.view.catalog import CatalogNode, Coordinate, Offer, TopicWatch
 from shoal.api.view.node import MemberView
 from shoal.api.view.services import ServicesView
 from shoal.protocol.catalog.check import Check, CheckStatus
@@ -78,9 +78,9 @@ class FakeCatalog:
         others = {member.datacenter for member in self._members()} - {self.datacenter}
         return (self.datacenter, *sorted(others))
 
-    def nodes(self) -> Sequence[CatalogNode]:
+    def nodes(self) -> Iterator[CatalogNode]:
         """Return all that have not left."""
-        return [self._node(member) for member in self._members() if member.status is not Status.LEFT]
+        return (self._node(member) for member in self._members() if member.status is not Status.LEFT)
 
     def _node(self, member: MemberView) -> CatalogNode:
         return CatalogNode(
@@ -98,17 +98,13 @@ class FakeCatalog:
 
     def node(self, name: str) -> CatalogNode | None:
         """Find one."""
-        nodes = self.nodes()
+        nodes = list(self.nodes())
         exact = next((node for node in nodes if name in (node.name, node.member_id)), None)
         return exact or next((node for node in nodes if node.name.lower() == name.lower()), None)
 
-    def services(self) -> Mapping[str, frozenset[str]]:
-        """Return the tags of each."""
-        found: dict[str, frozenset[str]] = {}
-        for node in self.nodes():
-            for service in self._services(node.name):
-                found[service.name] = found.get(service.name, frozenset()) | frozenset(service.tags)
-        return found
+    def services(self) -> Iterator[Sequence[Indexed[Service]]]:
+        """Yield those of each node."""
+        return map(self.services_of, self.nodes())
 
     def services_of(self, node: CatalogNode) -> Sequence[Indexed[Service]]:
         """Return a node's."""
@@ -119,10 +115,11 @@ class FakeCatalog:
         held = self.local.services().values() if node == "n1" else self.remote.get(node, [])
         return sorted(held, key=lambda service: service.id)
 
-    def instances(self, service: str) -> Sequence[tuple[CatalogNode, Indexed[Service]]]:
-        """Return all of one name."""
-        pairs = ((node, one) for node in self.nodes() for one in self.services_of(node))
-        return [(node, one) for node, one in pairs if one.value.name.lower() == service.lower()]
+    def instances(self, service: str) -> Iterator[Offer]:
+        """Yield all of one name, by node."""
+        for node in self.nodes():
+            if held := [one for one in self.services_of(node) if one.value.name.lower() == service.lower()]:
+                yield node, held
 
     def checks_of(self, node: CatalogNode) -> Sequence[ListedCheck]:
         """Return a node's."""

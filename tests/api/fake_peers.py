@@ -1,6 +1,6 @@
 """Peers that a test can set: satisfies `api.view.peers.PeersView`, and records the calls."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from shoal.api.responses import Problem
@@ -46,10 +46,10 @@ class FakePeers:
         """Count changes."""
         return self.changes
 
-    def list(self) -> tuple[PeerView, ...]:
+    def list(self) -> Iterator[PeerView]:
         """Return all."""
         self.listing_count += 1
-        return tuple(self.held.values())
+        return iter(self.held.values())
 
     def get(self, id: str) -> PeerView | None:
         """Find one."""

@@ -1,6 +1,6 @@
 """An in-memory node: satisfies `api.view.node.NodeView` and records the calls."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -20,6 +20,7 @@ from shoal.api.view.node import (
     KeyView,
     MemberView,
     Metric,
+    Overview,
     ReloadReport,
     Sample,
 )
@@ -156,10 +157,22 @@ class FakeView:
         """Return member 1."""
         return self._members[0]
 
-    def members(self) -> tuple[MemberView, ...]:
-        """Return all."""
+    def members(self) -> Iterator[MemberView]:
+        """Yield all."""
         self.listing_count += 1
-        return self._members
+        return iter(self._members)
+
+    def member(self, name: str) -> MemberView | None:
+        """Find one."""
+        return next((one for one in self._members if one.name == name), None)
+
+    def overview(self) -> Overview:
+        """Count all."""
+        leaders: dict[str, Address | None] = {}
+        for one in sorted(self._members, key=lambda one: one.serf_status is not Status.ALIVE):
+            leaders.setdefault(one.region, one.address if one.serf_status is Status.ALIVE else None)
+        counts = {status: sum(one.status is status for one in self._members) for status in Status}
+        return Overview(self._members[0].id, counts, leaders)
 
     def _find(self, node: str) -> MemberView | None:
         return next((one for one in self._members if node in (one.name, f"{one.name}.{one.region}", one.id)), None)

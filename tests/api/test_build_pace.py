@@ -1,15 +1,13 @@
 """An answer that is slow to build is not built again at once for clients that follow it."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator
 
 import pytest
 import trio
 from trio.testing import MockClock
 
 from shoal.api.build_pace import REST_FACTOR, REST_MAX_S
-from shoal.api.view.catalog import CatalogNode
-from shoal.protocol.catalog.listed import Indexed
-from shoal.protocol.catalog.service import Service
+from shoal.api.view.catalog import CatalogNode, Offer
 from tests.api.http_client import fetch_app
 from tests.node.agent.catalog_harness import CatalogHarness
 
@@ -33,11 +31,11 @@ async def test_slow_answer_rests_for_those_that_follow_it(
     app, view = harness.apps()[not is_consul], harness.view
     instances, nodes = view.instances, view.nodes
 
-    def slow_instances(name: str) -> Sequence[tuple[CatalogNode, Indexed[Service]]]:
+    def slow_instances(name: str) -> Iterator[Offer]:
         autojump_clock.jump(BUILD_S)
         return instances(name)
 
-    def slow_nodes() -> Sequence[CatalogNode]:
+    def slow_nodes() -> Iterator[CatalogNode]:
         autojump_clock.jump(BUILD_S)
         return nodes()
 

@@ -1,6 +1,6 @@
 """Members are answered between two slow answers, however many are asked for at once."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -16,9 +16,7 @@ from shoal import turns
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.middleware import SERVICE_MAX, RequestCounter
 from shoal.api.read_pace import BURST_S, REST_MAX_S, ReadPace
-from shoal.api.view.catalog import CatalogNode, TopicWatch
-from shoal.protocol.catalog.listed import Indexed
-from shoal.protocol.catalog.service import Service
+from shoal.api.view.catalog import Offer, TopicWatch
 from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, HttpResponse, fetch_app
 from tests.node.agent.catalog_harness import CatalogHarness
@@ -52,7 +50,7 @@ class SlowNode:
         counter = RequestCounter()
         self._apps = build_http_app(view, None, counter), build_consul_app(view, None, counter)
 
-    def _slow_instances(self, name: str) -> Sequence[tuple[CatalogNode, Indexed[Service]]]:
+    def _slow_instances(self, name: str) -> Iterator[Offer]:
         self.built.append(name)
         self.began.append(trio.current_time())
         self.clock.jump(self.build_s)

@@ -5,12 +5,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.api import service_health
-from shoal.api.service_health import ServiceHealth, worst_status
+from shoal.api.service_health import limit_repeats, read_instances, worst_status
 from shoal.api.view.catalog import CatalogNode
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.check import Check, CheckStatus
-from shoal.protocol.catalog.listed import ListedCheck
+from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
+from tests.work import finish
 
 NODES = [CatalogNode("", id, id, Address("10.0.0.1", 1), "dc1", {}, False, None, 0, 0) for id in ("a", "b", "c")]
 
@@ -33,19 +34,23 @@ def test_instance_has_the_worst_status_of_its_checks(
         node.member_id: [check(node.name, number, *one) for number, one in enumerate(some)]
         for node, some in zip(NODES, published, strict=True)
     }
-    instances = [
-        (node, Service(str(id), "web")) for node, count in zip(NODES, offered, strict=True) for id in range(count)
+    offers = [
+        (node, [Indexed(Service(str(id), "web"), 0, 0) for id in range(count)])
+        for node, count in zip(NODES, offered, strict=True)
     ]
+    instances = finish(read_instances(offers, lambda node: checks[node.member_id]))
+    assert len(instances) == sum(offered)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(service_health, "REPEATED_MAX", repeated_max)
-        health = ServiceHealth(lambda node: checks[node.member_id], instances)
+        finish(limit_repeats([one.node_checks for one in instances]))
     of_nodes = {id: [one for one in some if not one.check.service_id] for id, some in checks.items()}
-    is_cut = sum(len(of_nodes[node.member_id]) for node, _ in instances) > repeated_max
+    is_cut = sum(len(of_nodes[one.node.member_id]) for one in instances) > repeated_max
     repeated = 0
-    for node, one in instances:
-        own = [each for each in checks[node.member_id] if each.check.service_id == one.id]
-        shown, every = health.checks(node, one), of_nodes[node.member_id] + own
-        assert health.status(node, one) is worst_status(shown) is worst_status(every)
+    for one in instances:
+        node = one.node
+        own = [each for each in checks[node.member_id] if each.check.service_id == one.service.value.id]
+        shown, every = one.checks, of_nodes[node.member_id] + own
+        assert one.status is worst_status(shown) is worst_status(every)
         assert is_cut or shown == every
         repeated += len(shown) - len(own)
     assert repeated <= max(repeated_max, len(instances))

@@ -1,7 +1,12 @@
-"""Passing the engine's effects to a catalog, as a node does."""
+"""Passing the engine's effects to a catalog, as a node does, and reading its services."""
 
+from shoal.api.service_health import TagsByService
 from shoal.node.services.catalog import Catalog
-from shoal.protocol.swim.effects import Changed, Effect, FactDropped, FactTaken, OthersDropped
+from shoal.protocol.catalog.listed import Indexed
+from shoal.protocol.catalog.service import Service
+from shoal.protocol.swim.effects import Changed, Effect, FactDropped, FactTaken, OthersDropped, PersistPresence
+from shoal.protocol.ulid import MemberId
+from tests.work import finish
 
 
 def feed(catalog: Catalog, effect: Effect) -> None:
@@ -14,3 +19,15 @@ def feed(catalog: Catalog, effect: Effect) -> None:
         catalog.drop_fact(effect.fact)
     elif isinstance(effect, OthersDropped):
         catalog.rebuild()
+    elif isinstance(effect, PersistPresence):
+        catalog.update_member(catalog._membership.own_id)
+
+
+def tags_of(catalog: Catalog) -> dict[str, set[str]]:
+    """Return the tags of each service that is shown."""
+    return finish(TagsByService.of(catalog.services()))
+
+
+def instances_of(catalog: Catalog, name: str) -> list[tuple[MemberId, Indexed[Service]]]:
+    """Return the instances of a service that are shown, each with its owner."""
+    return [(id, held) for id in catalog.shown_ids(name) for held in catalog.instances(name, id)]

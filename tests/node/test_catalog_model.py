@@ -29,7 +29,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Statement
 from tests.effort import examples
-from tests.node.catalog_feed import feed
+from tests.node.catalog_feed import feed, instances_of, tags_of
 from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, advance, started
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import HOME, Author, author
@@ -128,7 +128,7 @@ def _check_against_engine(node: FedNode) -> None:
                 instances.add((who.id, service))
         assert held.coordinate == _decoded(node, who.id, COORDINATE_KEY, Coordinate.decode)
         assert member is not None or who.id not in catalog._nodes
-    listed = {(id, held.value) for name in catalog.names() for id, held in catalog.instances(name)}
+    listed = {(id, held.value) for name in tags_of(catalog) for id, held in instances_of(catalog, name)}
     assert {pair for pair in listed if pair[0] != external_id("x")} == instances
     for key in EXTERNAL_KEYS:
         entries = [_decoded(node, who.id, key.encode(), ExternalEntry.decode) for who in OWNERS]
@@ -149,7 +149,7 @@ def test_catalog_shows_what_the_engine_holds(monkeypatch: pytest.MonkeyPatch, se
     node = FedNode(Settings.lan(reap_after_s=60.0))
     for _ in range(80):
         node.receive(*(one for _ in range(rng.randint(1, 3)) for one in _statements(rng, node, versions)))
-        node.catalog.names()
+        tags_of(node.catalog)
         if rng.random() < 0.3:
             node.catalog.removals.take_turn()
         if rng.random() < 0.2:
@@ -192,7 +192,7 @@ def test_end_of_a_member_with_many_services_ends_no_node(end: Callable[[FedNode]
     node = FedNode(Settings.lan(reap_after_s=60.0))
     node.receive(SUBJECT.record(FIRST), *_offers(SUBJECT, range(GONE_AT_ONCE + 10)))
     end(node)
-    assert not node.catalog.instances("web")
+    assert not instances_of(node.catalog, "web")
     node.settle()
     assert SUBJECT.id not in node.catalog._nodes
 
@@ -214,7 +214,7 @@ def test_many_owners_that_end_at_once_go_a_portion_a_turn(monkeypatch: pytest.Mo
     node = FedNode()
     node.receive(*(one for who in owners for one in (who.record(FIRST), *_offers(who, range(10)))))
     node.receive(*(PEER.revoke(who.id) for who in (owners if subject == "owners" else [ME])))
-    assert not node.catalog.instances("web")
+    assert not instances_of(node.catalog, "web")
     assert sum(len(node.catalog.of(who.id).services) for who in owners) >= 200 - 20
     node.settle()
     assert not any(node.catalog.of(who.id).services for who in owners)

@@ -15,6 +15,7 @@ from shoal.protocol.swim.facts import store as facts_module
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.statement import Statement
+from tests.node.catalog_feed import instances_of
 from tests.protocol.swim.bench import FIRST, ME, PEER, deliver_claim, started
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import author
@@ -59,8 +60,8 @@ def test_service_whose_tombstone_was_missed_goes_with_the_watermark(engine: Engi
     receive(engine, catalog, offer("web", 10))
     receive(engine, catalog, offer("db", 20))
     receive(engine, catalog, sign_watermark(PEER, 15))
-    assert not catalog.instances("web")
-    assert catalog.instances("db")
+    assert not instances_of(catalog, "web")
+    assert instances_of(catalog, "db")
 
 
 def test_catalog_holds_no_more_than_the_engine(

@@ -68,6 +68,7 @@ async def test_leave_and_return_of_a_lone_node_wake_waiting_requests(node: Node)
                 nursery.start_soon(node.catalog.topics.wait, NODES, index)
                 nursery.start_soon(act)
         assert node.catalog.members() == ([] if node.is_leaving else [node.local])
+        assert node.catalog.shown_ids() == [member.id for member in node.catalog.members()]
 
 
 async def test_join_that_resolves_nothing_leaves_the_seeds_at_rest(node: Node) -> None:

@@ -1,6 +1,5 @@
 """The routes of the agent itself: self, members, join, force-leave, leave, metrics, reload."""
 
-import operator
 from typing import Final
 
 import trio
@@ -9,7 +8,7 @@ from quart_trio import QuartTrio
 
 from shoal.api.access import CONSUL_WORDING, Access, describe_caller
 from shoal.api.consul.agent.config import config_answer, debug_config_answer
-from shoal.api.consul.agent.member import local_answer, members_answer, wan_name
+from shoal.api.consul.agent.member import find_by_wan_name, local_answer, members_answer
 from shoal.api.consul.agent.runtime_metrics import runtime_metrics
 from shoal.api.consul.agent.stats import stats_answer
 from shoal.api.consul.answers import ConsulSelf, Members
@@ -25,7 +24,17 @@ from shoal.api.documentation.parameters import EXPRESSION, FORMAT, PRETTY, PRUNE
 from shoal.api.fast_path import FastPath, RawRequest, current_request
 from shoal.api.middleware import RequestCounter
 from shoal.api.query import Query, current_query, parse_bool
-from shoal.api.responses import TEXT_TYPE, Problem, RawResponse, ReadyJson, RecentAnswer, empty_answer, encode_json
+from shoal.api.responses import (
+    TEXT_TYPE,
+    Problem,
+    RawResponse,
+    ReadyJson,
+    RecentAnswer,
+    empty_answer,
+    encode_json,
+    write_response,
+)
+from shoal.api.steps import JsonList, Steps
 from shoal.api.telemetry import GoMetrics, Telemetry
 from shoal.api.ui.routes import TO_PAGE, is_browser
 from shoal.api.view.catalog import TopicWatch
@@ -81,8 +90,8 @@ class AgentRoutes:
         self._view = view
         self._access = access
         self._selves: dict[tuple[Address | None, bool], RecentAnswer] = {}
-        self._lan = ReadyJson(lambda: view.generation, lambda: members_answer(view), operator.eq)
-        self._wan = ReadyJson(lambda: view.generation, lambda: members_answer(view, is_wan=True), operator.eq)
+        self._lan = ReadyJson(lambda: view.generation, lambda: JsonList(members_answer(view)))
+        self._wan = ReadyJson(lambda: view.generation, lambda: JsonList(members_answer(view, is_wan=True)))
         self._telemetry = Telemetry(view, counter, runtime_metrics)
 
     @operation(None, answer=str, content_type=TEXT_TYPE)
@@ -126,7 +135,7 @@ class AgentRoutes:
         return RecentAnswer(version, build)
 
     @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members)
-    def members(self, request: RawRequest) -> RawResponse:
+    def members(self, request: RawRequest) -> RawResponse | Steps[RawResponse]:
         """List the members, those that have left too; without the right, none."""
         query = request.query()
         if query.first("segment") not in (None, "", SEGMENT_ALL):
@@ -136,8 +145,7 @@ class AgentRoutes:
         if not self._access.shows(Scope.NODE_READ, request):
             return RawResponse(encode_json([], is_pretty(query)))
         if keep is not keep_all:
-            kept = [shape for shape in members_answer(self._view, is_wan) if keep(shape)]
-            return RawResponse(encode_json(kept, is_pretty(query)))
+            return write_response(JsonList(members_answer(self._view, is_wan), keep), is_pretty(query))
         ready = self._wan if is_wan else self._lan
         return ready.response(is_pretty(query))
 
@@ -158,9 +166,9 @@ class AgentRoutes:
         self._access.require(Scope.AGENT_WRITE)
         query = current_query()
         name = check_readable(node)
-        members = self._view.members()
-        if query.first("wan") is not None or all(member.name != node for member in members):
-            name = next((member.name for member in members if wan_name(member) == node), node)
+        if query.first("wan") is not None or self._view.member(node) is None:
+            found = find_by_wan_name(self._view, node)
+            name = node if found is None else found.name
         with trio.CancelScope(shield=True):
             await self._view.force_leave(name, _is_pruned(query))
         return empty_answer()

@@ -18,7 +18,8 @@ from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import EXPRESSION, NOTE, PRETTY
 from shoal.api.fast_path import FastPath, RawRequest
 from shoal.api.query import current_query
-from shoal.api.responses import RawResponse, empty_answer, encode_json
+from shoal.api.responses import RawResponse, empty_answer, write_response
+from shoal.api.steps import JsonObject, Steps
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.check import CheckStatus
@@ -54,14 +55,13 @@ class CheckRoutes:
         self._access = access
 
     @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalChecks)
-    def list(self, request: RawRequest) -> RawResponse:
+    def list(self, request: RawRequest) -> Steps[RawResponse]:
         """List the checks by id; without the right, none."""
         query = request.query()
         keep = read_late_filter(query.first("filter") or "", CHECK)
         checks = self._view.services.checks() if self._access.shows(Scope.SERVICE_READ, request) else {}
-        shapes = {id: agent_check_shape(check) for id, check in checks.items()}
-        shown = {id: shape for id, shape in shapes.items() if keep(shape)}
-        return RawResponse(encode_json(shown, is_pretty(query)))
+        shapes = ((id, agent_check_shape(check)) for id, check in tuple(checks.items()))
+        return write_response(JsonObject(shapes, keep), is_pretty(query))
 
     @operation(Scope.SERVICE_WRITE, body=ConsulCheckBody)
     async def register(self) -> Response:

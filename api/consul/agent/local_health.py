@@ -4,7 +4,7 @@ The health of a service is the worst among its checks and the node's: `maintenan
 Without a check it is passing. Of several services with one name the worst counts.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable
 from enum import IntEnum
 from http import HTTPStatus
 from typing import Any, Final
@@ -20,7 +20,9 @@ from shoal.api.consul.serialize import local_check_shape, service_shape
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import HEALTH_FORMAT, PRETTY
 from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.responses import JSON_TYPE, RawResponse, encode_json
+from shoal.api.responses import JSON_TYPE, RawResponse
+from shoal.api.service_health import NodeChecks, limit_repeats
+from shoal.api.steps import JsonList, JsonObject, Steps, write_json
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.check import Check, CheckStatus
@@ -93,7 +95,7 @@ class LocalHealthRoutes:
         self._access = access
 
     @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=ConsulLocalHealth, also=(404, 429, 503))
-    def by_id(self, request: RawRequest, service_id: str) -> RawResponse:
+    def by_id(self, request: RawRequest, service_id: str) -> Steps[RawResponse]:
         """Show one service with its health; 404 if there is none of exactly that id."""
         self._access.require(Scope.SERVICE_READ, request)
         if not check_readable(service_id, request):
@@ -104,37 +106,52 @@ class LocalHealthRoutes:
             unknown = {"AggregatedStatus": Severity.CRITICAL.text, "Service": None, "Checks": None}
             # as text too it is JSON here, and plain below, as in Consul
             return _answer(request, HTTPStatus.NOT_FOUND, reason, reason if _wants_text(request) else unknown)
-        verdict, shape = self._judge(service)
-        return _answer(request, STATUSES[verdict], verdict.text, None if _wants_text(request) else shape)
+        health = _Health(self._view.services.checks().values())
+        verdict = health.verdict(service)
+        return _answer(
+            request, STATUSES[verdict], verdict.text, None if _wants_text(request) else health.shape(service)
+        )
 
     @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=LocalHealthList, also=(404, 429, 503))
-    def by_name(self, request: RawRequest, name: str) -> RawResponse:
+    def by_name(self, request: RawRequest, name: str) -> Steps[RawResponse]:
         """List the services of exactly one name with their health; the worst is the answer's status."""
         self._access.require(Scope.SERVICE_READ, request)
         if not check_readable(name, request):
             raise failed(SERVICE_NAME_ABSENT)
         services = self._view.services.services()
-        judged = [self._judge(services[id]) for id in sorted(services) if services[id].name == name]
-        if not judged:
+        named = [services[id] for id in sorted(services) if services[id].name == name]
+        if not named:
             reason = f"ServiceName {_cut(name)} Not Found"
-            return _answer(request, HTTPStatus.NOT_FOUND, reason, None if _wants_text(request) else [])
-        worst = max(verdict for verdict, _ in judged)
-        shapes = None if _wants_text(request) else [shape for _, shape in judged]
-        return _answer(request, STATUSES[worst], worst.text, shapes)
+            return (yield from _answer(request, HTTPStatus.NOT_FOUND, reason, None if _wants_text(request) else []))
+        health = _Health(self._view.services.checks().values())
+        worst = max(map(health.verdict, named))
+        yield from limit_repeats([health.checks] * len(named))
+        shapes = None if _wants_text(request) else JsonList(map(health.shape, named))
+        return (yield from _answer(request, STATUSES[worst], worst.text, shapes))
 
-    def _judge(self, service: Service) -> tuple[Severity, dict[str, Any]]:
-        checks = _checks_of(self._view.services.checks().values(), service.id)
-        verdict = aggregate(listed.check for listed in checks)
-        return verdict, {
-            "AggregatedStatus": verdict.text,
+
+class _Health:
+    """The checks of this node at one moment, read once for all its services."""
+
+    def __init__(self, checks: Collection[ListedCheck]) -> None:
+        self._places = {listed.check.id: place for place, listed in enumerate(checks)}
+        self.checks = NodeChecks(checks)
+        self._of_node = aggregate(listed.check for listed in self.checks.of_node)
+
+    def verdict(self, service: Service) -> Severity:
+        """Return the worst of a service's own checks and the node's."""
+        return max(self._of_node, aggregate(listed.check for listed in self.checks.of_service(service)))
+
+    def shape(self, service: Service) -> JsonObject:
+        """Return a service with its verdict and its checks, in the order of their registration."""
+        checks = self.checks.of_service(service) + self.checks.of_node
+        checks.sort(key=lambda listed: self._places[listed.check.id])
+        fields = {
+            "AggregatedStatus": self.verdict(service).text,
             "Service": service_shape(service),
-            "Checks": [local_check_shape(listed) for listed in checks],
+            "Checks": JsonList(map(local_check_shape, checks)),
         }
-
-
-def _checks_of(checks: Iterable[ListedCheck], service_id: str) -> Sequence[ListedCheck]:
-    """Return the checks that count for a service: its own and the node's."""
-    return [listed for listed in checks if listed.check.service_id in ("", service_id)]
+        return JsonObject(fields.items())
 
 
 def _wants_text(request: RawRequest) -> bool:
@@ -142,12 +159,12 @@ def _wants_text(request: RawRequest) -> bool:
     return request.headers().get("Accept", "").startswith(PLAIN_TYPE) or request.query().first("format") == "text"
 
 
-def _answer(request: RawRequest, status: HTTPStatus, reason: str, value: Any) -> RawResponse:
+def _answer(request: RawRequest, status: HTTPStatus, reason: str, value: Any) -> Steps[RawResponse]:
     """Answer with a value as JSON, or with None the reason as text."""
     if value is None:
         body, content_type = reason.encode(), PLAIN_TYPE
     else:
-        body, content_type = encode_json(value, is_pretty(request.query())), JSON_TYPE
+        body, content_type = (yield from write_json(value, is_pretty(request.query()))), JSON_TYPE
     header = reason.encode("ascii", "replace").decode()
     return RawResponse(body, status, content_type, ((REASON_HEADER, header),))
 

@@ -1,10 +1,13 @@
 """Members in Consul's JSON: eleven keys, a number for the status, and tags that a server of Consul would have set."""
 
+from collections.abc import Iterator
 from typing import Any, Final
+from uuid import UUID
 
 from shoal.api.consul.agent.config import API_VERSION
 from shoal.api.view.node import OWN_VERSION_KEY, MemberView, NodeView
 from shoal.protocol.status import Status
+from shoal.protocol.ulid import parse_ulid
 
 ROLE: Final = "consul"
 """The role of Consul's servers."""
@@ -22,6 +25,9 @@ OWN_TAGS: Final = frozenset(
 OWN_TAG_PREFIXES: Final = ("ft_", "sl_")
 """Of features that a server has, and of the ports of its segments."""
 
+NAME_LENGTH_MAX: Final = 160
+"""Twice that of any member as it is shown."""
+
 ALIVE: Final = 1
 LEAVING: Final = 2
 LEFT: Final = 3
@@ -34,25 +40,27 @@ STATUS_NUMBERS: Final = {
 }
 
 
-def members_answer(view: NodeView, is_wan: bool = False) -> list[dict[str, Any]]:
-    """Return the answer of /v1/agent/members; in the wide area each name ends in its data centre."""
-    members = view.members()
-    oldest = members[0].id if members else ""
-    uuids = {node.member_id: node.id for node in view.catalog.nodes()}
-    shapes = []
-    for member in members:
-        shape = _member_shape(member, uuids.get(member.id, ""), view.is_leaving, member.id == oldest)
+def members_answer(view: NodeView, is_wan: bool = False) -> Iterator[dict[str, Any]]:
+    """Yield the entries of /v1/agent/members; in the wide area each name ends in its data centre."""
+    oldest = view.overview().oldest_id
+    for member in view.members():
+        uuid = "" if member.serf_status is Status.LEFT else str(UUID(bytes=parse_ulid(member.id)))
+        shape = _member_shape(member, uuid, view.is_leaving, member.id == oldest)
         if is_wan:
             shape["Name"] = wan_name(member)
-        shapes.append(shape)
-    return shapes
+        yield shape
 
 
 def local_answer(view: NodeView, uuid: str) -> dict[str, Any]:
     """Return the node itself, as the list shows it; `uuid` is its id in the catalog, empty if it has left."""
     local = view.local()
-    members = view.members()
-    return _member_shape(local, uuid, view.is_leaving, bool(members) and members[0].id == local.id)
+    return _member_shape(local, uuid, view.is_leaving, local.id == view.overview().oldest_id)
+
+
+def find_by_wan_name(view: NodeView, text: str) -> MemberView | None:
+    """Find a member by its name in the wide area; both the name and the data centre may have dots."""
+    names = (text[:end] for end, letter in enumerate(text[:NAME_LENGTH_MAX]) if letter == ".")
+    return next((member for member in map(view.member, names) if member and wan_name(member) == text), None)
 
 
 def wan_name(member: MemberView) -> str:

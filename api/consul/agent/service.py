@@ -19,7 +19,8 @@ from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
 from shoal.api.fast_path import FastPath, RawRequest
 from shoal.api.query import current_query, parse_bool
-from shoal.api.responses import Problem, RawResponse, empty_answer, encode_json
+from shoal.api.responses import Problem, RawResponse, empty_answer, encode_json, write_response
+from shoal.api.steps import JsonObject, Steps
 from shoal.api.view.catalog import TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
@@ -56,15 +57,14 @@ class ServiceRoutes:
         self._access = access
 
     @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalServices)
-    def list(self, request: RawRequest) -> RawResponse:
+    def list(self, request: RawRequest) -> Steps[RawResponse]:
         """List the services by id; without the right, none."""
         query = request.query()
         keep = read_filter(query.first("filter") or "", NODE_SERVICE)
         is_shown = self._access.shows(Scope.SERVICE_READ, request)
         services = self._view.services.services() if is_shown else {}
-        shapes = {id: service_shape(service) for id, service in services.items()}
-        shown = {id: shape for id, shape in shapes.items() if keep(shape)}
-        return RawResponse(encode_json(shown, is_pretty(query)))
+        shapes = ((id, service_shape(service)) for id, service in tuple(services.items()))
+        return write_response(JsonObject(shapes, keep), is_pretty(query))
 
     @operation(Scope.SERVICE_READ, HASH, WAIT, PRETTY, answer=ConsulHashedService)
     def show(self, request: RawRequest, service_id: str) -> RawResponse:

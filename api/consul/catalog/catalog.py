@@ -19,10 +19,13 @@ from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import CACHED, LISTING, PRETTY, SERVICE_TAG
 from shoal.api.fast_path import FastPath, RawRequest
 from shoal.api.responses import RawResponse, encode_json
-from shoal.api.view.catalog import TopicWatch
+from shoal.api.steps import JsonList, JsonObject, Steps
+from shoal.api.view.catalog import CatalogNode, TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
+from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
+from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 
 NO_NODE: Final[dict[str, Any]] = {"Node": None, "Services": None}
@@ -62,9 +65,8 @@ class CatalogRoutes:
         """List the members that have not left."""
         options = read_options(self._view.catalog, NODE, request.query())
 
-        def build(directory: Directory) -> list[dict[str, Any]]:
-            shapes = (node_shape(node) for node in directory.nodes())
-            return [shape for shape in shapes if options.keep(shape)]
+        def build(directory: Directory) -> Steps[JsonList]:
+            return JsonList(map(node_shape, (yield from directory.nodes())), options.keep)
 
         listing = Listing(Scope.NODE_READ, (TopicWatch("nodes"),), ("nodes",), build, [])
         return listing, options
@@ -73,14 +75,15 @@ class CatalogRoutes:
     def services(self, request: RawRequest) -> Plan:
         """List the names of the services, each with the tags of all its instances."""
         options = read_options(self._view.catalog, INSTANCE, request.query())
-        is_filtered = bool(options.filter_text)
         # the nodes of a service matter only where nodes are selected
         watches = (TopicWatch("services"), *choice_watches(options))
 
-        def build(directory: Directory) -> dict[str, list[str]]:
-            if not is_filtered:
-                return directory.services()
-            return directory.services(lambda node, service: options.keep(instance_shape(node, service)))
+        def keep(node: CatalogNode, service: Indexed[Service]) -> bool:
+            return options.keep(instance_shape(node, service))
+
+        def build(directory: Directory) -> Steps[JsonObject]:
+            tags = yield from directory.services(keep if options.filter_text else None)
+            return JsonObject((name, JsonList(held)) for name, held in (yield from tags.in_order()))
 
         listing = Listing(Scope.SERVICE_READ, watches, ("services",), build, {}, may_be_cached=True)
         return listing, options
@@ -92,9 +95,9 @@ class CatalogRoutes:
         if not check_readable(name, request):
             raise InvalidRequest(SERVICE_NAME_MISSING)
 
-        def build(directory: Directory) -> list[dict[str, Any]]:
-            shapes = (instance_shape(node, service) for node, service in directory.instances(name))
-            return [shape for shape in shapes if options.keep(shape)]
+        def build(directory: Directory) -> Steps[JsonList]:
+            instances = yield from directory.instances(name, with_checks=False)
+            return JsonList((instance_shape(one.node, one.service) for one in instances), options.keep)
 
         key = ("service", name.lower(), tuple(options.query.every("tag")))
         listing = Listing(Scope.SERVICE_READ, service_watches(name), key, build, [], may_be_cached=True)
@@ -107,13 +110,12 @@ class CatalogRoutes:
         if not check_readable(name, request):
             raise InvalidRequest(NODE_NAME_MISSING)
 
-        def build(directory: Directory) -> dict[str, Any] | None:
+        def build(directory: Directory) -> JsonObject | None:
             node = directory.node(name)
             if node is None:
                 return None
-            shapes = {service.value.id: indexed_service_shape(service) for service in directory.services_of(node)}
-            services = {id: shape for id, shape in shapes.items() if options.keep(shape)}
-            return {"Node": node_shape(node), "Services": services}
+            shapes = ((service.value.id, indexed_service_shape(service)) for service in directory.services_of(node))
+            return JsonObject((("Node", node_shape(node)), ("Services", JsonObject(shapes, options.keep))))
 
         listing = Listing(Scope.NODE_READ, node_watches(self._view.catalog, name), ("node", name), build, None)
         return listing, options
@@ -125,12 +127,12 @@ class CatalogRoutes:
         if not check_readable(name, request):
             raise InvalidRequest(NODE_NAME_MISSING)
 
-        def build(directory: Directory) -> dict[str, Any]:
+        def build(directory: Directory) -> JsonObject | dict[str, Any]:
             node = directory.node(name)
             if node is None:
                 return NO_NODE
             shapes = map(indexed_service_shape, directory.services_of(node))
-            return {"Node": node_shape(node), "Services": [shape for shape in shapes if options.keep(shape)]}
+            return JsonObject((("Node", node_shape(node)), ("Services", JsonList(shapes, options.keep))))
 
         watches = node_watches(self._view.catalog, name)
         listing = Listing(Scope.NODE_READ, watches, ("node services", name), build, NO_NODE)

@@ -3,6 +3,7 @@
 All data centres share one coordinate space, so each lists its nodes with their coordinates in that.
 """
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 from quart_trio import QuartTrio
@@ -17,8 +18,9 @@ from shoal.api.consul.serialize import place_shape
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import BLOCKING, PRETTY, SEGMENT
 from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.responses import RawResponse, encode_json
-from shoal.api.view.catalog import TopicWatch
+from shoal.api.responses import RawResponse, write_response
+from shoal.api.steps import JsonList, JsonObject, Steps, gather
+from shoal.api.view.catalog import CatalogNode, TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
 
@@ -48,16 +50,20 @@ class CoordinateRoutes:
         self._access = access
 
     @operation(Scope.NODE_READ, PRETTY, answer=DatacenterPlaces)
-    def datacenters(self, request: RawRequest) -> RawResponse:
+    def datacenters(self, request: RawRequest) -> Steps[RawResponse]:
         """List the data centres, this node's own first, each with the coordinates of its nodes."""
         is_shown = self._access.shows(Scope.NODE_READ, request)
         catalog = self._view.catalog
-        places: dict[str, list[dict[str, Any]]] = {name: [] for name in catalog.datacenters()} if is_shown else {}
+        nodes: dict[str, list[CatalogNode]] = {name: [] for name in catalog.datacenters()} if is_shown else {}
         for node in catalog.nodes() if is_shown else ():
             if node.coordinate is not None:
-                places[node.datacenter].append(place_shape(node, node.coordinate))
-        shapes = [{"Datacenter": name, "AreaID": AREA, "Coordinates": held} for name, held in places.items()]
-        return RawResponse(encode_json(shapes, is_pretty(request.query())))
+                nodes.setdefault(node.datacenter, []).append(node)
+            yield
+        shapes = (
+            JsonObject((("Datacenter", name), ("AreaID", AREA), ("Coordinates", _places(held))))
+            for name, held in nodes.items()
+        )
+        return (yield from write_response(JsonList(shapes), is_pretty(request.query())))
 
     @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Places)
     def nodes(self, request: RawRequest) -> Plan:
@@ -65,8 +71,9 @@ class CoordinateRoutes:
         options = read_block_options(self._view.catalog, request.query())
         is_elsewhere = bool(options.query.first("segment"))
 
-        def build(directory: Directory) -> list[dict[str, Any]]:
-            return [] if is_elsewhere else [place_shape(*place) for place in directory.places()]
+        def build(directory: Directory) -> Steps[JsonList]:
+            nodes = [] if is_elsewhere else (yield from directory.nodes())
+            return _places((yield from gather(nodes, lambda node: node.coordinate)))
 
         watches, key = (PLACES, TopicWatch("nodes")), ("places", is_elsewhere)
         return Listing(Scope.NODE_READ, watches, key, build, [], shows_places=True), options
@@ -84,3 +91,7 @@ class CoordinateRoutes:
 
         watches, key = (PLACES, *node_watches(self._view.catalog, name)), ("place", name, is_elsewhere)
         return Listing(Scope.NODE_READ, watches, key, build, Absent(), shows_places=True), options
+
+
+def _places(nodes: Iterable[CatalogNode]) -> JsonList:
+    return JsonList(place_shape(node, node.coordinate) for node in nodes if node.coordinate is not None)

@@ -118,7 +118,8 @@ class ExternalRoutes:
         return Response(b"", 200)
 
     def _has_failed(self, node: str) -> bool:
-        return any(member.name == node and member.status is Status.FAILED for member in self._view.members())
+        member = self._view.member(node)
+        return member is not None and member.status is Status.FAILED
 
     def _read_datacenter(self, fields: Fields) -> str:
         catalog = self._view.catalog

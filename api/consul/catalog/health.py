@@ -1,6 +1,5 @@
 """The health routes: checks, and services with their checks. All can wait for a change."""
 
-from collections.abc import Sequence
 from typing import Any, Final
 
 from quart_trio import QuartTrio
@@ -17,14 +16,13 @@ from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import CACHED, LISTING, PASSING, PEER, SERVICE_TAG
 from shoal.api.fast_path import FastPath, RawRequest
 from shoal.api.query import Query, parse_bool
-from shoal.api.service_health import ServiceHealth
-from shoal.api.view.catalog import CatalogNode, TopicWatch
+from shoal.api.service_health import Instance
+from shoal.api.steps import JsonList, Steps, gather
+from shoal.api.view.catalog import TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.check import CheckStatus
-from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
-from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 
 ANY_STATE: Final = "any"
@@ -58,10 +56,9 @@ class HealthRoutes:
         if not check_readable(name, request):
             raise InvalidRequest(NODE_NAME_MISSING)
 
-        def build(directory: Directory) -> list[dict[str, Any]]:
+        def build(directory: Directory) -> JsonList:
             node = directory.node(name)
-            shapes = map(check_shape, () if node is None else directory.checks_of(node))
-            return [shape for shape in shapes if options.keep(shape)]
+            return JsonList(map(check_shape, () if node is None else directory.checks_of(node)), options.keep)
 
         watches = node_watches(self._view.catalog, name)
         listing = Listing(Scope.SERVICE_READ, watches, ("health node", name), build, [])
@@ -74,9 +71,8 @@ class HealthRoutes:
         if not check_readable(name, request):
             raise InvalidRequest(SERVICE_NAME_MISSING)
 
-        def build(directory: Directory) -> list[dict[str, Any]]:
-            shapes = map(check_shape, directory.service_checks(name))
-            return [shape for shape in shapes if options.keep(shape)]
+        def build(directory: Directory) -> Steps[JsonList]:
+            return JsonList(map(check_shape, (yield from directory.service_checks(name))), options.keep)
 
         watches = (TopicWatch("checks", name), *choice_watches(options))
         listing = Listing(Scope.SERVICE_READ, watches, ("health checks", name.lower()), build, [])
@@ -89,9 +85,10 @@ class HealthRoutes:
         if not check_readable(state, request):
             raise InvalidRequest(STATE_MISSING)
 
-        def build(directory: Directory) -> list[dict[str, Any]]:
-            found = (listed for listed in directory.all_checks() if state in (ANY_STATE, listed.check.status.value))
-            return [shape for shape in map(check_shape, found) if options.keep(shape)]
+        def build(directory: Directory) -> Steps[JsonList]:
+            nodes = yield from directory.nodes()
+            found = yield from directory.checks(nodes, lambda listed: state in (ANY_STATE, listed.check.status.value))
+            return JsonList(map(check_shape, found), options.keep)
 
         watches = (TopicWatch("checks"), *choice_watches(options))
         listing = Listing(Scope.SERVICE_READ, watches, ("health state", state), build, [])
@@ -107,28 +104,22 @@ class HealthRoutes:
 
         is_elsewhere = bool(options.query.first("peer"))  # services of another cluster: none is peered with here
 
-        def build(directory: Directory) -> list[dict[str, Any]]:
-            if is_elsewhere:
-                return []
-            instances = directory.instances(name)
-            health = ServiceHealth(directory.checks_of, instances)
-            shapes = (
-                _entry_shape(node, service, health.checks(node, service.value))
-                for node, service in instances
-                if not is_passing or health.status(node, service.value) is CheckStatus.PASSING
-            )
-            return [shape for shape in shapes if options.keep(shape)]
+        def build(directory: Directory) -> Steps[JsonList]:
+            instances = [] if is_elsewhere else (yield from directory.instances(name, with_checks=True))
+            if is_passing:
+                instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
+            return JsonList(map(_entry_shape, instances), options.keep)
 
         key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_elsewhere)
         listing = Listing(Scope.SERVICE_READ, service_watches(name), key, build, [], may_be_cached=True)
         return listing, options
 
 
-def _entry_shape(node: CatalogNode, service: Indexed[Service], checks: Sequence[ListedCheck]) -> dict[str, Any]:
+def _entry_shape(instance: Instance) -> dict[str, Any]:
     return {
-        "Node": node_shape(node),
-        "Service": indexed_service_shape(service),
-        "Checks": [check_shape(check) for check in checks],
+        "Node": node_shape(instance.node),
+        "Service": indexed_service_shape(instance.service),
+        "Checks": [check_shape(check) for check in instance.checks],
     }
 
 

@@ -9,9 +9,9 @@ reused for a while, also for requests that wait for a change.
 """
 
 from collections import OrderedDict
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Generator, Hashable
 from dataclasses import dataclass
-from functools import partial, wraps
+from functools import wraps
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -24,7 +24,8 @@ from shoal.api.consul.catalog.query import Directory
 from shoal.api.consul.query_options import Options
 from shoal.api.fast_path import RawRequest, Read
 from shoal.api.response_cache import AnswerCache
-from shoal.api.responses import JSON_TYPE, RECENT_S, TEXT_TYPE, RawResponse, encode_json
+from shoal.api.responses import JSON_TYPE, RECENT_S, TEXT_TYPE, RawResponse
+from shoal.api.steps import Steps, write_json
 from shoal.api.view.catalog import TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
@@ -60,7 +61,7 @@ class Listing:
     key: tuple[Hashable, ...]
     """The route and its parameters besides the options; empty: the answer is not worth caching."""
     build: Callable[[Directory], Any]
-    """Returns the value that is written as JSON, or an `Absent`."""
+    """Returns what `write_json` writes, or an `Absent`, or the steps to one of them."""
     hidden: Any
     """The answer without the right."""
     may_be_cached: bool = False
@@ -89,11 +90,13 @@ class Content:
         self._response: RawResponse | None = None
 
     @classmethod
-    def of(cls, built: Any, is_pretty: bool) -> "Content":
-        """Encode what was built."""
+    def of(cls, built: Any, is_pretty: bool) -> Steps["Content"]:
+        """Finish and encode what was built."""
+        if isinstance(built, Generator):
+            built = yield from built
         if isinstance(built, Absent):
             return cls(404, TEXT_TYPE, built.sentence.encode())
-        return cls(200, JSON_TYPE, encode_json(built, is_pretty))
+        return cls(200, JSON_TYPE, (yield from write_json(built, is_pretty)))
 
     def response(self, index: int, known_leader: str, is_cached: bool) -> RawResponse:
         """Return the answer with all headers."""
@@ -134,7 +137,7 @@ class Lister:
         """Return the handler of a route; `plan` reads the request, and the parameter of the rule where there is one."""
 
         @wraps(plan)
-        def answer(request: RawRequest, *parameters: str) -> RawResponse:
+        def answer(request: RawRequest, *parameters: str) -> Steps[RawResponse]:
             listing, options = plan(request, *parameters)
             is_shown = listing.scope is None or self._access.shows(listing.scope, request)
             require_change(request, self._view.catalog, listing.watches, options.index, options.wait_s)
@@ -142,19 +145,21 @@ class Lister:
 
         return answer
 
-    def _respond(self, request: RawRequest, listing: Listing, options: Options, is_shown: bool) -> RawResponse:
+    def _respond(self, request: RawRequest, listing: Listing, options: Options, is_shown: bool) -> Steps[RawResponse]:
         index = index_of(self._view.catalog, listing.watches)
         if is_shown:
-            index, content = self._content(request, listing, options, index)
+            index, content = yield from self._content(request, listing, options, index)
         else:
-            content = Content.of(listing.hidden, options.is_pretty)
+            content = yield from Content.of(listing.hidden, options.is_pretty)
         is_cached = listing.may_be_cached and options.query.first("cached") is not None
         return content.response(index, self._known_leader(), is_cached)
 
-    def _content(self, request: RawRequest, listing: Listing, options: Options, index: int) -> tuple[int, Content]:
+    def _content(
+        self, request: RawRequest, listing: Listing, options: Options, index: int
+    ) -> Steps[tuple[int, Content]]:
         """Return an answer with its index, which may be an earlier one that is recent enough."""
         if not listing.key:
-            return index, self._build(listing, options)
+            return index, (yield from self._build(listing, options))
         key = (
             *listing.key,
             options.datacenter,
@@ -177,7 +182,7 @@ class Lister:
                 return large.index, content
             require_rest(request, stands_s)
         wait_s = options.wait_s if options.index else 0.0
-        content = self._pace.build(request, key, version, wait_s, partial(self._build, listing, options))
+        content = yield from self._pace.build(request, key, version, wait_s, self._build(listing, options))
         self._kept.keep(key, version, content, len(content.body) + len(options.filter_text))
         self._note_large(key, index, version, len(content.body))
         return index, content
@@ -189,9 +194,9 @@ class Lister:
         if len(self._large) > LARGE_COUNT_MAX:
             self._large.popitem(last=False)
 
-    def _build(self, listing: Listing, options: Options) -> Content:
+    def _build(self, listing: Listing, options: Options) -> Steps[Content]:
         directory = Directory(self._view.catalog, options, self._view.local().name)
-        return Content.of(listing.build(directory), options.is_pretty)
+        return (yield from Content.of(listing.build(directory), options.is_pretty))
 
     def _known_leader(self) -> str:
         generation = self._view.generation

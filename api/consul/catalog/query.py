@@ -9,7 +9,9 @@ from typing import TypeVar
 
 from shoal.api.consul.catalog.distance import distance_from
 from shoal.api.consul.query_options import NEAR_ONESELF, Options
-from shoal.api.view.catalog import CatalogNode, CatalogView, Coordinate, TopicWatch
+from shoal.api.service_health import Instance, TagsByService, limit_repeats, read_instances
+from shoal.api.steps import Steps, gather, sort
+from shoal.api.view.catalog import CatalogNode, CatalogView, Offer, TopicWatch
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
@@ -26,34 +28,35 @@ class Directory:
         self._options = options
         self._local_name = local_name
 
-    def nodes(self) -> list[CatalogNode]:
+    def nodes(self) -> Steps[list[CatalogNode]]:
         """Return the nodes, sorted by distance if the request wants that."""
-        return self._ordered(self._wanted_nodes(), lambda node: node)
+        nodes = yield from gather(self._catalog.nodes(), self._options.wants)
+        return (yield from self._ordered(nodes, lambda node: node))
 
-    def services(self, keep: Callable[[CatalogNode, Indexed[Service]], bool] | None = None) -> dict[str, list[str]]:
-        """Return the tags of each service, sorted: those of all its instances, or of the ones that `keep` selects."""
+    def services(self, keep: Callable[[CatalogNode, Indexed[Service]], bool] | None = None) -> Steps[TagsByService]:
+        """Return the tags of each service: those of all its instances, or of the ones that `keep` selects."""
         catalog = self._catalog
-        tags: dict[str, set[str]] = {}
         if keep is None and not self._options.node_meta and len(catalog.datacenters()) <= 1:
-            tags = {name: set(held) for name, held in catalog.services().items()}
+            tags = yield from TagsByService.of(catalog.services())
             tags.setdefault(OWN_SERVICE, set())
-        else:
-            for node in self._wanted_nodes():
-                for service in self.services_of(node):
-                    if keep is not None and not keep(node, service):
-                        continue
-                    tags.setdefault(service.value.name, set()).update(service.value.tags)
-        return {name: sorted(held) for name, held in sorted(tags.items())}
+            return tags
+        tags = TagsByService()
+        for node in catalog.nodes():
+            for service in self.services_of(node) if self._options.wants(node) else ():
+                if keep is None or keep(node, service):
+                    tags.add(service.value)
+                yield
+            yield
+        return tags
 
-    def instances(self, name: str) -> list[tuple[CatalogNode, Indexed[Service]]]:
+    def instances(self, name: str, *, with_checks: bool) -> Steps[list[Instance]]:
         """Return a service's instances that have all the wanted tags, in any case, sorted by distance if wanted."""
-        wanted = {tag.lower() for tag in self._options.query.every("tag")}
-        pairs = [
-            (node, service)
-            for node, service in self._all_instances(name)
-            if self._options.wants(node) and wanted <= {tag.lower() for tag in service.value.tags}
-        ]
-        return self._ordered(pairs, lambda pair: pair[0])
+        checks_of = self.checks_of if with_checks else lambda _: ()
+        instances = yield from read_instances(self._offers(name), checks_of)
+        if wanted := {tag.lower() for tag in self._options.query.every("tag")}:
+            instances = yield from gather(instances, lambda one: wanted <= set(map(str.lower, one.service.value.tags)))
+        yield from limit_repeats([one.node_checks for one in instances])
+        return (yield from self._ordered(instances, lambda one: one.node))
 
     def node(self, name: str) -> CatalogNode | None:
         """Find a node by name, in any case, whatever its metadata."""
@@ -69,40 +72,35 @@ class Directory:
         """Return a node's checks by id."""
         return self._catalog.checks_of(node)
 
-    def service_checks(self, name: str) -> list[ListedCheck]:
+    def service_checks(self, name: str) -> Steps[list[ListedCheck]]:
         """Return all checks of a service, its name in any case."""
         lower = name.lower()
-        holders = {node.member_id: node for node, _ in self._catalog.instances(name) if self._options.wants(node)}
-        nodes = self._ordered(holders.values(), lambda node: node)
-        return [check for node in nodes for check in self.checks_of(node) if check.service_name.lower() == lower]
+        nodes = yield from gather((node for node, _ in self._catalog.instances(name)), self._options.wants)
+        nodes = yield from self._ordered(nodes, lambda node: node)
+        return (yield from self.checks(nodes, lambda check: check.service_name.lower() == lower))
 
-    def all_checks(self) -> Iterator[ListedCheck]:
-        """Return the checks of all nodes."""
-        for node in self.nodes():
-            yield from self.checks_of(node)
+    def checks(self, nodes: Iterable[CatalogNode], keep: Callable[[ListedCheck], bool]) -> Steps[list[ListedCheck]]:
+        """Return those checks of some nodes that `keep` selects."""
+        found: list[ListedCheck] = []
+        for node in nodes:
+            found += filter(keep, self.checks_of(node))
+            yield
+        return found
 
-    def _wanted_nodes(self) -> list[CatalogNode]:
-        return [node for node in self._catalog.nodes() if self._options.wants(node)]
-
-    def places(self) -> list[tuple[CatalogNode, Coordinate]]:
-        """Return the nodes of the data centre that have a coordinate, by name, with it."""
-        nodes = (node for node in self._catalog.nodes() if node.datacenter == self._options.datacenter)
-        return [(node, node.coordinate) for node in nodes if node.coordinate is not None]
-
-    def _all_instances(self, name: str) -> Iterator[tuple[CatalogNode, Indexed[Service]]]:
+    def _offers(self, name: str) -> Iterator[Offer]:
+        """Yield each node of a service; one that is not wanted has no instances."""
+        wants = self._options.wants
         if name.lower() == OWN_SERVICE:
             for node in self._catalog.nodes():
-                if not node.is_external:
-                    yield node, own_service(node)
-        yield from self._catalog.instances(name)
+                yield node, (own_service(node),) if wants(node) and not node.is_external else ()
+        for node, services in self._catalog.instances(name):
+            yield node, services if wants(node) else ()
 
-    def _ordered(self, items: Iterable[Listed], node_of: Callable[[Listed], CatalogNode]) -> list[Listed]:
+    def _ordered(self, items: list[Listed], node_of: Callable[[Listed], CatalogNode]) -> Steps[list[Listed]]:
         """Sort by distance where that is wanted and known; nodes without a coordinate come last, in their order."""
         near = self._options.near
-        if not near:
-            return list(items)
-        measure = distance_from(self._catalog, self._local_name if near == NEAR_ONESELF else near)
-        return list(items) if measure is None else sorted(items, key=lambda item: measure(node_of(item)))
+        measure = distance_from(self._catalog, self._local_name if near == NEAR_ONESELF else near) if near else None
+        return items if measure is None else (yield from sort(items, lambda item: measure(node_of(item))))
 
 
 def own_service(node: CatalogNode) -> Indexed[Service]:

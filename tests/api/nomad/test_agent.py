@@ -90,14 +90,14 @@ async def test_members_encoded_once_per_generation() -> None:
     app = make_app(view)
     for target in ("/v1/agent/members", "/v1/agent/members?pretty") * 3:
         await fetch_app(app, "GET", target)
-    assert view.listing_count == 1
+    assert view.listing_count == 2  # plain and pretty
     view.set_status(2, Status.FAILED)
     changed = await fetch_app(app, "GET", "/v1/agent/members")
     assert changed.json["Members"][1]["Status"] == "failed"
-    assert view.listing_count == 2
+    assert view.listing_count == 3
     pretty = await fetch_app(app, "GET", "/v1/agent/members?pretty")
     assert pretty.json == changed.json
-    assert view.listing_count == 2
+    assert view.listing_count == 4
 
 
 @pytest.mark.parametrize(

@@ -1,12 +1,16 @@
 """Members in Nomad's JSON."""
 
+import json
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
 from shoal.api.nomad.member import OWN_TAGS, leader_address, local_answer, member_answer, members_answer
+from shoal.api.steps import write_json
 from shoal.protocol.status import Status
 from tests.api.fake_view import FakeView, fake_id, fake_member
+from tests.work import finish
 
 MEMBER_KEYS = {
     *("Name", "Addr", "Port", "Tags", "Status", "ProtocolMin", "ProtocolMax", "ProtocolCur"),
@@ -61,11 +65,15 @@ def test_member_tags_of_the_dialect_are_its_own(is_oldest: bool) -> None:
     assert member_answer(plain, is_leaving=False, is_oldest=True)["Tags"].keys() - {"rack"} <= OWN_TAGS
 
 
+def _listed(view: FakeView) -> Any:
+    return json.loads(finish(write_json(members_answer(view))))["Members"]
+
+
 def test_member_leaving_is_own_state() -> None:
     """Between its leave and its exit the node shows only itself as leaving."""
     view = FakeView()
     view.is_leaving = True
-    words = [member["Status"] for member in members_answer(view)["Members"]]
+    words = [member["Status"] for member in _listed(view)]
     assert words == ["leaving", "alive", "alive"]
     view.set_status(1, Status.LEFT)
     assert local_answer(view)["Status"] == "left"
@@ -75,7 +83,11 @@ def test_suspect_accused_before_is_failed() -> None:
     """A member that was accused before this node met it is failed, and no leader."""
     view = FakeView()
     view.change_member(1, status=Status.SUSPECT, serf_status=Status.FAILED)
-    assert [member["Status"] for member in members_answer(view)["Members"]] == ["failed", "alive", "alive"]
+    assert [member["Status"] for member in _listed(view)] == [
+        "failed",
+        "alive",
+        "alive",
+    ]
     assert leader_address(view) == "127.0.0.1:4648"
 
 

@@ -11,12 +11,14 @@ from trio.testing import MockClock
 from shoal.api.consul.filter import regexp
 from shoal.api.consul.filter.filter import FILTER_LENGTH_MAX
 from shoal.api.nomad.selection import Selection
+from shoal.api.view.catalog import CatalogNode
 from shoal.api.view.tokens import Scope
 from tests.api.consul.filter.test_regexp import HAS_RE2
 from tests.api.fake_catalog import remote_service
 from tests.api.fake_tokens import token_of
 from tests.api.fake_view import FakeView
 from tests.api.http_client import HttpResponse, fetch
+from tests.work import finish
 
 QUERY = "?namespace=default&region=global&stale="
 
@@ -221,7 +223,7 @@ def test_choice_hashes_as_nomad() -> None:
     text = b"\x00\x00\x00\x00\x00\x00\x23\x28" + b"alloc_nomad-task-1default10.0.0.1dbabkey"
     other = {**row, "ID": "_nomad-task-2"}
     first = min((row, other), key=lambda one: sha256(text.replace(b"task-1", str(one["ID"])[-6:].encode())).hexdigest())
-    assert Selection(choice=(1, "key")).of([row, other]) == ([first], "")
+    assert finish(Selection(choice=(1, "key")).of([row, other])) == ([first], "")
 
 
 @pytest.mark.parametrize("path", PATHS)
@@ -288,19 +290,19 @@ async def test_right() -> None:
 
 
 async def test_services_of_a_region_read_each_instance_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Names that differ in case share their instances, which are read once: a peer can offer 16,000 spellings."""
+    """Each node of the region is read once, whatever names it offers: a peer can offer 16,000 spellings."""
     view = FakeView()
     view.change_member(3, region="eu")
     for name in ("web", "Web", "WEB"):
         view.catalog.add_remote("n2", remote_service(name, name, (name,)))
     asked: list[str] = []
-    instances = view.catalog.instances
+    services_of = view.catalog.services_of
 
-    def note(name: str) -> object:
-        asked.append(name.lower())
-        return instances(name)
+    def note(node: CatalogNode) -> object:
+        asked.append(node.name)
+        return services_of(node)
 
-    monkeypatch.setattr(view.catalog, "instances", note)
+    monkeypatch.setattr(view.catalog, "services_of", note)
     listed = (await fetch(view, "GET", f"/v1/services{QUERY}")).json[0]["Services"]
     assert listed == [{"ServiceName": name, "Tags": [name]} for name in ("WEB", "Web", "web")]
-    assert asked == ["web"]
+    assert asked == ["n1", "n2"]

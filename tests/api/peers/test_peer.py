@@ -76,12 +76,12 @@ async def test_is_local_that_is_no_boolean_is_refused(text: str) -> None:
 
 
 async def test_peers_are_encoded_once_per_change() -> None:
-    """The same bytes are returned until a peer is renamed, for each filter its own."""
+    """The same bytes are returned until a peer is renamed, for each filter its own, and for `pretty`."""
     view = FakeView()
     app = make_app(view)
     for query in ("", "?is_local=true", "?is_local=false", "?pretty", ""):
         await fetch_app(app, "GET", PEERS + query, ADMIN)
-    assert view.peers.listing_count == 3
+    assert view.peers.listing_count == 4
     await view.peers.rename(peer_id(2), "Rack 3")
     listed = [(await fetch_app(app, "GET", PEERS + query, ADMIN)).json for query in ("", "?is_local=false")]
     assert [peers[-2]["name"] for peers in listed] == ["Rack 3", "Rack 3"]

@@ -99,6 +99,10 @@ class CatalogHarness:
         """Apply a check of a member."""
         self._apply_fact(who, check_key(id), Check(id, id, status, service_id=service_id).encode())
 
+    def remove_check(self, who: int, id: str) -> None:
+        """Apply the removal of a check."""
+        self._apply_fact(who, check_key(id), b"")
+
     def put_external_entry(self, who: int, node: str, part: Part, value: str) -> None:
         """Apply a member's entry of an external node; an empty value deregisters."""
         body = b""

@@ -50,7 +50,7 @@ async def test_own_service_is_the_same_in_both_but_for_its_indexes(node: Node) -
     assert (services.service("web/1"), services.service("web")) == (WEB, None)
     assert held.value == WEB
     assert 0 < held.create_index <= held.modify_index
-    assert catalog.instances("web") == [(local, held)]
+    assert list(catalog.instances("web")) == [(local, [held])]
 
 
 async def test_own_check_is_shown_as_it_stands_now(node: Node) -> None:

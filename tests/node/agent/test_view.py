@@ -58,13 +58,26 @@ async def test_own_member_has_the_configured_values(node: Node) -> None:
     assert row.id == format_ulid(node.local.id)
 
 
-async def test_members_are_cached_until_a_change(node: Node) -> None:
-    """The same tuple of members is returned until something changes."""
+async def test_overview_is_cached_until_a_change(node: Node) -> None:
+    """It tells what the list tells: failed members are counted, lead no region, and keep theirs known."""
     view = _view(node)
-    first = view.members()
-    assert view.members() is first
+    first = view.overview()
+    assert view.overview() is first
     await node.set_tags({"role": "web"})
-    assert view.members()[0].tags == {"role": "web"}
+    assert next(view.members()).tags == {"role": "web"}
+    node.engine.context.silent = True
+    others = {number: author(number) for number in (1, 2, 3)}
+    for (number, who), region in zip(others.items(), ("gone", "far", "far"), strict=True):
+        node.membership.apply(0.0, Claim(who.record(1, name=f"m{number}", tags={"region": region})))
+    for number in (1, 2):
+        node.membership.mark_failed(0.0, node.membership.writable(others[number].id))
+    await node.set_tags({"role": "db"})
+    overview, members = view.overview(), list(view.members())
+    assert overview.oldest_id == members[0].id == min(member.id for member in members)
+    assert overview.counts == {Status.ALIVE: 2, Status.SUSPECT: 0, Status.FAILED: 2, Status.LEFT: 0}
+    alive = [(member.region, member.address) for member in members if member.status is Status.ALIVE]
+    assert list(overview.leaders.items()) == [*alive, ("gone", None)]
+    assert [view.member(name) is None for name in ("m1", "m1.gone", "M1", members[0].id)] == [False, True, True, True]
 
 
 async def test_health_has_the_reason(node: Node) -> None:

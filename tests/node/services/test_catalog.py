@@ -16,7 +16,7 @@ from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import Node, Step, World
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.node.catalog_feed import feed
+from tests.node.catalog_feed import feed, instances_of, tags_of
 
 FIRST = 1_000
 WEB: Topic = ("service", "web")
@@ -67,12 +67,12 @@ def test_service_is_listed_by_name_and_goes_with_its_end() -> None:
     place = ThreeMembers()
     place.offer(1, "web1", "web", "a")
     place.offer(2, "web1", "web", "b")
-    assert place.held.names() == {"web": frozenset({"a", "b"})}
-    assert {id for id, _ in place.held.instances("web")} == {place.nodes[1].id, place.nodes[2].id}
+    assert tags_of(place.held) == {"web": frozenset({"a", "b"})}
+    assert {id for id, _ in instances_of(place.held, "web")} == {place.nodes[1].id, place.nodes[2].id}
     place.publish(1, service_key("web1"), None)
-    assert [id for id, _ in place.held.instances("web")] == [place.nodes[2].id]
+    assert [id for id, _ in instances_of(place.held, "web")] == [place.nodes[2].id]
     place.offer(2, "web1", "renamed")
-    assert place.held.names() == {"renamed": frozenset()}
+    assert tags_of(place.held) == {"renamed": frozenset()}
 
 
 def test_change_touches_the_answers_that_show_it_alone() -> None:
@@ -110,10 +110,10 @@ async def test_node_that_leaves_wakes_all_answers(
     world.run(5.0)
     await trio.testing.wait_all_tasks_blocked()
     assert sorted(woken) == sorted(topics)
-    assert (place.held.members(), place.held.names()) == ([], {})
+    assert (place.held.members(), tags_of(place.held)) == ([], {})
     back = place.touched(lambda: (world.join(node, place.nodes[1]), world.run(5.0)), *topics)
     assert back == [True] * len(topics)
-    assert len(place.held.instances("web")) == 2
+    assert len(instances_of(place.held, "web")) == 2
 
 
 def test_names_count_in_any_case() -> None:
@@ -121,12 +121,12 @@ def test_names_count_in_any_case() -> None:
     place = ThreeMembers()
     assert place.touched(lambda: place.offer(1, "a", "Web", "x"), WEB, WEB_CHECKS) == [True, True]
     assert place.touched(lambda: place.offer(2, "b", "WEB", "y"), WEB, WEB_CHECKS) == [True, True]
-    assert place.held.names() == {"Web": frozenset({"x"}), "WEB": frozenset({"y"})}
-    assert {held.value.name for _, held in place.held.instances("wEb")} == {"Web", "WEB"}
+    assert tags_of(place.held) == {"Web": frozenset({"x"}), "WEB": frozenset({"y"})}
+    assert {held.value.name for _, held in instances_of(place.held, "wEb")} == {"Web", "WEB"}
     check = Check("c", "c", CheckStatus.PASSING, service_id="a")
     assert place.touched(lambda: place.publish(1, check_key("c"), check.encode()), WEB, WEB_CHECKS) == [True, True]
     assert place.touched(lambda: place.publish(1, service_key("a"), None), WEB, WEB_CHECKS) == [True, True]
-    assert [held.value.name for _, held in place.held.instances("web")] == ["WEB"]
+    assert [held.value.name for _, held in instances_of(place.held, "web")] == ["WEB"]
 
 
 def test_check_is_listed_with_its_service_and_changes_with_it() -> None:
@@ -175,7 +175,7 @@ def test_suspicion_wakes_no_answer_and_a_failure_its_own() -> None:
     place.world.crash(victim)
     assert place.touched(lambda: until(Status.SUSPECT), *topics) == [False, False, False, False]
     assert place.touched(lambda: until(Status.FAILED), *topics) == [True, True, False, False]
-    assert [id for id, _ in place.held.instances("web")] == [victim.id]
+    assert [id for id, _ in instances_of(place.held, "web")] == [victim.id]
 
 
 def test_member_that_leaves_is_shown_no_more() -> None:
@@ -189,7 +189,7 @@ def test_member_that_leaves_is_shown_no_more() -> None:
         place.world.run(2.0)
 
     assert place.touched(leave, *topics) == [True, True, True, True]
-    assert place.held.names() == {}
+    assert tags_of(place.held) == {}
     assert place.nodes[1].id not in {member.id for member in place.held.members()}
 
 
