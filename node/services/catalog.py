@@ -197,15 +197,17 @@ class Catalog:
 
     def update_member(self, subject: MemberId) -> None:
         """Compare a member with what is shown of it. No change is reported of this node's own joins and leaves."""
-        member, shown = self._membership.get(subject), self._shown.get(subject)
-        names = {member.record.name} if member is not None else set()
-        if shown is not None:
-            names.add(shown.own_name)
-        ids = [subject]
-        for name in sorted(names):  # where a member takes or gives up a name, another may now be shown under it
-            ids += [id for id in (self._name_holders.get(name), self._membership.names.holder(name)) if id is not None]
-        for id in dict.fromkeys(ids):
-            before, now = self._shown.get(id), self._show(id)
+        ids, seen = [subject], {subject}
+        for id in ids:  # it grows: one message may rename several members, and the change of each comes later
+            before, now, member = self._shown.get(id), self._show(id), self._membership.get(id)
+            if before == now and id != subject:
+                continue
+            names = {one.own_name for one in (before, now) if one} | ({member.record.name} if member else set())
+            for name in sorted(names):  # where a member takes or gives up a name, another may now be shown under it
+                for other in (self._name_holders.get(name), self._membership.names.holder(name)):
+                    if other is not None and other not in seen:
+                        seen.add(other)
+                        ids.append(other)
             if before != now:
                 self._replace_shown(id, before, now)
 

@@ -128,6 +128,8 @@ def _check_against_engine(node: FedNode) -> None:
                 instances.add((who.id, service))
         assert held.coordinate == _decoded(node, who.id, COORDINATE_KEY, Coordinate.decode)
         assert member is not None or who.id not in catalog._nodes
+    assert [id for id in catalog.shown_ids() if id != external_id("x")] == [one.id for one in catalog.members()]
+    assert all(catalog._shown.get(who.id) == catalog._show(who.id) for who in OWNERS)
     listed = {(id, held.value) for name in tags_of(catalog) for id, held in instances_of(catalog, name)}
     assert {pair for pair in listed if pair[0] != external_id("x")} == instances
     for key in EXTERNAL_KEYS:
