@@ -1,13 +1,14 @@
-"""`python -m benchmarks http [--only routes|alarm] [--alarm-s SECONDS] [--tiny] [--json]`."""
+"""`python -m benchmarks http [--only routes|turns|alarm] [--alarm-s SECONDS] [--tiny] [--json]`."""
 
 import json
 
 import click
 
 from shoal.benchmarks.arguments import Seconds, json_option, tiny_option
-from shoal.benchmarks.figure import format_figures
+from shoal.benchmarks.figure import Figure, format_figures
 from shoal.benchmarks.http.alarm import Alarm, AlarmScale, watch_alarms
 from shoal.benchmarks.http.route import RouteComparison, RouteScale, compare_routes, format_comparisons
+from shoal.benchmarks.http.turn import MEMBER_COUNT, measure_turns
 from shoal.benchmarks.http_load import best_client
 from shoal.simulations.machine import this_machine
 
@@ -18,11 +19,11 @@ TINY_ALARM_S = 3.0
 @click.command("http")
 @click.option("--alarm-s", type=Seconds(), metavar="SECONDS",
               help=f"How long one node of a cluster is loaded, and then all ({ALARM_S:g}).")  # fmt: skip
-@click.option("--only", type=click.Choice(["routes", "alarm"]), help="Measure one of the two parts.")
+@click.option("--only", type=click.Choice(["routes", "turns", "alarm"]), help="Measure one of the three parts.")
 @tiny_option
 @json_option
 def command(alarm_s: float | None, only: str | None, is_tiny: bool, as_json: bool) -> int:
-    """Measure requests per second beside a bare route, and the failure detector under load.
+    """Measure requests per second beside a bare route, the turns of large answers, and the detector under load.
 
     Loads with wrk where it is installed (Debian: apt-get install wrk), else with a client of the project's own.
     """
@@ -30,12 +31,18 @@ def command(alarm_s: float | None, only: str | None, is_tiny: bool, as_json: boo
     if not as_json:
         print(machine.as_line(), flush=True)
     client, comparisons = best_client()[0], list[RouteComparison]()
-    if only != "alarm":
+    if only in (None, "routes"):
         client, comparisons = compare_routes(RouteScale.tiny() if is_tiny else RouteScale.full())
         if not as_json:
             print(f"\nroutes, loaded by {client}\n{format_comparisons(comparisons)}", flush=True)
+    turns: list[Figure] = []
+    if only in (None, "turns"):
+        member_count, rounds = (20, 1) if is_tiny else (MEMBER_COUNT, 3)
+        turns = measure_turns(member_count, rounds)
+        if not as_json:
+            print(f"\nlongest turn of an answer, {member_count:,} members\n{format_figures(turns)}", flush=True)
     alarms: list[Alarm] = []
-    if only != "routes":
+    if only in (None, "alarm"):
         scale = AlarmScale.tiny(alarm_s or TINY_ALARM_S) if is_tiny else AlarmScale.full(alarm_s or ALARM_S)
         for alarm in watch_alarms(scale):
             alarms.append(alarm)
@@ -47,6 +54,7 @@ def command(alarm_s: float | None, only: str | None, is_tiny: bool, as_json: boo
             "is_tiny": is_tiny,
             "client": client,
             "routes": [one.as_json() for one in comparisons],
+            "turns": [one.as_json() for one in turns],
             "alarm": [one.as_json() for one in alarms],
         }
         print(json.dumps(report, indent=2))

@@ -160,6 +160,7 @@ def test_http_gives_figures(capsys: pytest.CaptureFixture[str]) -> None:
         for side in (one["node"], one["bare"]):
             assert all(value > 0 for value in side.values()), one
             assert side["p50_ms"] <= side["p99_ms"]
+    assert [one["median"] > 0 for one in report["turns"]] == [True] * 12
     titles = ["no load", "8 connections to one of 3 nodes", "8 connections to each of 3 nodes"]
     assert [one["title"] for one in report["alarm"]][:3] == titles
     readers = {one["name"]: one for one in report["alarm"][3]["figures"]}
