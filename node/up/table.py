@@ -43,7 +43,9 @@ class ClusterLines(ClusterScreen):
         self._hinted: set[str] = set()
 
     def show(self, rows: Sequence[ClusterRow], hints: Sequence[str]) -> None:
-        """Print what differs from before."""
+        """Print what differs from before; before the first row, the headings."""
+        if rows and not self._shown:
+            print("  ".join(("Time    ", *HEADINGS)), flush=True)
         for row in rows:
             cells = _cells(row)
             if self._shown.get(row.id or row.name) != cells:

@@ -134,6 +134,8 @@ def summarize(member_id: str, answering: Sequence[NodeAnswer]) -> tuple[str, boo
         status = next(iter(counts))
         return f"{status} {total}/{total}", status == "alive"
     words = [f"{status.value} {counts[status.value]}" for status in Status if counts[status.value]]
+    if counts.total() < total:
+        words.append(f"unknown {total - counts.total()}")
     return f"{', '.join(words)} of {total}", False
 
 

@@ -2,13 +2,14 @@
 
 import io
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rich.console import Console
 from rich.text import Text
 
 from shoal.node.cli.output import build_table
-from shoal.node.up.table import build_cluster_table, choose_rows
+from shoal.node.up.table import ClusterLines, build_cluster_table, choose_rows
 from shoal.node.up.watch import ClusterRow
 
 ID = "01HF7YAT00J5H9TKGZ2Q3W8X45"
@@ -59,6 +60,14 @@ def test_rows_of_nodes_in_trouble_are_shown_where_not_all_fit() -> None:
     assert [one.name for one in shown] == ["n7", "n9", "n1"]
     assert note == ["and 6 more, all well"]
     assert choose_rows(rows, 2)[1] == ["and 8 more, 1 of them not well"]
+
+
+def test_lines_for_a_pipe_have_their_headings_once(capsys: pytest.CaptureFixture[str]) -> None:
+    """They stand before the first row."""
+    screen = ClusterLines()
+    for rows in ([], [row(1, is_well=True)], [row(1, is_well=False)]):
+        screen.show(rows, [])
+    assert [line.split()[1] for line in capsys.readouterr().out.splitlines()] == ["Name", "n1", "n1"]
 
 
 def test_local_cluster_explains_awareness_at_80_columns() -> None:

@@ -259,7 +259,7 @@ def test_summary_counts_what_nodes_see() -> None:
 
     assert summarize(ID_1, [three]) == ("alive 1/1", True)
     assert summarize(ID_1, [three, two]) == ("alive 1, suspect 1 of 2", False)
-    assert summarize(ID_2, [three, two]) == ("alive 1 of 2", False)
+    assert summarize(ID_2, [three, two]) == ("alive 1, unknown 1 of 2", False)
     assert summarize("", [three]) == ("unknown to all", False)
     assert summarize(ID_1, []) == ("nobody answers", False)
 
