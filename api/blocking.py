@@ -13,8 +13,8 @@ from typing import Final
 
 import trio
 
-from shoal.api.fast_path import SLOT, MustWait, RawRequest
-from shoal.api.middleware import CLOSING, WAITING, ConcurrencySlot
+from shoal.api.fast_path import CLOSING, SLOT, MustWait, RawRequest
+from shoal.api.middleware import WAITING, ConcurrencySlot
 from shoal.api.view.catalog import CatalogView, TopicWatch
 
 WAIT_DEFAULT_S: Final = 300.0

@@ -11,8 +11,8 @@ from typing import Any, Final, TypeVar
 import trio
 from quart import request
 
-from shoal.api.fast_path import SLOT
-from shoal.api.middleware import CLOSING, ConcurrencySlot
+from shoal.api.fast_path import CLOSING, SLOT
+from shoal.api.middleware import ConcurrencySlot
 from shoal.api.view.node import JoinReport, NodeView
 
 JOIN_S: Final = 4.5

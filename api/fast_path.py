@@ -14,7 +14,6 @@ them, each with its reason.
 
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMapping, Sequence
-from contextlib import closing
 from functools import wraps
 from typing import Any, Final, NamedTuple
 
@@ -38,6 +37,8 @@ SLOT: Final = "shoal.slot"
 """Key of an ASGI scope: the request's `api.middleware.ConcurrencySlot`."""
 BEGUN: Final = "shoal.begun"
 """Key of an ASGI scope: the steps that are left of an answer that the fast path began."""
+CLOSING: Final = "shoal.closing"
+"""Key of an ASGI scope's `state`: a trio.Event that is set when the server is about to stop."""
 UNPACED: Final = ("/livez", "/readyz", "/v1/agent/health")
 """They cost nothing, and a supervisor ends a node that answers them late."""
 
@@ -161,15 +162,13 @@ class FastPath:
         @wraps(read)
         async def handler(**parameters: str) -> Response:
             current = current_request()
-            answer = current.scope.pop(BEGUN, None)
-            while answer is None:
-                if rule not in UNPACED:
+            while True:
+                if rule not in UNPACED and BEGUN not in current.scope:
                     await self._rest(current)
                 try:
-                    answer = self._begin(trio.current_time(), read, current, *parameters.values())
+                    return (await self._read_whole(read, current, *parameters.values())).as_quart()
                 except MustWait as pending:
                     await pending.wait()
-            return (answer if isinstance(answer, RawResponse) else await self._finish(answer)).as_quart()
 
         return handler
 
@@ -192,17 +191,30 @@ class FastPath:
         finally:
             self._pace.note(began, trio.current_time())
 
-    async def _finish(self, steps: Steps[RawResponse]) -> RawResponse:
-        with closing(steps):
-            async with self._pace.long_read:
-                while True:
-                    await take_next_turn()
-                    began = trio.current_time()
-                    try:
-                        if answer := _run_portion(began, steps):
-                            return answer
-                    finally:
-                        self._pace.note(began, trio.current_time())
+    async def _read_whole(self, read: Read, request: RawRequest, *parameters: str) -> RawResponse:
+        made = request.scope.pop(BEGUN, None) or self._begin(trio.current_time(), read, request, *parameters)
+        if isinstance(made, RawResponse):
+            return made
+        is_behind = self._pace.long_read.locked()
+        async with self._pace.long_read:
+            if is_behind:  # the read before may have built the same answer
+                await self._pace.rest()
+                made = self._begin(trio.current_time(), read, request, *parameters)
+            return made if isinstance(made, RawResponse) else await self._finish(request, made)
+
+    async def _finish(self, request: RawRequest, steps: Steps[RawResponse]) -> RawResponse:
+        """Run all steps, also if the client hangs up: its next try finds the answer cached. A stop cancels them."""
+        stopping: trio.Event | None = request.scope.get("state", {}).get(CLOSING)
+        answer = None
+        while answer is None:
+            with trio.CancelScope(shield=stopping is None or not stopping.is_set()):
+                await take_next_turn()
+            began = trio.current_time()
+            try:
+                answer = _run_portion(began, steps)
+            finally:
+                self._pace.note(began, trio.current_time())
+        return answer
 
     def _try(self, began: float, read: Read, request: RawRequest, *parameters: str) -> RawResponse | None:
         made = self._begin(began, read, request, *parameters)

@@ -52,9 +52,6 @@ ON_END: Final = "shoal.on_end"
 RULE: Final = "shoal.rule"
 """Key of an ASGI scope: the route that takes the request, as it is written in the code."""
 
-CLOSING: Final = "shoal.closing"
-"""Key of an ASGI scope's `state`: a trio.Event that is set when the server is about to stop, for streams."""
-
 WAITING: Final = "shoal.waiting"
 """Key of an ASGI scope's `state`: the trio.CancelScopes in which requests wait for a change.
 

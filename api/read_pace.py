@@ -16,7 +16,7 @@ BURST_S: Final = 0.05
 """Seconds of reads in a row without a rest: half of what one turn may take. Small answers never add up to it, for
 sending one takes longer than making it."""
 REST_MAX_S: Final = 2.0
-"""Nearly what the largest answer takes. A process that was paused amid a read does not rest for its whole pause."""
+"""Nearly what a list of all instances takes. A process that was paused amid a read rests no longer."""
 
 
 class ReadPace:
@@ -48,5 +48,9 @@ class ReadPace:
             if self.long_read.locked():
                 async with self.long_read:
                     pass
-            await trio.sleep_until(self._rested_at - BURST_S)
+            await self.rest()
             yield
+
+    async def rest(self) -> None:
+        """Wait until the reads so far have had their rest."""
+        await trio.sleep_until(self._rested_at - BURST_S)

@@ -24,8 +24,8 @@ from quart_trio import QuartTrio
 from shoal.api.access import Access
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import EVENTS_INDEX, PRETTY, SINCE
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.middleware import CLOSING, ON_END, RequestCounter
+from shoal.api.fast_path import CLOSING, FastPath, RawRequest
+from shoal.api.middleware import ON_END, RequestCounter
 from shoal.api.native.answers import EventAnswer, HistoryAnswer
 from shoal.api.query import current_query, parse_index
 from shoal.api.responses import Problem, RawResponse, encode_json, quote_input, write_response

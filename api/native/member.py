@@ -15,7 +15,7 @@ from shoal.api.view.catalog import Coordinate
 from shoal.api.view.node import MemberView, NodeView
 
 AGE_MAX_S: Final = 1.0
-"""How old the round trips in a list may be, and the count of members that agree."""
+"""For how long a list is used after it was built; its round trips, and the count of members that agree, go stale."""
 
 
 class MemberTexts:

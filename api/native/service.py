@@ -18,7 +18,6 @@ from shoal.api.documentation.parameters import INDEX, PASSING, PRETTY, SERVICE_T
 from shoal.api.fast_path import FastPath, RawRequest
 from shoal.api.native.answers import InstanceAnswer, InstancesAnswer, ServicesAnswer
 from shoal.api.query import Query, parse_index
-from shoal.api.response_cache import AnswerCache
 from shoal.api.responses import RawResponse, write_response
 from shoal.api.service_health import Instance, NodeChecks, TagsByService, limit_repeats, read_instances
 from shoal.api.steps import JsonList, JsonObject, Steps, gather
@@ -53,18 +52,18 @@ class ServiceListRoutes:
         self._view = view
         self._access = access
         self._pace = BuildPace()
-        self._kept: AnswerCache[RawResponse] = AnswerCache()
+        self._lists: dict[bool, tuple[int, RawResponse]] = {}
+        """The last list with its index, by whether it is pretty."""
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=ServicesAnswer)
     def list(self, request: RawRequest) -> Steps[RawResponse]:
         """List each service once, by name."""
         self._access.require(Scope.SERVICE_READ, request)
         index, is_pretty = self._index_when_due(request, LIST_WATCHES), request.query().is_pretty
-        response = self._kept.find(is_pretty, index)
-        if response is None:
+        if is_pretty not in self._lists or self._lists[is_pretty][0] != index:
             response = yield from self._build(request, LIST_WATCHES, index, list_services(self._view.catalog))
-            self._kept.keep(is_pretty, index, response, len(response.body))
-        return response
+            self._lists[is_pretty] = (index, response)
+        return self._lists[is_pretty][1]
 
     @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, INDEX, WAIT, PRETTY, answer=InstancesAnswer)
     def instances(self, request: RawRequest, name: str) -> Steps[RawResponse]:

@@ -9,7 +9,8 @@ from typing import Any, Final
 
 import trio
 
-from shoal.api.middleware import CLOSING, WAITING, App
+from shoal.api.fast_path import CLOSING
+from shoal.api.middleware import WAITING, App
 from shoal.api.server.connection import Connection, ServerListener
 from shoal.api.server.listener import ListenConfig, listen
 from shoal.api.server.open_files import connection_room

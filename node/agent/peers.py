@@ -45,7 +45,8 @@ class AgentPeers:
 
     def list(self) -> Iterator[PeerView]:
         """Yield every peer by id, each as it is by then."""
-        return (self._peer(member) for member in self._node.members() if self._counts(member))
+        members = map(self._node.membership.get, [member.id for member in self._node.members()])
+        return (self._peer(member) for member in members if member is not None and self._counts(member))
 
     def get(self, id: str) -> PeerView | None:
         """Find a peer."""

@@ -13,6 +13,7 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from shoal import turns
+from shoal.api import fast_path
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.middleware import SERVICE_MAX, RequestCounter
 from shoal.api.read_pace import BURST_S, REST_MAX_S, ReadPace
@@ -29,8 +30,9 @@ ROUTES = ((True, "health/service"), (False, "service"), (True, "catalog/service"
 
 
 @pytest.fixture(autouse=True)
-def _reads_without_rest() -> None:
-    """Keep the pace that tests/conftest.py takes away."""
+def _reads_without_rest(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep the pace that tests/conftest.py takes away; each answer is one portion. test_steps.py has longer ones."""
+    monkeypatch.setattr(fast_path, "PORTION_S", inf)
 
 
 @dataclass

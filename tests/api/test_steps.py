@@ -225,7 +225,7 @@ async def test_instance_that_goes_amid_an_answer_never_passes(app: int, path: st
 async def test_long_answers_are_built_one_at_a_time_between_turns_of_others(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
 ) -> None:
-    """A client that hangs up amid its answer leaves the place to the next."""
+    """Each is built once, however many ask for it at one moment, and also if its client hangs up."""
     monkeypatch.setattr(fast_path, "PORTION_S", 0.02)
     harness, step_s = CatalogHarness(), 0.015
     read: list[str] = []
@@ -240,24 +240,40 @@ async def test_long_answers_are_built_one_at_a_time_between_turns_of_others(
             yield offer
 
     monkeypatch.setattr(harness.view, "instances", slow_instances)
-    app, ticks = harness.apps()[0], list[float]()
+    app, ticks, answered = harness.apps()[0], list[float](), list[int]()
 
-    async def ask(number: int) -> None:
-        with trio.move_on_after(0.3 if number == 0 else 60):
-            await trio.sleep(number * 0.1)
+    async def ask(number: int, after_s: float, timeout_s: float = 60.0) -> None:
+        await trio.sleep(after_s)
+        with trio.move_on_after(timeout_s):
             assert len((await fetch_app(app, "GET", f"/v1/health/service/s{number}")).json) == 40
-            read.append("answered")
+            answered.append(number)
 
     async with trio.open_nursery() as clients:
-        for number in range(4):
-            clients.start_soon(ask, number)
+        clients.start_soon(ask, 0, 0.0, 0.3)
+        for number, after_s in ((1, 0.1), (2, 0.2), (0, 5.0), *[(3, 9.0)] * 3):
+            clients.start_soon(ask, number, after_s)
         while clients.child_tasks:
             ticks.append(trio.current_time())
             await trio.sleep(0.005)
-    assert (read.count("answered"), read.count("s0") < 40) == (3, True)
-    names = [name for name in read if name != "answered"]
-    assert sum(earlier != later for earlier, later in pairwise(names)) <= 5
-    assert max(later - earlier for earlier, later in pairwise(ticks)) < 0.1
+    assert sorted(answered)[-6:] == [0, 1, 2, 3, 3, 3]
+    assert all(40 <= read.count(f"s{number}") <= 44 for number in range(4))
+    assert sum(earlier != later for earlier, later in pairwise(read)) <= 5
+    assert max(later - earlier for earlier, later in pairwise(ticks)) < 0.2
+
+
+async def test_check_of_a_node_is_of_one_moment() -> None:
+    """A member that fails amid an answer is not shown passing under the index of its failure."""
+    for last in range(8):
+        harness, left = _harness(), iter(range(last))
+
+        def fail(harness: CatalogHarness = harness, left: Any = left) -> None:
+            if next(left, None) is None:
+                harness.fail(2)
+
+        first = (await _fetch_amid(harness, 0, "health/state/any", fail)).json
+        then = (await fetch_app(harness.apps()[0], "GET", "/v1/health/state/any")).json
+        pairs = zip(first, then, strict=True)
+        assert all((one == other) == (one["ModifyIndex"] == other["ModifyIndex"]) for one, other in pairs)
 
 
 async def test_health_of_many_own_services_repeats_few_checks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

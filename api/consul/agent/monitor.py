@@ -21,7 +21,8 @@ from shoal.api.consul.messages import one_line
 from shoal.api.consul.routes import GET, add_routes
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import LOG_JSON, LOG_LEVEL
-from shoal.api.middleware import CLOSING, ON_END
+from shoal.api.fast_path import CLOSING
+from shoal.api.middleware import ON_END
 from shoal.api.query import current_query
 from shoal.api.responses import TEXT_TYPE, Problem
 from shoal.api.view.tokens import Scope

@@ -86,8 +86,7 @@ class HealthRoutes:
             raise InvalidRequest(STATE_MISSING)
 
         def build(directory: Directory) -> Steps[JsonList]:
-            nodes = yield from directory.nodes()
-            found = yield from directory.checks(nodes, lambda listed: state in (ANY_STATE, listed.check.status.value))
+            found = yield from directory.checks(lambda listed: state in (ANY_STATE, listed.check.status.value))
             return JsonList(map(check_shape, found), options.keep)
 
         watches = (TopicWatch("checks"), *choice_watches(options))

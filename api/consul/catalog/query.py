@@ -4,7 +4,9 @@ Every server of a Consul offers the service `consul`, without a check. Here ever
 it is made in this file, at the port of the gossip.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain
+from operator import itemgetter
 from typing import TypeVar
 
 from shoal.api.consul.catalog.distance import distance_from
@@ -75,17 +77,21 @@ class Directory:
     def service_checks(self, name: str) -> Steps[list[ListedCheck]]:
         """Return all checks of a service, its name in any case."""
         lower = name.lower()
-        nodes = yield from gather((node for node, _ in self._catalog.instances(name)), self._options.wants)
-        nodes = yield from self._ordered(nodes, lambda node: node)
-        return (yield from self.checks(nodes, lambda check: check.service_name.lower() == lower))
+        nodes = (node for node, _ in self._catalog.instances(name))
+        return self._checks(nodes, lambda check: check.service_name.lower() == lower)
 
-    def checks(self, nodes: Iterable[CatalogNode], keep: Callable[[ListedCheck], bool]) -> Steps[list[ListedCheck]]:
-        """Return those checks of some nodes that `keep` selects."""
-        found: list[ListedCheck] = []
+    def checks(self, keep: Callable[[ListedCheck], bool]) -> Steps[list[ListedCheck]]:
+        """Return those checks of all nodes that `keep` selects."""
+        return self._checks(self._catalog.nodes(), keep)
+
+    def _checks(self, nodes: Iterator[CatalogNode], keep: Callable[[ListedCheck], bool]) -> Steps[list[ListedCheck]]:
+        """Read each node and its checks in one step: serfHealth is made of both."""
+        held: list[tuple[CatalogNode, list[ListedCheck]]] = []
         for node in nodes:
-            found += filter(keep, self.checks_of(node))
+            if self._options.wants(node) and (kept := list(filter(keep, self.checks_of(node)))):
+                held.append((node, kept))
             yield
-        return found
+        return list(chain.from_iterable(kept for _, kept in (yield from self._ordered(held, itemgetter(0)))))
 
     def _offers(self, name: str) -> Iterator[Offer]:
         """Yield each node of a service; one that is not wanted has no instances."""
