@@ -28,7 +28,7 @@ from shoal.api.native.member import MemberTexts
 from shoal.api.native.member_filter import read_filter
 from shoal.api.query import current_query
 from shoal.api.responses import Problem, RawResponse, encode_json, quote_input, write_response
-from shoal.api.steps import JsonObject, Steps
+from shoal.api.steps import JsonList, JsonObject, Steps
 from shoal.api.timestamps import format_moment
 from shoal.api.view.node import ExplainedChange, Explanation, NodeView
 from shoal.api.view.tokens import Scope
@@ -121,7 +121,8 @@ class ClusterRoutes:
         }
         members = yield from self._members.choose(is_wanted, query.is_pretty)
         fields |= {"agreeing": self._members.agreeing, "members": members}
-        return (yield from write_response(JsonObject(fields.items()), query.is_pretty))
+        whole = JsonObject(fields.items()) if isinstance(members, JsonList) else fields
+        return (yield from write_response(whole, query.is_pretty))
 
     @operation(Scope.NODE_READ, PRETTY, answer=TagsAnswer)
     def own_tags(self, request: RawRequest) -> RawResponse:

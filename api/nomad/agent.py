@@ -24,6 +24,7 @@ from shoal.api.nomad.region import check_region
 from shoal.api.nomad.service import service_reads
 from shoal.api.nomad.stats import stats_answer
 from shoal.api.query import Query, current_query, parse_bool
+from shoal.api.response_cache import AnswerCache
 from shoal.api.responses import (
     RawResponse,
     ReadyJson,
@@ -92,6 +93,7 @@ class NomadAgent:
         self._telemetry = Telemetry(view, counter)
         self._self = {is_pretty: self._recent_self(is_pretty) for is_pretty in (False, True)}
         self._members = ReadyJson(lambda: view.generation, lambda: members_answer(view))
+        self._peers: AnswerCache[RawResponse] = AnswerCache()
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=NomadSelf)
     def self(self, request: RawRequest) -> RawResponse:
@@ -203,8 +205,12 @@ class NomadAgent:
     def peers(self, request: RawRequest) -> Steps[RawResponse]:
         """List the gossip addresses of the alive members."""
         query = self._read_query(request)
-        addresses = yield from alive_addresses(self._view, query.text("region"))
-        return (yield from write_response(addresses, query.is_pretty))
+        region, generation = query.text("region"), self._view.generation
+        response = self._peers.find((region, query.is_pretty), generation)
+        if response is None:
+            response = yield from write_response((yield from alive_addresses(self._view, region)), query.is_pretty)
+            self._peers.keep((region, query.is_pretty), generation, response, len(response.body))
+        return response
 
     @operation(None, *NOMAD_READ, answer=Texts)
     def regions(self, request: RawRequest) -> RawResponse:
