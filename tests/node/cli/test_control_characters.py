@@ -154,4 +154,4 @@ def test_local_cluster_shows_escapes(capsys: pytest.CaptureFixture[str]) -> None
     """`shoal up` prints control characters as escapes, in a pipe and with --once."""
     ClusterLines().show(rows(), ())
     print_once(rows())
-    assert all(line.count(SHOWN) >= 6 for line in list(lines_of(capsys.readouterr().out))[::2])
+    assert all(line.count(SHOWN) >= 6 for line in list(lines_of(capsys.readouterr().out))[1::2])
