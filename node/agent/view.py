@@ -32,6 +32,7 @@ from shoal.node.cluster.keyring import parse_key_id
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.event_log import RING_MAX, LoggedChange
 from shoal.node.node import RESERVED_TAGS, Node
+from shoal.node.services.catalog import datacenter_of
 from shoal.node.version import VERSION
 from shoal.protocol.address import Address, format_host_port, split_host_port
 from shoal.protocol.error import InvalidRequest
@@ -117,8 +118,8 @@ class AgentView:
 
     def members(self) -> Iterator[MemberView]:
         """Yield every member by id, each as it is by then."""
-        ids = [member.id for member in self._node.membership]
-        return (self._member(member) for member in map(self._node.membership.get, sorted(ids)) if member is not None)
+        members = map(self._node.membership.get, [member.id for member in self._node.members()])
+        return (self._member(member) for member in members if member is not None)
 
     def member(self, name: str) -> MemberView | None:
         """Find the member that is shown under exactly this name."""
@@ -139,7 +140,7 @@ class AgentView:
             id=format_ulid(member.id),
             name=node.membership.shown_name(member),
             region=tags.get("region", "global"),
-            datacenter=tags.get("dc", "dc1"),
+            datacenter=datacenter_of(member),
             address=record.address,
             status=member.status,
             serf_status=member.serf_status,

@@ -5,6 +5,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from shoal.api.consul.agent.config import API_VERSION
+from shoal.api.native.member_filter import NAME_LENGTH_MAX
 from shoal.api.view.node import OWN_VERSION_KEY, MemberView, NodeView
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import parse_ulid
@@ -24,9 +25,6 @@ OWN_TAGS: Final = frozenset(
 """Tags that Consul's agents set: a user's tag of such a name would be taken for theirs."""
 OWN_TAG_PREFIXES: Final = ("ft_", "sl_")
 """Of features that a server has, and of the ports of its segments."""
-
-NAME_LENGTH_MAX: Final = 160
-"""Twice that of any member as it is shown."""
 
 ALIVE: Final = 1
 LEAVING: Final = 2
