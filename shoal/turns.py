@@ -85,3 +85,33 @@ async def take_next_turn() -> None:
 async def wait_for_line() -> None:
     """Return once all tasks that wait for a turn now have had it; for a task that judges whether others are late."""
     await (_rounds.get() or _watch_rounds()).wait(may_overtake=False)
+
+
+async def hand_over(data: bytes) -> bytes:
+    """Return received bytes in the task's turn, and be no cancellation point: they would be lost."""
+    with trio.CancelScope(shield=True):
+        await take_turn()
+    return data
+
+
+class TurnTakingStream(trio.abc.Stream):
+    """TCP below TLS: what was received is decrypted, or a handshake computed, in its turn."""
+
+    def __init__(self, stream: trio.SocketStream) -> None:
+        self._stream = stream
+
+    async def receive_some(self, max_bytes: int | None = None) -> bytes:
+        """Receive bytes, and return them in this task's turn."""
+        return await hand_over(await self._stream.receive_some(max_bytes))
+
+    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
+        """Send without a turn: the bytes are computed already."""
+        await self._stream.send_all(data)
+
+    async def wait_send_all_might_not_block(self) -> None:
+        """Wait for room in the socket's buffer."""
+        await self._stream.wait_send_all_might_not_block()
+
+    async def aclose(self) -> None:
+        """Close the socket."""
+        await self._stream.aclose()

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 import trio
 
-from shoal.turns import take_turn
+from shoal.turns import TurnTakingStream, hand_over, take_turn
 
 RECEIVE_SIZE_MAX: Final = 64 << 10
 SEND_S: Final = 20.0
@@ -125,39 +125,13 @@ class PlainTransport:
             self._socket.close()
 
 
-class _TurnTakingStream(trio.abc.Stream):
-    """TCP below TLS: what was received is decrypted, or a handshake computed, in its turn."""
-
-    def __init__(self, stream: trio.SocketStream) -> None:
-        self._stream = stream
-
-    async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        return await _hand_over(await self._stream.receive_some(max_bytes))
-
-    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        await self._stream.send_all(data)
-
-    async def wait_send_all_might_not_block(self) -> None:
-        await self._stream.wait_send_all_might_not_block()
-
-    async def aclose(self) -> None:
-        await self._stream.aclose()
-
-
-async def _hand_over(data: bytes) -> bytes:
-    """Return received bytes in the task's turn; cancelled meanwhile they would be lost."""
-    with trio.CancelScope(shield=True):
-        await take_turn()
-    return data
-
-
 class TlsTransport:
     """TLS over TCP."""
 
     def __init__(self, connection: socket, context: ssl.SSLContext) -> None:
         connection.setblocking(False)
         self._socket = trio.socket.from_stdlib_socket(connection)
-        below = _TurnTakingStream(trio.SocketStream(self._socket))
+        below = TurnTakingStream(trio.SocketStream(self._socket))
         self._stream = trio.SSLStream(below, context, server_side=True, https_compatible=True)
 
     async def begin(self) -> None:
@@ -186,7 +160,7 @@ class TlsTransport:
     async def receive(self) -> bytes:
         """Return the content of the next records."""
         try:
-            return await _hand_over(bytes(await self._stream.receive_some(RECEIVE_SIZE_MAX)))
+            return await hand_over(bytes(await self._stream.receive_some(RECEIVE_SIZE_MAX)))
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError) as error:
             raise Gone from error
 

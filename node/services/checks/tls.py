@@ -7,6 +7,7 @@ import trio
 
 from shoal.node.services.checks.dial import NAME_LENGTH_MAX, encode_host
 from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.turns import TurnTakingStream, take_turn
 
 _contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
 """By whether certificates are verified, and the ALPN protocols: loading the machine's authorities takes some ten ms."""
@@ -14,10 +15,11 @@ _contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
 
 async def wrap_tls(
     tcp: trio.SocketStream, host: str, definition: CheckDefinition, protocols: tuple[str, ...] = ()
-) -> trio.SSLStream[trio.SocketStream]:
+) -> trio.SSLStream[TurnTakingStream]:
     """Complete a TLS handshake with a host, offering protocols (ALPN); the connection is closed if it fails.
 
-    The host's certificate has to name it, or the `tls_server_name` of the check.
+    The host's certificate has to name it, or the `tls_server_name` of the check. Each step of the handshake takes
+    a turn: the host chooses the keys that it computes with, and may answer many checks at one moment.
 
     Raises:
         OSError, trio.BrokenResourceError: the handshake failed, for example as the certificate is not trusted; or no
@@ -27,6 +29,7 @@ async def wrap_tls(
         key = not definition.tls_skip_verify, protocols
         if key not in _contexts:
             _contexts[key] = await trio.to_thread.run_sync(_make_context, *key)
+        await take_turn()
         tls = _open(tcp, _contexts[key], definition.tls_server_name or host.partition("%")[0] or "localhost")
         await tls.do_handshake()
     except BaseException:
@@ -35,12 +38,12 @@ async def wrap_tls(
     return tls
 
 
-def _open(tcp: trio.SocketStream, context: ssl.SSLContext, name: str) -> trio.SSLStream[trio.SocketStream]:
+def _open(tcp: trio.SocketStream, context: ssl.SSLContext, name: str) -> trio.SSLStream[TurnTakingStream]:
     """Return the stream before its handshake; OSError if no server can have that name."""
     encoded = encode_host(name)  # ssl would encode a name of any length, in quadratic time
     if encoded.isascii() and len(encoded.removesuffix(".")) <= NAME_LENGTH_MAX:
         with suppress(ValueError, TypeError):  # an empty or a long label; a NUL
-            return trio.SSLStream(tcp, context, server_hostname=encoded, https_compatible=True)
+            return trio.SSLStream(TurnTakingStream(tcp), context, server_hostname=encoded, https_compatible=True)
     raise OSError(f"tls: invalid server name {name[:NAME_LENGTH_MAX]!a}")
 
 

@@ -1,18 +1,25 @@
 """Services and definitions whose texts once cost a check seconds. The sizes here would have taken hours."""
 
+import ssl
 import struct
+from math import inf
+from pathlib import Path
 
 import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from shoal.node.services.checks import grpc
+from shoal.node.services.checks import grpc, tls
 from shoal.node.services.checks.http import TARGET_SIZE_MAX, _clean_host, check_http
+from shoal.node.services.checks.perform import perform
 from shoal.node.services.checks.url import Url
 from tests.node.services.checks.sample import answer_with, definition, serving
 from tests.rounds import counting_rounds
 
 LONG = 1 << 20
+CHECKS = 16
+HELLOS = ((22, 1), (22, 2))
+"""Content and message type of ClientHello and ServerHello (RFC 8446, 4): a client computes keys at each."""
 LETTERS = "".join(map(chr, range(0x20000, 0x2A000)))
 """All different: punycode goes through the text once for each."""
 
@@ -52,3 +59,32 @@ async def test_frames_of_grpc_are_read_in_turns_and_bounded(monkeypatch: pytest.
         await grpc._Call("http", "a", "").run(own)
     assert rounds.most <= grpc.SLICE_SIZE // len(empty_settings) + 1
     assert rounds.counts.total() < 2 * grpc.EVENTS_MAX
+
+
+@pytest.mark.parametrize("round_s", [-1.0, inf], ids=["turns", "none"])
+@pytest.mark.parametrize("kind", ["tcp", "http", "grpc"])
+async def test_tls_handshakes_of_checks_take_turns(
+    monkeypatch: pytest.MonkeyPatch, certificate: tuple[Path, Path], kind: str, round_s: float
+) -> None:
+    """A service may answer 128 checks at one moment, and it chooses the keys that they compute with."""
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.load_cert_chain(*certificate)
+    monkeypatch.setattr(tls, "_contexts", {})
+    async with serving(answer_with(b""), lambda tcp: trio.SSLStream(tcp, context, server_side=True)) as server:
+        address = f"127.0.0.1:{server.port}"
+        fields = {"http": f"https://{address}"} if kind == "http" else {kind: address, f"{kind}_use_tls": True}
+        check = definition("c", tls_skip_verify=True, timeout_s=60.0, **fields)
+        await perform(check)  # the first makes the context, in a thread
+        with counting_rounds(round_s) as rounds:
+
+            def count(_end: object, _way: str, _version: int, content: int, message: int, _data: bytes) -> None:
+                if (content, message) in HELLOS:
+                    rounds.note()
+
+            (own,) = tls._contexts.values()
+            own._msg_callback = count  # type: ignore[attr-defined]
+            async with trio.open_nursery() as nursery:
+                for _ in range(CHECKS):
+                    nursery.start_soon(perform, check)
+    assert rounds.counts.total() == len(HELLOS) * CHECKS
+    assert (rounds.most == 1) == (round_s < inf)
