@@ -3,10 +3,12 @@
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
+from importlib import import_module
 from itertools import pairwise
 from pathlib import Path
 from random import Random
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -18,8 +20,9 @@ from shoal import Config, open_node
 from shoal.api import fast_path, service_health, steps
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.fast_path import FastPath
+from shoal.api.native import service
 from shoal.api.responses import encode_json
-from shoal.api.steps import JsonList, JsonObject, sort, write_json
+from shoal.api.steps import JsonList, JsonObject, Steps, sort, write_json
 from shoal.benchmarks.http.server import ANY_PORT, fill
 from shoal.node.agent.view import AgentView
 from shoal.protocol.catalog.check import Check, CheckStatus
@@ -27,12 +30,14 @@ from shoal.protocol.catalog.external import Part
 from shoal.protocol.catalog.key import check_key, service_key
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.wire.fact import Fact
-from tests.api.http_client import HttpResponse, fetch_app
+from tests.api.http_client import HttpResponse, RawClient, fetch_app, serving
 from tests.api.read_routes import READS, target_of
 from tests.node.agent.catalog_harness import CatalogHarness
 from tests.work import count_lines, finish
 
 FEW, MANY = 60, 260
+STEPS_MAX = 5_000
+"""Of an answer that is to be cut off."""
 LINES_EACH_MAX = 25
 """For each member in one step: a few brief looks, as /v1/agent/self takes. An entry takes 60 lines and more."""
 OPTIONS = (
@@ -288,3 +293,46 @@ async def test_health_of_many_own_services_repeats_few_checks(monkeypatch: pytes
         answer = await fetch_app(make_apps()["consul"], "GET", "/v1/agent/health/service/name/many")
     shown = [(one["AggregatedStatus"], [check["CheckID"] for check in one["Checks"]]) for one in answer.json]
     assert (answer.status, shown) == (429, [("warning", ["c0", "c5"])] * 6)
+
+
+@pytest.mark.parametrize("query", ["", "?pretty"])
+async def test_list_of_services_is_built_once_for_each_change(monkeypatch: pytest.MonkeyPatch, query: str) -> None:
+    """Also after a change amid its steps, which it may have missed."""
+    harness, built = _harness(), Mock(wraps=service.list_services)
+    monkeypatch.setattr(service, "list_services", built)
+    read = partial(fetch_app, harness.apps()[1], "GET", f"/v1/cluster/services{query}")
+    assert (await read()).body == (await read()).body
+    assert built.call_count == 1
+
+    async def register_behind_the_first_node() -> None:
+        if next(left, None) == 0:
+            harness.put_service(0, "late", "late")
+
+    left = iter((2, 1, 0))
+    harness.put_service(0, "early", "early")
+    monkeypatch.setattr(fast_path, "PORTION_S", 0.0)
+    monkeypatch.setattr(fast_path, "take_next_turn", register_behind_the_first_node)
+    names = [[one["name"] for one in (await read()).json["services"]] for _ in range(3)]
+    assert names == [["early", "web"], ["early", "late", "web"], ["early", "late", "web"]]
+    assert built.call_count == 3
+
+
+async def test_server_stops_amid_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The answer outlasts its client, and not the server."""
+    monkeypatch.setattr(fast_path, "PORTION_S", 0.0)
+    monkeypatch.setattr(import_module("shoal.api.server.serve"), "GRACE_S", 0.0)
+    harness, is_under_way, left = _harness(), trio.Event(), iter(range(STEPS_MAX))
+
+    def endless(_: object) -> Steps[None]:
+        for number in left:
+            if number == STEPS_MAX // 100:
+                is_under_way.set()
+            yield
+
+    monkeypatch.setattr(service, "list_services", endless)
+    async with serving(harness.apps()[1]) as address:
+        client = await RawClient.connect(address)
+        await client.send(b"GET /v1/cluster/services HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await is_under_way.wait()
+        await client.stream.aclose()
+    assert next(left, STEPS_MAX) < STEPS_MAX // 10
