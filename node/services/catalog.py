@@ -125,10 +125,6 @@ class Catalog:
         floor = self.topics.floor
         return NodeFacts(create_index=floor, modify_index=floor) if held is None else held
 
-    def external_nodes(self) -> dict[MemberId, ExternalNode]:
-        """Return the external nodes that are shown, by the id that stands for each."""
-        return {id: node for id, node in self._external_nodes.items() if self._is_shown(id)}
-
     def external_node(self, id: MemberId) -> ExternalNode | None:
         """Return the external node of an id; None: it is a member's, or the node is not shown."""
         return self._external_nodes.get(id) if self._is_shown(id) else None

@@ -31,3 +31,8 @@ def tags_of(catalog: Catalog) -> dict[str, set[str]]:
 def instances_of(catalog: Catalog, name: str) -> list[tuple[MemberId, Indexed[Service]]]:
     """Return the instances of a service that are shown, each with its owner."""
     return [(id, held) for id in catalog.shown_ids(name) for held in catalog.instances(name, id)]
+
+
+def external_names(catalog: Catalog) -> list[str]:
+    """Return the names of the external nodes that are shown, in order."""
+    return [node.name for node in map(catalog.external_node, catalog.shown_ids()) if node is not None]

@@ -29,7 +29,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Statement
 from tests.effort import examples
-from tests.node.catalog_feed import feed, instances_of, tags_of
+from tests.node.catalog_feed import external_names, feed, instances_of, tags_of
 from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, advance, started
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import HOME, Author, author
@@ -169,7 +169,7 @@ def test_external_node_is_shown_under_the_name_in_its_key_alone(name: str, is_sh
     node, key = FedNode(), ExternalKey("x", Part.NODE).encode()
     for version, one in enumerate(("x", name), 1):
         node.receive(sign_fact(PEER, key, version, ExternalEntry(version, ExternalNode(one, "host").encode()).encode()))
-    assert [one.name for one in node.catalog.external_nodes().values()] == [name] * is_shown
+    assert external_names(node.catalog) == [name] * is_shown
 
 
 def _offers(who: Author, numbers: range) -> list[Statement]:

@@ -15,7 +15,7 @@ from shoal.protocol.swim.facts import store as facts_module
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.statement import Statement
-from tests.node.catalog_feed import instances_of
+from tests.node.catalog_feed import external_names, instances_of
 from tests.protocol.swim.bench import FIRST, ME, PEER, deliver_claim, started
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import author
@@ -95,10 +95,10 @@ async def test_entries_of_an_owner_that_goes_are_removed_in_portions(
     count = 3 * GONE_AT_ONCE
     for number in range(count):
         receive(engine, catalog, external_node(f"x{number}", 1 + number))
-    assert len(catalog.external_nodes()) == count
+    assert len(external_names(catalog)) == count
     receive(engine, catalog, sign_watermark(PEER, count + 1))
-    assert len(catalog.external_nodes()) == 2 * GONE_AT_ONCE - GONE_PER_FACT
+    assert len(external_names(catalog)) == 2 * GONE_AT_ONCE - GONE_PER_FACT
     receive(engine, catalog, external_node(f"x{count - 1}", count + 2))
     nursery.start_soon(catalog.run)
     await trio.sleep(1.0)
-    assert [node.name for node in catalog.external_nodes().values()] == [f"x{count - 1}"]
+    assert external_names(catalog) == [f"x{count - 1}"]

@@ -13,6 +13,7 @@ from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, External
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
+from tests.node.catalog_feed import external_names
 from tests.rounds import counting_rounds
 
 SOMEBODY = MemberId(b"\1\x8b" + b"\5" * 14)
@@ -38,7 +39,7 @@ async def test_deregistration_is_bounded_and_signed_in_turns(tmp_path: Path, mon
             monkeypatch.setattr(node.external, "_publish", counted)
             assert await AgentExternalNodes(node).deregister("x")
         assert (rounds.counts.total(), rounds.most) == (REMEMBERED, 1)
-        assert not node.catalog.external_nodes()
+        assert not external_names(node.catalog)
 
 
 async def test_checks_are_published_before_their_service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

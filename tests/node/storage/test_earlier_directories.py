@@ -17,6 +17,7 @@ from shoal.node.storage.schema import MIGRATIONS
 from shoal.node.storage.state import open_state
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.security.key_file import parse_key_file
+from tests.node.catalog_feed import external_names
 
 EARLIER = Path(__file__).with_name("earlier")
 REVOCATIONS, SERVICES, EXTERNAL_NODES = 2, 3, 5
@@ -59,7 +60,7 @@ async def test_node_goes_on_in_the_directory_of_an_earlier_version(version: int,
                 assert check is not None
                 assert (check.status, check.output) == (CheckStatus.PASSING, "fine")
                 assert len(node.services.checks()) == 2, "the check of the maintenance"
-            names = [one.name for one in node.catalog.external_nodes().values()]
+            names = external_names(node.catalog)
             assert names == ["printer"] * (version >= EXTERNAL_NODES)
 
 
