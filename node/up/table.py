@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 HEADINGS = ("Name", "Id", "Gossip", "HTTP", "Process", "Seen as", "Awareness")
 SEEN_COLUMN = HEADINGS.index("Seen as")
 ID_COLUMN = HEADINGS.index("Id")
+LINE_WIDTHS = (4, 26, 15, 15, 7, 11, 0)
+"""Of the columns in a pipe, whose headings come before ids and ports are known: an id, loopback with a port, a pid."""
 WIDE = 106
 """Columns of a terminal on which the ids fit without folding."""
 FRAME_HEIGHT = 3
@@ -45,12 +47,12 @@ class ClusterLines(ClusterScreen):
     def show(self, rows: Sequence[ClusterRow], hints: Sequence[str]) -> None:
         """Print what differs from before; before the first row, the headings."""
         if rows and not self._shown:
-            print("  ".join(("Time    ", *HEADINGS)), flush=True)
+            print(f"Time      {_pad(HEADINGS)}", flush=True)
         for row in rows:
             cells = _cells(row)
             if self._shown.get(row.id or row.name) != cells:
                 self._shown[row.id or row.name] = cells
-                self.print_line("  ".join((*cells[:-1], f"awareness {cells[-1]}")))
+                self.print_line(_pad((*cells[:-1], f"awareness {cells[-1]}")))
         for hint in hints:
             if hint not in self._hinted:
                 self._hinted.add(hint)
@@ -133,6 +135,10 @@ def _cells(row: ClusterRow) -> tuple[str, ...]:
         _explain_awareness(row.awareness),
     )
     return tuple(map(escape, cells))
+
+
+def _pad(cells: Sequence[str]) -> str:
+    return "  ".join(cell.ljust(width) for cell, width in zip(cells, LINE_WIDTHS, strict=True))
 
 
 def _explain_awareness(awareness: int | None) -> str:

@@ -70,6 +70,18 @@ def test_lines_for_a_pipe_have_their_headings_once(capsys: pytest.CaptureFixture
     assert [line.split()[1] for line in capsys.readouterr().out.splitlines()] == ["Name", "n1", "n1"]
 
 
+def test_lines_for_a_pipe_stand_under_their_headings(capsys: pytest.CaptureFixture[str]) -> None:
+    """Also those of a node that has no id and no port yet."""
+    starting = ClusterRow("n1", "", "", "", "27460", "starting", None, False, False)
+    running = ClusterRow("n1", ID, "127.0.0.1:54041", "http://127.0.0.1:54042", "27460", "alive 20/20", 0, True, True)
+    screen = ClusterLines()
+    for one in (starting, running):
+        screen.show([one], [])
+    headings, *lines = capsys.readouterr().out.splitlines()
+    for heading, cell in (("Name", "n1"), ("Process", "27460"), ("Awareness", "awareness")):
+        assert [line.index(cell) for line in lines] == [headings.index(heading)] * 2
+
+
 def test_local_cluster_explains_awareness_at_80_columns() -> None:
     """Each number has its word beside it, and the table of `shoal up` still has a line for each node."""
     rows = [
