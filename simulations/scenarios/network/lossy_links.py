@@ -1,9 +1,9 @@
 """lossy_links: a share of all datagrams is lost everywhere, or more at a few members; some arrive twice or late.
 
-Up to a fifth lost everywhere no member is declared failed: a probe has a ping, a repeated one, three relays and a
-stream, an accused member learns of it by every ping that it gets, and each observer probes once more before it declares
-a failure. At a few members up to two fifths are lost; they may be suspected, and refute. Nor does a burst in which one
-member loses everything end one.
+Up to a fifth lost everywhere no member is declared failed: a probe has a ping, a repeated one, relays and a stream, an
+accused member learns of it by every ping that it gets, and each observer probes once more before it declares a failure.
+At a few members up to two fifths are lost; they may be suspected, and refute. Nor does a burst in which one member
+loses everything end one, if it is shorter than a suspicion.
 """
 
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
@@ -16,11 +16,16 @@ AT_FEW_MAX = 0.4
 BURST_S = 3.2
 """Probe intervals for which one member loses all, its streams too: it begins a probe in the first two, which fails in
 the next, and no suspicion is over as soon."""
+LOCAL_ALPHA = 4
+"""The shortest suspicion of the profile `local` here, in probe intervals: its own, 3, is shorter than the burst
+(decision record 44)."""
 
 
 def draw(draft: Draft) -> None:
     """Draw where, and how much, with a burst at one; a tag is changed meanwhile."""
     interval_s = settle(draft, 3)
+    if draft.profile == "local":
+        draft.settings = {"suspicion_alpha": LOCAL_ALPHA}
     lasts_s = draft.between(20.0, 40.0) * min(2.0, interval_s)
     everywhere = draft.rng.random() < 0.6
     if everywhere:

@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.detector.suspicion import suspicion_shortest_s
+from shoal.simulations.faults import Lose
 from shoal.simulations.plan import decode_plan, encode_plan
-from shoal.simulations.run import Run
+from shoal.simulations.run import Run, profile_settings
 from shoal.simulations.scenarios import SCENARIOS
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -47,6 +49,17 @@ def test_plan_follows_from_the_seed(name: str) -> None:
     scenario = SCENARIOS[name]
     assert scenario.plan(7, 9) == scenario.plan(7, 9)
     assert len({encode_plan(scenario.plan(seed, 9)) for seed in range(1, 9)}) == 8
+
+
+def test_burst_of_lossy_links_ends_within_any_suspicion() -> None:
+    """A member that is silent for a whole suspicion has failed, and a suspicion may begin with the burst."""
+    plans = [SCENARIOS["lossy_links"].plan(seed, 5) for seed in range(1, 60)]
+    assert {plan.profile for plan in plans} == {"lan", "wan", "local"}
+    for plan in plans:
+        settings, faults = profile_settings(plan), [planned.fault for planned in plan.faults]
+        (burst_s,) = (fault.lasts_s for fault in faults if isinstance(fault, Lose) and fault.share == 1)
+        shortest_s = suspicion_shortest_s(settings.suspicion_alpha, plan.nodes, settings.probe_interval_s)
+        assert burst_s + settings.probe_timeout_s < shortest_s, plan.seed
 
 
 @pytest.mark.parametrize("name", OWN)
