@@ -46,7 +46,7 @@ class Up:
 
     def pid_of(self, name: str) -> int:
         """Return the process id in a node's line."""
-        return int(self.read_until(rf"{name}  \w+  \S+  \S+  (\d+)  alive")[1])
+        return int(self.read_until(rf"{name}  +\w+  \S+  +\S+  +(\d+)  +alive")[1])
 
     def end(self) -> int:
         """Wait for the end and return the exit code."""
@@ -113,7 +113,7 @@ def test_up_shows_a_killed_node_and_how_to_start_it_again(start: Start) -> None:
     pids = {name: up.pid_of(name) for name in ("n1", "n2", "n3")}
 
     os.kill(pids["n3"], signal.SIGKILL)
-    up.read_until(r"n3  \w+  \S+  \S+  killed by SIGKILL  failed 2/2")
+    up.read_until(r"n3  +\w+  \S+  +\S+  +killed by SIGKILL  failed 2/2")
     command = up.read_until(r"start it again:\n((?: +\S.* \\\n)+ +[^\\\n]+)\n")[1]
     assert "agent" in command
     assert "--name n3 " in command
@@ -274,6 +274,6 @@ def test_up_lists_members_that_others_started(start: Start, tmp_path: Path) -> N
 
     (tmp_path / "base" / "n5" / "fake.tmp").rename(tmp_path / "base" / "n5" / "fake.json")
 
-    up.read_until(r"n5  01HF7YAT00J5H9TKGZ2Q3W8X45  127.0.0.1:7945  -  not ours  alive 2/2")
+    up.read_until(r"n5  +01HF7YAT00J5H9TKGZ2Q3W8X45  127.0.0.1:7945  +-  +not ours  alive 2/2")
     up.process.send_signal(signal.SIGINT)
     assert up.end() == 0
