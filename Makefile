@@ -1,71 +1,84 @@
-# make setup   .venv with the locked packages and the project; costs nothing when it is there already
-# make up      a local cluster of five real processes with a live table; NODES=3 for another number
-# make test    everything: format, lint, types, import directions, tests; those with real processes come last, each
-#              file of them on one worker, for a file's tests share a cluster; they wait more than they work
-# make clients what the Consul dialect is tested with, each in a separate folder under .clients: four Python clients,
-#              npm's, py-consul's own tests, VictoriaMetrics; axe-core, which looks for barriers in the page; and the
-#              servers of the examples. What is not there is skipped by the tests, with the reason
-# make docs    the pages as a site in site/, where index.html opens from the disk
-# make pictures
-#              the pictures of the pages, from a running cluster and from the tables of the code
-# make release what a release needs: tests, a campaign, the limits of the benchmarks, and the packages in dist/; it
-#              takes about an hour
-# make go-api  HashiCorp's tests of its Go client for Consul, against agents of ours; without Go or Debian's
-#              golang-github-hashicorp-consul-dev they are left out, with what is missing
-# make peers   what `python -m benchmarks compare` holds Shoal against, under .peers: Debian's serf, PyPI's kinship;
-#              what is not there is left out of the comparison, with the reason
-# make deb     dist/shoal_VERSION_ARCH.deb for servers, with Debian's Python: see deploy/README.md
-# make test-packages
-#              that package and the container image, built and run; takes minutes, and root
+# make up       start five local nodes with a live table (NODES=3 for another size); installs only what a node needs
+# make test     lint, types, import layers and tests, including the Python Consul clients
+# make test-long
+#               the tests that are too slow for every change: seed sweeps, whole benchmarks, mixed-version clusters and
+#               package builds (those need root, lintian, buildah and debootstrap)
+# make coverage branch coverage of protocol, node and api under the tests of `make test`
+# make setup    install the development environment in .venv
+# make format   fix what ruff can fix
+# make clients  fetch Serf, Consul, Prometheus, VictoriaMetrics, Traefik, Nomad, npm's Consul client, axe-core and
+#               py-consul's test suite into .clients; a test whose program is missing is skipped
+# make go-api   run HashiCorp's Go client tests against Shoal; needs Go and golang-github-hashicorp-consul-dev
+# make peers    fetch Serf and kinship into .peers, for `python -m benchmarks compare`
+# make docs     build the manual; open site/index.html
+# make pictures regenerate the manual's pictures
+# make deb      build dist/shoal_VERSION_ARCH.deb; see deploy/README.md
+# make release  run every test, a campaign and the benchmark limits, then build dist/; takes about an hour
 #
-# Each works as the first command on a machine that has only Python 3.11 (or later) with venv, and make.
-# PYTHON=/path/to/python chooses the interpreter.
+# `make up` and `make test` need only make and Python 3.11 or later with venv. PYTHON=/path/to/python selects the
+# interpreter.
 
 NODES ?= 5
 WORKERS ?= 2
 PROCESS_WORKERS ?= 6
 VENV := .venv
 INSTALL_LOG := $(VENV)/install.log
-TYPES_LOG := $(VENV)/mypy.log
 BIN := $(VENV)/bin
+PIP := $(BIN)/python -m pip --disable-pip-version-check
+PYTEST := $(BIN)/python -m pytest
 CODE := shoal node protocol api simulations benchmarks tests
 CLIENTS := .clients
 PY_CLIENTS := py-consul==1.8.0 python-consul==1.1.0 python-consul2==0.1.5 consulate==0.6.0
 NPM_CLIENT := consul@2.0.1
 AXE := axe-core@4.14.1
-WEB := fastapi uvicorn gunicorn
 PEERS := .peers
 PY_PEER := kinship==0.4.0
 
-.PHONY: setup up test style lint format docs pictures release clients go-api peers deb test-packages clean
+# Always cache bytecode; otherwise every test worker and child process compiles its imports again.
+export PYTHONDONTWRITEBYTECODE =
 
-setup: $(VENV)/.installed
+.PHONY: setup up test test-long test-packages coverage style lint format docs pictures release
+.PHONY: python-clients clients go-api peers deb clean
 
-$(VENV)/.locked: requirements.lock
+# $(call install,LOCK): install a lock file, with a progress line on a terminal.
+define install
+@echo "Installing $$(grep -c == $(1)) locked packages into $(VENV)"; \
+$(PIP) install --progress-bar off --require-hashes --no-deps --no-compile -r $(1) >$(INSTALL_LOG) 2>&1 & pip=$$!; \
+while [ -t 1 ] && kill -0 $$pip 2>/dev/null; do \
+    printf '\r  fetched %s' "$$(grep -c '^Collecting' $(INSTALL_LOG))"; sleep 1; \
+done; \
+[ -t 1 ] && echo; \
+wait $$pip || { cat $(INSTALL_LOG) >&2; exit 1; }
+endef
+
+# $(call install_shoal,PIP_OPTIONS): install the checkout itself, and compile what a node imports.
+define install_shoal
+@$(PIP) install -qq --no-deps $(1) --editable .
+@$(BIN)/python -c "import shoal.node.agent.http, shoal.node.cli.members, shoal.node.up.table"
+endef
+
+$(BIN)/pip:
 	@for python in $(if $(PYTHON),"$(PYTHON)",python3 python3.13 python3.12 python3.11); do \
 	    "$$python" -c 'import sys, venv; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || continue; \
-	    echo "Installing the locked packages into $(VENV) (once, about a minute)"; \
-	    "$$python" -m venv $(VENV) || exit 1; \
-	    $(BIN)/python -u -m pip install --disable-pip-version-check --progress-bar off --require-hashes --no-deps \
-	        --no-compile -r requirements.lock >$(INSTALL_LOG) 2>&1 & pip=$$!; \
-	    while kill -0 $$pip 2>/dev/null; do \
-	        sleep 1; [ -t 1 ] || continue; \
-	        if grep -q '^Installing' $(INSTALL_LOG); then printf '\r  unpacking them                '; continue; fi; \
-	        printf '\r  %s of %s packages' "$$(grep -c '^Collecting' $(INSTALL_LOG))" "$$(grep -c == requirements.lock)"; \
-	    done; \
-	    wait $$pip || { cat $(INSTALL_LOG) >&2; exit 1; }; \
-	    [ -t 1 ] && echo; touch $@; exit 0; \
+	    exec "$$python" -m venv $(VENV); \
 	done; \
 	echo "Shoal needs Python 3.11 or later with venv, and $(if $(PYTHON),$(PYTHON) is not one,found none): \
 	install it, or name it with PYTHON=/path/to/python" >&2; exit 1
 
-$(VENV)/.installed: $(VENV)/.locked pyproject.toml
-	@$(BIN)/python -m pip install --disable-pip-version-check -qq --no-deps --no-build-isolation --editable .
-	@# bytecode of what a node imports: pip takes a minute to compile all packages
-	@PYTHONDONTWRITEBYTECODE= $(BIN)/python -c "import shoal.node.agent.http, shoal.node.cli.members, shoal.node.up.table"
+$(VENV)/.runtime: deploy/requirements.lock pyproject.toml | $(BIN)/pip
+	$(call install,$<)
+	$(call install_shoal)
 	@touch $@
 
-up: setup
+# The development lock contains the runtime lock, and the setuptools that builds the project.
+$(VENV)/.installed: requirements.lock pyproject.toml | $(BIN)/pip
+	$(call install,$<)
+	$(call install_shoal,--no-build-isolation)
+	@touch $(VENV)/.runtime $@
+
+setup: $(VENV)/.installed
+
+up: $(VENV)/.runtime
 	@exec $(BIN)/shoal up --nodes $(NODES)
 
 style: setup
@@ -74,16 +87,32 @@ style: setup
 	$(BIN)/lint-imports
 
 lint: style
-	$(BIN)/mypy --strict
+	$(BIN)/mypy
 
-# bytecode is kept, whatever the environment says: else each worker and each program that is started compiles anew
-test: export PYTHONDONTWRITEBYTECODE =
-test: style
-	@# mypy has one process and takes a minute: it runs beside the tests, and its report comes behind theirs
-	$(BIN)/mypy --strict >$(TYPES_LOG) 2>&1 & mypy=$$!; \
-	$(BIN)/python -m pytest -n $(WORKERS) --durations 10 -m "not end_to_end"; tests=$$?; \
-	wait $$mypy; types=$$?; cat $(TYPES_LOG); exit $$((tests | types))
-	$(BIN)/python -m pytest -n $(PROCESS_WORKERS) --dist loadfile --no-loadscope-reorder --durations 10 -m end_to_end
+# Tests that start processes wait more than they compute, so they get more workers. The tests of one file share a
+# cluster and stay on one worker.
+PROCESS_TESTS := -n $(PROCESS_WORKERS) --dist loadfile --no-loadscope-reorder
+
+test: lint python-clients
+	$(PYTEST) -n $(WORKERS) --durations 10 -m "not end_to_end and not long"
+	$(PYTEST) $(PROCESS_TESTS) --durations 10 -m "end_to_end and not long"
+
+test-long: export SHOAL_PACKAGES = 1
+test-long: python-clients
+	$(PYTEST) -n $(WORKERS) --dist loadfile --durations 10 -m long
+
+test-packages: export SHOAL_PACKAGES = 1
+test-packages: setup
+	$(PYTEST) tests/deploy
+
+# Tracing slows the agents down enough to fail a test with a deadline, so a failure does not stop the report.
+coverage: export COVERAGE_FILE = $(CURDIR)/.coverage
+coverage: python-clients
+	$(BIN)/coverage erase
+	-$(BIN)/coverage run -m pytest -q -n $(WORKERS) -m "not end_to_end and not long"
+	-$(BIN)/coverage run -m pytest -q -n 3 --dist loadfile -m "end_to_end and not long"
+	$(BIN)/coverage combine --quiet
+	$(BIN)/coverage report --skip-covered
 
 format: setup
 	$(BIN)/ruff check --fix $(CODE)
@@ -94,27 +123,30 @@ docs: setup
 	@$(BIN)/python -m mkdocs build --quiet
 	@echo "the site is in site/: open site/index.html"
 
-release: test docs
+release: test test-long docs
 	$(BIN)/python -m simulations campaign --seeds 1..10
 	$(BIN)/python -m benchmarks check
 	rm -rf dist && mkdir dist
-	$(BIN)/python -m pip wheel --disable-pip-version-check --quiet --no-deps --no-build-isolation --wheel-dir dist .
+	$(PIP) wheel --quiet --no-deps --no-build-isolation --wheel-dir dist .
 	$(BIN)/python -c "from setuptools.build_meta import build_sdist; build_sdist('dist')"
 	tar czf dist/shoal-docs.tar.gz site
-	$(MAKE) deb test-packages
+	$(MAKE) deb
 	@ls -l dist
 
 pictures: setup
 	$(BIN)/python -m tests.pages.diagram
 	$(BIN)/python -m tests.pages.terminal
 
-# the first three are one top-level module, `consul`: side by side they would overwrite each other
-clients: setup $(PY_CLIENTS:%=$(CLIENTS)/.py-%) $(CLIENTS)/.npm $(CLIENTS)/.axe $(CLIENTS)/.web $(CLIENTS)/.suite $(CLIENTS)/.victoria-metrics
+# Three of the clients install the same top-level module, `consul`, so each gets its own folder. Their dependencies are
+# in the development lock.
+python-clients: setup $(PY_CLIENTS:%=$(CLIENTS)/.py-%)
 
-$(CLIENTS)/.py-%:
-	$(BIN)/python -m pip install --disable-pip-version-check -qq --upgrade \
-	    --target $(CLIENTS)/$(firstword $(subst ==, ,$*)) $*
+$(CLIENTS)/.py-%: | setup
+	@$(PIP) install -qq --no-deps --no-build-isolation --upgrade --target $(CLIENTS)/$(firstword $(subst ==, ,$*)) $*
 	@touch $@
+
+clients: python-clients $(CLIENTS)/.npm $(CLIENTS)/.axe $(CLIENTS)/.suite
+	@sh tests/clients/fetch_programs.sh $(CLIENTS)
 
 $(CLIENTS)/.npm:
 	@command -v npm >/dev/null || { echo "no npm here: $(NPM_CLIENT) is left out" >&2; exit 0; }; \
@@ -124,22 +156,12 @@ $(CLIENTS)/.axe:
 	@command -v npm >/dev/null || { echo "no npm here: $(AXE) is left out" >&2; exit 0; }; \
 	mkdir -p $(CLIENTS) && npm install --silent --no-audit --no-fund --prefix $(CLIENTS)/npm-axe $(AXE) && touch $@
 
-$(CLIENTS)/.web: setup
-	$(BIN)/python -m pip install --disable-pip-version-check -qq --upgrade --target $(CLIENTS)/web $(WEB)
-	@touch $@
-
-$(CLIENTS)/.suite:
+$(CLIENTS)/.suite: | setup
 	@mkdir -p $(CLIENTS)/py-consul-tests
-	$(BIN)/python -m pip download --disable-pip-version-check -qq --no-deps --no-binary :all: \
+	$(PIP) download -qq --no-deps --no-binary :all: \
 	    -d $(CLIENTS)/py-consul-tests $(firstword $(PY_CLIENTS))
 	tar xzf $(CLIENTS)/py-consul-tests/*.tar.gz -C $(CLIENTS)/py-consul-tests --strip-components=1
 	@touch $@
-
-$(CLIENTS)/.victoria-metrics:
-	@command -v dpkg >/dev/null || { echo "no dpkg here: VictoriaMetrics is left out" >&2; exit 0; }; \
-	mkdir -p $(CLIENTS)/deb && cd $(CLIENTS)/deb && \
-	{ apt-get download -qq victoria-metrics || { echo "no package of VictoriaMetrics here: left out" >&2; exit 0; }; } && \
-	dpkg -x victoria-metrics_*.deb ../victoria-metrics && touch ../.victoria-metrics
 
 go-api: setup
 	$(BIN)/python -m tests.clients.go_api.run
@@ -153,16 +175,12 @@ $(PEERS)/.serf:
 	dpkg -x serf_*.deb ../serf && touch ../.serf
 
 $(PEERS)/.$(PY_PEER):
-	@$(BIN)/python -m pip install --disable-pip-version-check -qq --upgrade --target $(PEERS)/kinship $(PY_PEER) || \
+	@$(PIP) install -qq --upgrade --target $(PEERS)/kinship $(PY_PEER) || \
 	    { echo "no $(PY_PEER) here: left out" >&2; exit 0; }; \
 	touch $@
-
-test-packages: export SHOAL_PACKAGES = 1
-test-packages: setup
-	$(BIN)/python -m pytest tests/deploy
 
 deb:
 	sh deploy/debian/build.sh
 
 clean:
-	rm -rf $(VENV) $(CLIENTS) $(PEERS) site build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .coverage
+	rm -rf $(VENV) $(CLIENTS) $(PEERS) site build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .coverage*

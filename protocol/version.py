@@ -14,7 +14,7 @@ class ProtocolRange(NamedTuple):
 
 
 PROTOCOL = ProtocolRange(1, 1, 1)
-"""This code's. PROTOCOL.md says what needs a new one."""
+"""This code's. docs/protocol.md says what needs a new one."""
 
 
 def common_version(ranges: Iterable[ProtocolRange]) -> int:

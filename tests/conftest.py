@@ -40,6 +40,11 @@ def _write_to_memory() -> None:
 
 _write_to_memory()  # before pytest asks for a directory; its workers and the agents inherit it
 
+FETCHED_PROGRAMS = Path(__file__).parents[1] / ".clients" / "bin"
+"""Where `make clients` puts Serf, Consul, Prometheus, Traefik and Nomad."""
+os.environ["PATH"] = os.pathsep.join((str(FETCHED_PROGRAMS), os.environ.get("PATH", os.defpath)))
+os.environ["CHECKPOINT_DISABLE"] = "1"  # HashiCorp's programs check for updates otherwise
+
 WHOLE_AGENTS = Path(__file__).parent / "end_to_end"
 NOT_FOR_TESTS = {
     "NOTIFY_SOCKET",
@@ -58,9 +63,10 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     """Leave out files without a test of the selected half, which each worker would import in vain."""
     if collection_path.suffix == ".py":
         text = collection_path.read_text()
-        if config.option.markexpr == "end_to_end" and "end_to_end" not in text:
+        selection = config.option.markexpr.removesuffix(" and not long")
+        if selection in ("end_to_end", "long") and f"mark.{selection}" not in text:
             return True
-        if config.option.markexpr == "not end_to_end" and "\npytestmark = pytest.mark.end_to_end\n" in text:
+        if selection == "not end_to_end" and "\npytestmark = pytest.mark.end_to_end\n" in text:
             return True
     return None
 

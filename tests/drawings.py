@@ -13,7 +13,7 @@ from shoal.simulations.checkers.false_positives import FalsePositives
 from tests.protocol.swim.bench import ME, started
 
 ROOT = Path(__file__).parent.parent
-PAGES = (ROOT / "ARCHITECTURE.md", ROOT / "SIMULATIONS.md")
+PAGES = (ROOT / "ARCHITECTURE.md", ROOT / "docs/simulations.md")
 BLOCK = re.compile(r"(?<=<!-- drawn: )(\w+)( -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 

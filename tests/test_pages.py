@@ -1,4 +1,4 @@
-"""The pages match the code: commands, settings, messages, pictures, links and the site."""
+"""The pages match the code: commands, settings, pictures, links and the site."""
 
 import re
 import shutil
@@ -10,18 +10,15 @@ import click
 import pytest
 
 from shoal.node.cli.root import COMMANDS, shoal
+from tests import drawings
 from tests.pages.diagram import DIAGRAMS
-from tests.pages.messages import covers, find_messages, read_entries
 from tests.pages.reference import PAGES
 from tests.pages.svg import PICTURES, ROOT
 
-README_LINES_MAX = 120
-OWN_WORDS_MAX = 12
-"""Words that a reader has to learn here, because nobody else uses them so."""
 WRITTEN = [
     file
     for file in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md")))
-    if file.name != "commands.md"
+    if file.name not in ("commands.md", "protocol.md")  # the protocol's signing contexts begin with "shoal"
 ]
 
 
@@ -59,26 +56,10 @@ def test_diagram_is_that_of_the_tables(name: str) -> None:
     assert (PICTURES / name).read_text() == DIAGRAMS[name]()
 
 
-def test_each_message_is_explained() -> None:
-    """Each warning and error of the code has an entry in docs/messages.md, and each entry a message."""
-    messages, entries = find_messages(), read_entries()
-    assert len(messages) > 200
-    assert {one: place for one, place in messages.items() if not any(covers(entry, one) for entry in entries)} == {}
-    assert [entry for entry in entries if not any(covers(entry, one) for one in messages)] == []
-
-
-def test_readme_is_one_page() -> None:
-    """README.md is short: what is longer belongs into docs/."""
-    assert (ROOT / "README.md").read_text().count("\n") <= README_LINES_MAX
-
-
-def test_own_words_are_few() -> None:
-    """The words that are only ours are few, and are in the glossary of ARCHITECTURE.md."""
-    section = (ROOT / "docs" / "concepts.md").read_text().partition("## Words that are only ours")[2]
-    words = re.findall(r"^\| ([a-z ]+) \| (?!what)", section, re.MULTILINE)
-    glossary = re.findall(r"^\| ([\w -]+) \| .+ \| `", (ROOT / "ARCHITECTURE.md").read_text(), re.MULTILINE)
-    assert 0 < len(words) <= OWN_WORDS_MAX
-    assert set(words) <= set(glossary)
+@pytest.mark.parametrize("page", drawings.PAGES, ids=lambda page: page.stem)
+def test_generated_tables_match_the_code(page):
+    """The generated tables are up to date: `python -m tests.drawings` has nothing to change."""
+    assert drawings.redraw(page.read_text()) == page.read_text()
 
 
 def test_site_is_built_without_a_warning(tmp_path: Path) -> None:

@@ -2,7 +2,7 @@
 
 A packet is one msgpack array. Each item is either a message `[kind, field, ...]`, or a claim: the raw
 bytes of a statement, or `[raw bytes, age in seconds]` where the age is not 0. A stream message is one
-array `[kind, field, ...]`. PROTOCOL.md has the tables and examples.
+array `[kind, field, ...]`. docs/protocol.md has the tables and examples.
 
 Later versions add kinds of messages and statements, and fields at the end of any array: a decoder ignores the fields,
 returns `Unknown` for the message, and leaves the statement out.

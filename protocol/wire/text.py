@@ -49,7 +49,7 @@ REFUSED = (
     Refused(0xE0000, 0xE007F, "tag character"),
     *(Refused(plane << 16 | 0xFFFE, plane << 16 | 0xFFFF, "noncharacter") for plane in range(17)),
 )
-"""PROTOCOL.md has the same. It changes with the version of the protocol alone, whatever Unicode adds."""
+"""docs/protocol.md has the same. It changes with the version of the protocol alone, whatever Unicode adds."""
 
 _REFUSED = re.compile("[{}]".format("".join(f"\\U{one.first:08x}-\\U{one.last:08x}" for one in REFUSED)))
 

@@ -86,7 +86,7 @@ class PartsAgree(Checker):
         return ""
 
     def _bucket(self, marks: tuple[bytes, ...]) -> bytes:
-        """Make a bucket's digest again, as PROTOCOL.md has it."""
+        """Make a bucket's digest again, as docs/protocol.md has it."""
         digest = self._buckets.get(marks)
         if digest is None:
             if len(self._buckets) >= MARKS_MAX:
@@ -95,7 +95,7 @@ class PartsAgree(Checker):
         return digest
 
     def _revocation_digest(self, revocation: Revocation) -> bytes:
-        """Make a revocation's share again, as PROTOCOL.md has it."""
+        """Make a revocation's share again, as docs/protocol.md has it."""
         mark = self._revocation_digests.get(revocation.raw)
         if mark is None:
             if len(self._revocation_digests) >= MARKS_MAX:
@@ -106,7 +106,7 @@ class PartsAgree(Checker):
         return mark
 
     def _fact_mark(self, fact: Fact) -> tuple[MemberId, bytes]:
-        """Make a fact's id and share again, as PROTOCOL.md has them."""
+        """Make a fact's id and share again, as docs/protocol.md has them."""
         known = self._fact_digests.get(fact.raw)
         if known is None:
             if len(self._fact_digests) >= MARKS_MAX:

@@ -128,5 +128,10 @@ def running_client(name: str, port: int) -> Iterator[ClientProcess]:
 
 def _folder(name: str) -> Path:
     if not (CLIENTS / name).is_dir():
-        pytest.skip(f"{name} is not installed: `make clients` does it")
+        pytest.skip(f"{name} is not installed: run `make {'clients' if name == NPM else 'python-clients'}`")
     return CLIENTS / name
+
+
+def find_program(name: str) -> str:
+    """Return the path of a third-party program, or skip the test."""
+    return shutil.which(name) or pytest.skip(f"{name} is not installed: `make clients` fetches it if it is packaged")

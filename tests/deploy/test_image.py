@@ -20,7 +20,6 @@ from tests.end_to_end.network import NamespaceNetwork, address_of, why_not
 
 pytestmark = pytest.mark.end_to_end
 
-MIRROR = "http://deb.debian.org/debian"
 CERTIFICATES = "etc/ssl/certs/ca-certificates.crt"
 BUILD_TIMEOUT_S = 400.0
 
@@ -62,11 +61,11 @@ def builder() -> Iterator[Builder]:
 def _build(directory: Path) -> Iterator[Builder]:
     base, builder = directory / "base", Builder(directory)
     made = subprocess.run(
-        ["debootstrap", "--variant=minbase", "--include=python3-venv,ca-certificates", "stable", base, MIRROR],
+        ["debootstrap", "--variant=minbase", "--include=python3-venv,ca-certificates", "stable", base],
         capture_output=True, text=True, timeout=BUILD_TIMEOUT_S, check=False,
     )  # fmt: skip
     if made.returncode:
-        pytest.skip(f"no Debian to be had from {MIRROR}: {made.stdout[-300:]}")
+        pytest.skip(f"debootstrap could not fetch Debian: {made.stdout[-300:]}")
     shutil.copy(Path("/") / CERTIFICATES, base / CERTIFICATES)  # this machine may reach its packages through a proxy
     try:
         container = builder.run("from", "scratch")

@@ -2,7 +2,6 @@
 
 import http.client
 import json
-import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -12,7 +11,7 @@ from typing import Any
 import pytest
 
 from shoal.simulations.processes.port_block import free_port
-from tests.clients.client_process import CLIENTS
+from tests.clients.client_process import find_program
 from tests.end_to_end.agent_process import AgentProcess, wait_until
 from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.consul_cluster import consul_port, print_figure, put, running_consul_cluster
@@ -60,15 +59,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Run three nodes."""
     with running_consul_cluster(tmp_path_factory.mktemp("discovery"), 3) as trio:
         yield trio
-
-
-def find_program(name: str, package: str) -> str:
-    """Return a program that `make clients` or the system installed; skip the test where there is none."""
-    unpacked = CLIENTS / package / "usr" / "bin" / name
-    found = str(unpacked) if unpacked.exists() else shutil.which(name)
-    if found is None:
-        pytest.skip(f"{name} is neither installed nor under {CLIENTS.name}/{package}")
-    return found
 
 
 @contextmanager
@@ -136,7 +126,7 @@ def define(agent: AgentProcess, id: str, tags: list[str]) -> tuple[str, ...]:
 
 def test_prometheus_discovers(cluster: Cluster, tmp_path: Path) -> None:
     """Prometheus' consul_sd finds services with blocking queries, and follows their changes."""
-    program = find_program("prometheus", "prometheus")
+    program = find_program("prometheus")
     (tmp_path / "config.yml").write_text(CONFIG.format(port=consul_port(cluster.agent("n3")), more=OFTEN))
     checked = subprocess.run([program, "--version"], capture_output=True, text=True, check=True, timeout=10)
     print_figure((checked.stdout or checked.stderr).splitlines()[0])
@@ -158,7 +148,7 @@ def test_prometheus_discovers(cluster: Cluster, tmp_path: Path) -> None:
 
 def test_victoria_metrics_discovers(cluster: Cluster, tmp_path: Path) -> None:
     """VictoriaMetrics finds services by polling the same three paths, and follows their changes."""
-    program = find_program("victoria-metrics", "victoria-metrics")
+    program = find_program("victoria-metrics")
     (tmp_path / "config.yml").write_text(CONFIG.format(port=consul_port(cluster.agent("n3")), more=""))
     port = free_port()
     command = [

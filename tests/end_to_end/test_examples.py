@@ -9,7 +9,6 @@ import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -22,8 +21,6 @@ from tests.end_to_end.agent_process import wait_until
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
-WEB = ROOT / ".clients" / "web"
-"""FastAPI, uvicorn and gunicorn, which `make clients` brings."""
 WORKERS = 4
 
 pytestmark = pytest.mark.end_to_end
@@ -41,7 +38,7 @@ def seed(tmp_path: Path) -> Iterator[blocking.Cluster]:
 @contextmanager
 def running(directory: Path, *command: str, **environ: str) -> Iterator[subprocess.Popen[str]]:
     """Run a program in a directory; it is asked to end, and must."""
-    paths = os.pathsep.join(map(str, (ROOT, EXAMPLES, WEB)))
+    paths = os.pathsep.join(map(str, (ROOT, EXAMPLES)))
     with (directory / "output.txt").open("a") as output:
         process = subprocess.Popen(
             (sys.executable, *command), cwd=directory, stdout=output, stderr=output, text=True,
@@ -65,14 +62,8 @@ def ask(port: int, path: str, method: str = "GET") -> Any:
     return None
 
 
-def _skip_without(name: str) -> None:
-    if not (WEB / name).is_dir() and find_spec(name) is None:
-        pytest.skip(f"{name} is not here: `make clients` brings it")
-
-
 def test_four_workers_of_gunicorn_are_members(seed: blocking.Cluster, tmp_path: Path) -> None:
     """Each worker is a member; a handler that sleeps ten seconds makes nobody suspect it; at the end all have left."""
-    _skip_without("gunicorn")
     port, changes = free_port(), seed.watch(timeout=0.1)
     command = ("-m", "gunicorn", "--workers", str(WORKERS), "--bind", f"127.0.0.1:{port}", "flask_app:app")
     with running(tmp_path, *command, SEEDS=seed.local.address):
@@ -85,7 +76,6 @@ def test_four_workers_of_gunicorn_are_members(seed: blocking.Cluster, tmp_path: 
 
 def test_fastapi_processes_share_a_cache(seed: blocking.Cluster, tmp_path: Path) -> None:
     """A value that one process is given is read at the other, which sends the client to its owner."""
-    _skip_without("fastapi")
     ports = (free_port(), free_port())
     apps = [
         running(

@@ -5,7 +5,6 @@ path or in .clients/bin, it runs too, and a proxy counts its requests.
 """
 
 import os
-import shutil
 import signal
 import subprocess
 import time
@@ -18,7 +17,7 @@ from typing import Final
 import pytest
 
 from shoal.simulations.processes.port_block import free_port
-from tests.clients.client_process import CLIENTS
+from tests.clients.client_process import find_program
 from tests.clients.counting_proxy import counting_proxy
 from tests.clients.watchers import NOMAD_PROGRAMS, PROGRAMS, watch
 from tests.end_to_end.agent_process import AgentProcess
@@ -86,7 +85,10 @@ REAL: Final = {
     "consul watch service": "consul watch -http-addr {agent} -type=service -service=web cat",
     "consul watch checks": "consul watch -http-addr {agent} -type=checks cat",
     "consul watch event": "consul watch -http-addr {agent} -type=event cat",
-    "traefik": "traefik --providers.consul.endpoints={agent} --entrypoints.web.address={free}",
+    "traefik": (
+        "traefik --global.checknewversion=false --global.sendanonymoususage=false "
+        "--providers.consul.endpoints={agent} --entrypoints.web.address={free}"
+    ),
 }
 """Programs that do not register themselves, which would be a change."""
 TEMPLATE: Final = """
@@ -99,9 +101,7 @@ TEMPLATE: Final = """
 def test_real_program_waits_for_changes(agent: AgentProcess, tmp_path: Path, name: str) -> None:
     """The program itself makes a handful of requests of each path while nothing changes."""
     program, *arguments = REAL[name].split()
-    path = shutil.which(program) or shutil.which(program, path=CLIENTS / "bin")
-    if path is None:
-        pytest.skip(f"{program} is neither on the path nor in .clients/bin")
+    path = find_program(program)
     (tmp_path / "in.tpl").write_text(TEMPLATE)
     with counting_proxy(consul_port(agent)) as proxy, (tmp_path / "log").open("wb") as log:
         addresses = {key: f"127.0.0.1:{free_port()}" for key in ("free", "other")}

@@ -17,13 +17,8 @@ OUTSIDE = {
     "deploy/README.md": "deploy.md",
     "api/ui/files/icon.svg": "icon.svg",
     "tests/pages/worker.js": "worker.js",
-    **{
-        f"{name.upper()}.md": f"{name}.md"
-        for name in (
-            "architecture", "changelog", "contributing", "performance", "protocol", "security", "simulations",
-        )
-    },
-}  # fmt: skip
+    **{f"{name.upper()}.md": f"{name}.md" for name in ("architecture", "changelog", "contributing", "security")},
+}
 """By path in the repository: where it is in the site."""
 SOURCES = {page: source for source, page in OUTSIDE.items()}
 LINK = re.compile(r"\]\((?!https?:|#)([^)\s#]+)")

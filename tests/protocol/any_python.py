@@ -85,7 +85,7 @@ def move_coordinate() -> list[str]:
 
 
 def make_seals() -> dict[str, str]:
-    """Return the examples of PROTOCOL.md, computed by this Python."""
+    """Return the examples of docs/protocol.md, computed by this Python."""
     from tests.protocol.security.golden import examples
 
     return {name: made.hex() for name, made in examples().items()}

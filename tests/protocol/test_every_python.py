@@ -1,7 +1,7 @@
 """The wire format is the same under every installed Python: letters, golden bytes and examples, with any hash seed.
 
 The test looks for python3.11 and later on the path, at pyenv's, and among those that SHOAL_PYTHONS names, separated as
-in PATH. One with PyNaCl also computes the examples of PROTOCOL.md.
+in PATH. One with PyNaCl also computes the examples of docs/protocol.md.
 """
 
 import json
@@ -110,7 +110,7 @@ def test_coordinates_are_the_same_under_every_python(python: str) -> None:
 
 
 def test_seals_are_the_same_under_every_python(python: str) -> None:
-    """Every Python computes the examples of PROTOCOL.md."""
+    """Every Python computes the examples of docs/protocol.md."""
     seals = ask(python, SEEDS[0])["seals"]
     if seals is None:
         pytest.skip("this Python has no PyNaCl")

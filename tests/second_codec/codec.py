@@ -1,4 +1,4 @@
-"""A second codec of the peer protocol, written from PROTOCOL.md alone: tables of fields, one reader, one writer."""
+"""A second codec of the peer protocol, written from docs/protocol.md alone."""
 
 import ipaddress
 import re
@@ -14,7 +14,7 @@ from nacl.signing import SigningKey, VerifyKey
 
 
 class RefusedError(ValueError):
-    """Raised for bytes that PROTOCOL.md does not allow."""
+    """Raised for bytes that docs/protocol.md does not allow."""
 
 
 def require(holds: object, what: str) -> None:

@@ -1,4 +1,4 @@
-"""The seals, files and marks of PROTOCOL.md, written from that page alone."""
+"""The seals, files and marks of docs/protocol.md, written from that page alone."""
 
 import base64
 import json

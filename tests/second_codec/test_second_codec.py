@@ -1,4 +1,4 @@
-"""Every example of PROTOCOL.md, read and written by a codec that was made from that page alone."""
+"""Every example of docs/protocol.md, read and written by a codec that was made from that page alone."""
 
 import ast
 import base64
@@ -20,7 +20,7 @@ from . import codec, seals
 from .codec import PACKET, STREAM, RefusedError
 from .seals import Cluster, Identity
 
-PAGE: Final = (Path(__file__).parents[2] / "PROTOCOL.md").read_text()
+PAGE: Final = (Path(__file__).parents[2] / "docs/protocol.md").read_text()
 FENCED: Final = dict(re.findall(r"^```\S+ (\S+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
 HEX: Final = {name: bytes.fromhex(text) for name, text in FENCED.items() if re.fullmatch(r"[0-9a-f\s]+", text)}
 ROWS: Final = [  # name, kind, example or ""
@@ -224,7 +224,7 @@ def _frames() -> None:
 @pytest.mark.parametrize("name", FENCED)
 def test_second_codec_agrees_with_fenced_example(name: str) -> None:
     """Each fenced example of the page has a check here, and passes it."""
-    assert name in CHECKS, f"PROTOCOL.md has the example {name!r}, and no check here knows it"
+    assert name in CHECKS, f"docs/protocol.md has the example {name!r}, and no check here knows it"
     CHECKS[name]()
 
 

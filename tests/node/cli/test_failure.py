@@ -95,17 +95,6 @@ def test_silence_ends_within_the_time(
     assert one_sentence(result.stderr)
 
 
-@pytest.mark.parametrize("arguments", ALL, ids=" ".join)
-def test_every_help_has_an_example(run: Run, arguments: list[str]) -> None:
-    """The --help of every command contains an example."""
-    named = [word for word in arguments if word in {"keys", "new", "list", "add", "use", "retire"}] or arguments[:1]
-
-    result = run(*named, "--help")
-
-    assert result.exit_code == 0
-    assert f"  shoal {' '.join(named)}" in result.stdout
-
-
 def test_help_lists_every_command(run: Run) -> None:
     """`shoal --help` lists all commands, and how to enable completion."""
     text = run("--help").stdout

@@ -1,4 +1,4 @@
-"""The examples of PROTOCOL.md, computed from their inputs.
+"""The examples of docs/protocol.md, computed from their inputs.
 
 All randomness is the counting bytes 00 01 02 ..., from the start for each example; all times are 1,700,000,000,000 ms.
 Alice's seed is 00 ... 1f, Bob's 20 ... 3f; their cluster is generated from the counting bytes.

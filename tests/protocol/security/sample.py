@@ -31,7 +31,7 @@ def seeded_entropy(seed: str) -> Entropy:
 
 
 def counting_entropy() -> Entropy:
-    """Return a source of the bytes 00 01 02 ... ff 00 ..., continued by each call, as in PROTOCOL.md."""
+    """Return a source of the bytes 00 01 02 ... ff 00 ..., continued by each call, as in docs/protocol.md."""
     position = 0
 
     def entropy(size: int) -> bytes:

@@ -1,4 +1,4 @@
-"""The bytes in PROTOCOL.md are those that the code computes."""
+"""The bytes in docs/protocol.md are those that the code computes."""
 
 import json
 import re
@@ -12,7 +12,7 @@ from nacl import bindings
 from tests.protocol.security.golden import cluster, examples, identities
 
 ROOT = Path(__file__).parents[3]
-PAGES = ("PROTOCOL.md",)
+PAGES = ("docs/protocol.md",)
 FENCE = re.compile(r"^```(hex|key-file|text) ([a-z-]+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 

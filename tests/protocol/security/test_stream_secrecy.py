@@ -32,7 +32,7 @@ class Recording:
     """From the initiator, and from the responder; each begins with its hello, and the rest is encrypted."""
 
     def transcript(self) -> bytes:
-        """Return the transcript of the recorded hellos, as PROTOCOL.md defines it."""
+        """Return the transcript of the recorded hellos, as docs/protocol.md defines it."""
         hellos = (self.frames[0][0], self.frames[1][0])
         text = b"".join(len(hello).to_bytes(4, "big") + hello for hello in hellos)
         return blake2b(text, person=b"shoal-transcript").digest()
@@ -66,7 +66,7 @@ def recording() -> Recording:
 
 
 def session_keys(shared: bytes, transcript: bytes, cluster_key: bytes) -> Iterator[bytes]:
-    """Derive the keys of both directions, as PROTOCOL.md defines them."""
+    """Derive the keys of both directions, as docs/protocol.md defines them."""
     for person in PERSONS:
         yield blake2b(shared + transcript, key=cluster_key, person=person, digest_size=32).digest()
 

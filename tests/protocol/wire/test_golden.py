@@ -1,4 +1,4 @@
-"""Golden bytes: the wire format of version 1, with an example of each kind. A change needs a note in PROTOCOL.md."""
+"""Golden bytes: the wire format of version 1, one example of each kind. Document any change in docs/protocol.md."""
 
 from hashlib import blake2b
 from typing import get_args

@@ -1,4 +1,4 @@
-"""PROTOCOL.md shows the bytes and bounds of the code."""
+"""docs/protocol.md shows the bytes and bounds of the code."""
 
 import re
 from hashlib import blake2b
@@ -16,7 +16,7 @@ from shoal.protocol.wire.text import REFUSED
 from tests.protocol.security.golden import cluster, identities
 from tests.protocol.wire.test_golden import PACKETS, STREAM
 
-PAGE = Path(__file__).parents[3] / "PROTOCOL.md"
+PAGE = Path(__file__).parents[3] / "docs/protocol.md"
 IN_TABLES = [
     *(("packet", name) for name, (packet, _) in PACKETS.items() if packet.messages),
     *(("stream", name) for name in ("stream ping", "stream pong", "sync root", "sync summaries", "sync end")),

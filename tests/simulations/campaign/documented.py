@@ -1,4 +1,4 @@
-"""The commands that SIMULATIONS.md shows together with what they print.
+"""The commands that docs/simulations.md shows together with what they print.
 
     .venv/bin/python -m tests.simulations.campaign.documented
 
@@ -18,7 +18,7 @@ from click.testing import CliRunner
 from shoal.protocol.swim.detector.suspicion import Suspicion
 from shoal.simulations.cli.root import simulations
 
-PAGE = Path(__file__).parents[3] / "SIMULATIONS.md"
+PAGE = Path(__file__).parents[3] / "docs/simulations.md"
 PROGRAM = "python -m simulations "
 BREAKS = "Break the engine"
 """From this sentence to the end of its section the engine is as the page has the reader break it."""

@@ -1,4 +1,4 @@
-"""SIMULATIONS.md shows what its commands print."""
+"""docs/simulations.md shows what its commands print."""
 
 from pathlib import Path
 
@@ -13,11 +13,11 @@ EXAMPLES = list(read_examples(PAGE.read_text()))
 def test_simulations_page_shows_what_is_printed(
     example: Example, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """SIMULATIONS.md shows what its commands print; `python -m tests.simulations.campaign.documented` renews it."""
+    """The page is current; `python -m tests.simulations.campaign.documented` regenerates it."""
     monkeypatch.chdir(tmp_path)
     assert without_wall_clock(run_example(example)) == without_wall_clock(example.output)
 
 
 def test_simulations_page_has_examples() -> None:
-    """SIMULATIONS.md has a run that holds, one that does not, and the least plan of that."""
+    """docs/simulations.md has a run that holds, one that does not, and the least plan of that."""
     assert [example.is_broken for example in EXAMPLES] == [False, True, True]

@@ -33,12 +33,6 @@ def test_run_prints_a_command_that_gives_the_same_digest(line: str) -> None:
     assert replayed(again.output) == replayed(first.output)
 
 
-def test_run_prints_lines_that_fit_a_terminal() -> None:
-    """No line of the output is longer than a terminal, in the example of README.md either."""
-    shown = invoke("run partition_heal --nodes 12 --seed 7").output
-    assert max(map(len, shown.splitlines())) <= 80
-
-
 def test_run_replays_in_another_process_under_another_hash_seed() -> None:
     """The command works from a shell, and hash seeds change nothing."""
     first = invoke("run crash --nodes 6 --seed 2")

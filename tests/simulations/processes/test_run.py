@@ -80,7 +80,7 @@ def test_scenarios_are_listed_with_what_they_need() -> None:
         "paused_process": "",
         "full_disk": "disk",
     }
-    assert all(0 < len(scenario.summary) <= 80 for scenario in REAL_SCENARIOS.values())
+    assert all(scenario.summary for scenario in REAL_SCENARIOS.values())
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,48 @@
+#!/bin/sh
+# Fetch the third-party programs that Shoal is tested against, and link them into DIRECTORY/bin.
+#
+#     sh tests/clients/fetch_programs.sh DIRECTORY
+#
+# Nothing is installed system-wide. A program with no package for this machine is reported and its tests are skipped.
+set -u
+mkdir -p "$1/bin" && cd "$1" || exit 1
+
+# link PROGRAM FOLDER
+link() {
+    [ -x "$2/$1" ] && ln -sf "../$2/$1" "bin/$1"
+}
+
+# from_conda PROGRAM VERSION
+from_conda() {
+    command -v micromamba >/dev/null &&
+        micromamba create --quiet --yes --prefix "$PWD/$1" --override-channels --channel conda-forge "$1=$2" &&
+        link "$1" "$1/bin"
+}
+
+# from_debian PROGRAM SUITE: uses this machine's Debian mirror, with package lists kept apart from the system's.
+from_debian() {
+    command -v apt-get >/dev/null || return 1
+    # shellcheck disable=SC2016
+    mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' | grep -m 1 '/debian/$') || return 1
+    state=$PWD/apt/$2
+    mkdir -p "$state/lists/partial" "$state/none"
+    echo "deb $mirror $2 main" >"$state/sources.list"
+    printf '%s "%s";\n' Dir::Etc::SourceList "$state/sources.list" Dir::Etc::SourceParts "$state/none" \
+        Dir::State::Lists "$state/lists" Dir::Cache "$state" APT::Sandbox::User "$(id -un)" >"$state/apt.conf"
+    (cd "$state" && apt-get -qq -c apt.conf update && apt-get -qq -c apt.conf download "$1") &&
+        dpkg -x "$state/$1"_*.deb "$1" && link "$1" "$1/usr/bin"
+}
+
+# fetch SOURCE PROGRAM VERSION
+fetch() {
+    [ -x "bin/$2" ] || "from_$1" "$2" "$3" || echo "$2: no package from $1 ($3) here; its tests will be skipped" >&2
+}
+
+fetch debian serf bookworm
+fetch debian victoria-metrics bookworm
+fetch debian consul bullseye
+fetch debian prometheus bullseye  # Debian 12 builds it without Consul service discovery
+link promtool prometheus/usr/bin
+fetch conda traefik 3.7.1
+fetch conda nomad 1.11.3
+echo "In $1/bin:" bin/* | sed 's, bin/, ,g'
