@@ -41,7 +41,7 @@ validation:
   links: {not_found: warn, anchors: warn, unrecognized_links: warn, absolute_links: warn}
 
 not_in_nav: |
-  decisions/0*.md
+  design/*.md
 
 nav:
   - Shoal: index.md
@@ -56,7 +56,7 @@ nav:
       - Services: services.md
       - Tokens: tokens.md
       - Metrics and alerts: metrics.md
-      - Messages: messages.md
+      - Troubleshooting: troubleshooting.md
       - Security: security.md
   - Develop:
       - In a program: embedding.md
@@ -71,6 +71,6 @@ nav:
       - Internals: internals.md
       - Protocol: protocol.md
       - Performance: performance.md
-      - Decisions: decisions/README.md
+      - Design notes: design/README.md
       - Extend: extending.md
       - Contributing: contributing.md
