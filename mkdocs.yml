@@ -54,6 +54,8 @@ nav:
       - Containers and packages: deploy.md
       - Upgrade and back up: upgrade.md
       - Services: services.md
+      - Tuning: tuning.md
+      - Limits and sizing: limits.md
       - Tokens: tokens.md
       - Metrics and alerts: metrics.md
       - Troubleshooting: troubleshooting.md

@@ -1,4 +1,4 @@
-"""The differences from Consul in docs/services.md are true, and no call of a client is missing there."""
+"""The table of differences in docs/services.md is accurate, and covers every client request that has no route."""
 
 import re
 from pathlib import Path
@@ -13,10 +13,10 @@ from tests.clients.client_process import CLIENTS
 
 PAGE = (Path(__file__).parents[3] / "docs" / "services.md").read_text()
 ROWS = re.findall(r"^\| `(GET|PUT) (/v1/[^`]+)` \| (\d{3}) \| (.+) \|$", PAGE, re.MULTILINE)
-EMPTY = [path for _, path, _, why in ROWS if why.startswith("`[]`")]
+EMPTY = [path for _, path, _, why in ROWS if "`[]`" in why]
 
 SERVED_PARTS = ("agent", "catalog", "health", "status")
-"""The served parts of the API; the page has the others in its last row."""
+"""The parts of Consul's API that Shoal implements."""
 SOURCES = {
     "py-consul": ("py-consul", "consul/api/{part}.py", r"[\"'](/v1/{part}/[^\"'?]*)[\"']"),
     "python-consul": ("python-consul", "consul/base.py", r"[\"'](/v1/{part}/[^\"'?]*)[\"']"),
