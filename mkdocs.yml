@@ -70,7 +70,6 @@ nav:
       - Changes: changelog.md
   - Inside:
       - Architecture: architecture.md
-      - Internals: internals.md
       - Protocol: protocol.md
       - Performance: performance.md
       - Design notes: design/README.md

@@ -1,4 +1,4 @@
-"""Answers that are built in steps, so that the node serves its members in between (decision record 43).
+"""Build large responses incrementally, so that the engine keeps running (see docs/design/event-loop.md).
 
 A function that lists members, instances or checks is a generator: it yields behind each entry, and returns its result.
 `api.fast_path` runs the steps, and lets the loop go round when they have taken a portion of time. The lists may change

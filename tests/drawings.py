@@ -1,6 +1,6 @@
-"""The parts of pages that are generated from tables in the code.
+"""Generate the documentation tables that mirror tables in the code.
 
-python -m tests.drawings    writes them again, after a table has changed
+Run `python -m tests.drawings` to update the text between each `<!-- drawn: NAME -->` and `<!-- end -->` marker.
 """
 
 import re
@@ -18,12 +18,12 @@ BLOCK = re.compile(r"(?<=<!-- drawn: )(\w+)( -->\n).*?(?=<!-- end -->)", re.DOTA
 
 
 def draw_reactions() -> str:
-    """Return the table of member events and the reactions to them."""
+    """Return the table of member events and their handlers."""
     return describe_reactions(started(ME).reactions)
 
 
 def draw_laws() -> str:
-    """Return the table of the laws that every run of the simulator is checked against."""
+    """Return the table of the invariants that the simulator checks in every run."""
     checkers: list[type[Checker]] = [*ALL_CHECKERS, FalsePositives]
     laws = [(checker.name, (checker.__doc__ or "").partition("\n")[0]) for checker in checkers]
     laws.append(("convergence", "all views are equal within the bound, once the faults are undone"))
@@ -34,12 +34,12 @@ DRAWINGS: dict[str, Callable[[], str]] = {"reactions": draw_reactions, "laws": d
 
 
 def redraw(page: str) -> str:
-    """Return the page with each generated part written again."""
+    """Return the page with its generated tables updated."""
     return BLOCK.sub(lambda block: f"{block[1]}{block[2]}{DRAWINGS[block[1]]()}", page)
 
 
 def main() -> None:
-    """Write the pages."""
+    """Update the pages in place."""
     for page in PAGES:
         page.write_text(redraw(page.read_text()))
 

@@ -1,6 +1,7 @@
-"""What can happen to a member, and the table that says which components react to it, in which order.
+"""The engine's internal member events.
 
-Merging a claim, or a timer, publishes an event; `Engine` has the table. No component knows who reacts to its events.
+Components publish an event when a merged claim or an expired timer changes a member. A table in `Engine` maps each
+event to its handlers, so a publisher does not need to know them.
 """
 
 from collections.abc import Callable, Mapping
@@ -10,30 +11,30 @@ from shoal.protocol.ulid import MemberId
 
 
 class MemberEvent(Enum):
-    """An event, and when it is published."""
+    """An internal event. Its value describes when it is published."""
 
-    ALIVE = "a newer record of the member says that it runs"
-    SUSPECTED = "another member accused it, for the first time at this incarnation"
-    FAILED = "its suspicion ran out without a refutation"
-    UNREACHABLE = "it failed, and was not force-left with its row to be pruned: it may come back"
-    LEFT = "its record says that it leaves, or its row was pruned"
-    REVOKED = "it was revoked"
-    REMOVED = "it went from the list: it was reaped, pruned or revoked, or this node itself left"
-    ACQUAINTED = "it is an old acquaintance, as was found when these were renewed"
-    SEATS_CHANGED = "newcomers were listed, who may be more than a license has seats"
-    SELF_REVOKED = "this node itself was revoked"
-    SELF_INVITED = "this node had left, and is asked in or has found whom it joins through"
+    ALIVE = "A newer record shows that the member is running."
+    SUSPECTED = "A member has become a suspect, and this node should corroborate the accusation."
+    FAILED = "The suspicion timed out without a refutation."
+    UNREACHABLE = "The member failed and was not pruned, so it may come back."
+    LEFT = "The member announced that it is leaving, or was pruned."
+    REVOKED = "The member was revoked."
+    REMOVED = "The member was reaped, pruned or revoked, or dropped from the list because this node left."
+    ACQUAINTED = "A periodic refresh found the member to be a long-lived peer."
+    SEATS_CHANGED = "New members were added, possibly exceeding the license's seat limit."
+    SELF_REVOKED = "This node was revoked."
+    SELF_INVITED = "This node had left and has now completed the handshake of a join or an invitation."
 
 
 Reaction = Callable[[float, MemberId], None]
-"""Gets the time and the member's id; this node's own where the event is about itself."""
+"""A handler. Takes the time and the member's ID, or this node's own ID if the event is not about another member."""
 Reactions = Mapping[MemberEvent, tuple[Reaction, ...]]
 Publish = Callable[[float, MemberEvent, MemberId], None]
 
 
 def describe_reactions(reactions: Reactions) -> str:
-    """Return the table as Markdown: events, when they are published, and the reactions in their order."""
-    rows = ["| event | published when | reactions, in order |", "|---|---|---|"]
+    """Return a Markdown table of the events and their handlers."""
+    rows = ["| Event | Published when | Handlers, in order |", "|---|---|---|"]
     for event, chosen in reactions.items():
         names = ", ".join(f"`{reaction.__qualname__.lstrip('_')}`" for reaction in chosen)
         rows.append(f"| {event.name} | {event.value} | {names} |")

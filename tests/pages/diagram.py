@@ -1,8 +1,6 @@
-"""The three diagrams of docs/concepts.md, drawn from the tables of the code.
+"""Generate the diagrams in docs/pictures: a cluster and its clients, member statuses, and the path of a datagram.
 
-    .venv/bin/python -m tests.pages.diagram
-
-writes them again: a cluster and who asks it, the statuses of a member, and the way of a datagram.
+Run `python -m tests.pages.diagram` to update them.
 """
 
 import re
@@ -30,16 +28,16 @@ HEAD = (
 CAUSES = {
     (Status.ALIVE, Status.SUSPECT): "accused by a member",
     (Status.ALIVE, Status.LEFT): "leaves",
-    (Status.SUSPECT, Status.FAILED): "suspicion runs out",
+    (Status.SUSPECT, Status.FAILED): "suspicion times out",
     (Status.SUSPECT, Status.LEFT): "leaves",
-    (Status.FAILED, Status.LEFT): "force leave",
+    (Status.FAILED, Status.LEFT): "force-leave",
 }
-"""Why one status follows another at the same incarnation."""
+"""Labels for the transitions that happen within one incarnation."""
 BACK = "higher incarnation"
 
 
 class Curve(NamedTuple):
-    """An arrow: from, through a control point, to; and where its label is."""
+    """An arrow drawn as a quadratic Bezier curve, and the position of its label."""
 
     start: tuple[int, int]
     control: tuple[int, int]
@@ -61,7 +59,7 @@ CURVES = {
 
 
 def draw_cluster() -> str:
-    """Return five nodes that talk to each other, and the programs that ask the nodes beside them."""
+    """Draw a five-node cluster and the clients that query it."""
     http, gossip = (str(BY_KEY[key].default).rpartition(":")[2] for key in ("http", "bind"))
     centre, radius = (380, 190), 120
     places = [(centre[0] + radius * sin(n * 2 * pi / 5), centre[1] - radius * cos(n * 2 * pi / 5)) for n in range(5)]
@@ -72,9 +70,9 @@ def draw_cluster() -> str:
     ]
     boxes = [_box(x, y, 76, f"node {number}", "alive") for number, (x, y) in enumerate(places, 1)]
     asked = [
-        ((90, 60), places[4], ["your program", f"HTTP :{http}"]),
-        ((90, 320), places[3], ["Consul's clients", "--consul-http"]),
-        ((670, 60), places[1], ["a browser", f":{http}/ui/"]),
+        ((90, 60), places[4], ["your application", f"HTTP :{http}"]),
+        ((90, 320), places[3], ["Consul clients", "--consul-http"]),
+        ((670, 60), places[1], ["dashboard", f":{http}/ui/"]),
         ((670, 320), places[2], ["Prometheus", "/metrics"]),
     ]
     for (x, y), (u, v), (name, how) in asked:
@@ -82,12 +80,12 @@ def draw_cluster() -> str:
         boxes.append(_box(x, y, 140, name))
         boxes.append(_arrow(f"M{x + side * 72} {y}L{u - side * 42:.0f} {v:.0f}"))
         boxes.append(_text(x, y + 36, how, "code"))
-    note = _text(centre[0], 192, "gossip, encrypted", "soft") + _text(centre[0], 208, f"UDP and TCP :{gossip}", "soft")
-    return picture("A cluster, and who asks it", (760, 370), RULES, [HEAD, *lines, *boxes, note])
+    note = _text(centre[0], 192, "encrypted gossip", "soft") + _text(centre[0], 208, f"UDP and TCP :{gossip}", "soft")
+    return picture("A cluster and its clients", (760, 370), RULES, [HEAD, *lines, *boxes, note])
 
 
 def draw_statuses() -> str:
-    """Return the statuses of a member, and what leads from one to another."""
+    """Draw the member statuses and the transitions between them."""
     parts = [HEAD, '<circle cx="20" cy="170" r="6"/>', _arrow("M28 170L34 170"), _text(38, 205, "joins", "soft")]
     for status, (x, y) in PLACES.items():
         parts.append(_box(x, y, 112, status.value, status.value))
@@ -98,25 +96,25 @@ def draw_statuses() -> str:
             (a, b), (c, d), (e, f) = curve.start, curve.control, curve.end
             parts.append(_arrow(f"M{a} {b}Q{c} {d} {e} {f}"))
             parts.append(_text(*curve.label, CAUSES.get((status, one), BACK), "soft"))
-    parts.append(_text(400, 330, "Failed and left members go from the list after a day (reap_after).", "soft"))
-    return picture("The statuses of a member", (760, 345), RULES, parts)
+    parts.append(_text(400, 330, "Members that failed or left are removed after 24 hours (reap_after).", "soft"))
+    return picture("Member status transitions", (760, 345), RULES, parts)
 
 
 def draw_datagram() -> str:
-    """Return the steps that ARCHITECTURE.md lists for a datagram, which a test compares with a running node."""
+    """Draw the steps under "Receiving a datagram" in ARCHITECTURE.md, using the first clause of each."""
     page = (ROOT / "ARCHITECTURE.md").read_text()
-    section = page[page.index("## The way of a datagram") : page.index("## The way of a registration")]
+    section = page[page.index("## Receiving a datagram") : page.index("## Registering a service")]
     steps = re.findall(r"^\d\. ((?:.+\n)(?:   .+\n)*)", section, re.MULTILINE)
     parts = [HEAD]
     for number, step in enumerate(steps):
         y = 28 + number * 58
-        file, does = re.findall(r"`(\w+/[\w/]+\.py)` ([^.;:(`]+)", " ".join(step.split()))[0]
+        file, does = re.findall(r"`(\w+/[\w/]+\.py)` ([^.,;:(`]+)", " ".join(step.split()))[0]
         parts.append(f'<rect x="1" y="{y - 22}" width="758" height="44" rx="6"/>')
         parts.append(_text(16, y + 5, f"{number + 1}  {file}", "code start"))
-        parts.append(_text(330, y + 5, does.strip(" ,"), "start"))
+        parts.append(_text(330, y + 5, does.strip(), "start"))
         if number:
             parts.append(_arrow(f"M40 {y - 36}L40 {y - 23}"))
-    return picture("The way of a datagram through a node", (760, 58 * len(steps)), RULES, parts)
+    return picture("The path of a datagram through a node", (760, 58 * len(steps)), RULES, parts)
 
 
 def _box(x: float, y: float, width: int, text: str, kind: str = "") -> str:

@@ -44,8 +44,8 @@ change a second in a hundred members cost each of them 5,400 B/s."""
 FACT_BROADCAST_SIZE_MAX = 1_150
 """Bytes. A larger fact does not fit one datagram: a sync brings it."""
 PIGGYBACKS_BURST = 3
-"""Pings and answers at once, and then one per round of gossip, that may take one of a claim's last `RETRANSMITS_MIN`
-transmissions. Members that ping without end would else get them all, and others none (decision 42)."""
+"""How many pings and acks in a burst may carry one of a claim's last `RETRANSMITS_MIN` transmissions; after that, one
+per gossip round. Without this limit, a member that pings continuously would receive every copy."""
 FORMER_KEYS_MAX = 512
 """Keys of the last revoked peers, kept until what was sent to them is sealed; no one message revokes more."""
 

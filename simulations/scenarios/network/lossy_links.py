@@ -17,8 +17,8 @@ BURST_S = 3.2
 """Probe intervals for which one member loses all, its streams too: it begins a probe in the first two, which fails in
 the next, and no suspicion is over as soon."""
 LOCAL_ALPHA = 4
-"""The shortest suspicion of the profile `local` here, in probe intervals: its own, 3, is shorter than the burst
-(decision record 44)."""
+"""The minimum suspicion timeout, in probe intervals, when this scenario runs the `local` profile. The profile's own
+value of 3 is shorter than the burst, so the silenced member could legitimately be declared failed."""
 
 
 def draw(draft: Draft) -> None:
