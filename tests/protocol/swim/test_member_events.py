@@ -43,6 +43,4 @@ def test_table_is_printed_with_when_each_event_is_published() -> None:
     """The table prints as Markdown: a line for each event under two lines of head, with when it is published."""
     lines = describe_reactions(started(ME).reactions).splitlines()
     assert len(lines) == 2 + len(MemberEvent)
-    assert lines[3] == (
-        "| SUSPECTED | another member accused it, for the first time at this incarnation | `Corroborator.begin` |"
-    )
+    assert lines[3] == f"| SUSPECTED | {MemberEvent.SUSPECTED.value} | `Corroborator.begin` |"
