@@ -27,6 +27,7 @@ from shoal.node.cluster.revoker import Revoker
 from shoal.node.cluster.seeds import Seeds, try_seed
 from shoal.node.config.config import Config
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.deprecation import warn_deprecated
 from shoal.node.event_log import ChangeBatch, EventLog
 from shoal.node.process import log
 from shoal.node.process.log import log_change, log_revocation
@@ -497,3 +498,42 @@ class Node:
         await self.ending.wait()
         if self.ended is not None:
             raise self.ended
+
+    # --- deprecated names -----------------------------------------------------------------------
+
+    async def invite_address(self, address: Address) -> Attempt:
+        """Invite the node at a gossip address to join. Deprecated name for `caller.invite`."""
+        warn_deprecated("Node.invite_address", "Node.caller.invite")
+        return await self.caller.invite(address)
+
+    def say(self, key: bytes, value: bytes | None) -> None:
+        """Publish a value. Deprecated name for `publish`."""
+        warn_deprecated("Node.say", "Node.publish")
+        self.publish(key, value)
+
+    async def configure_tags(self, configured: Mapping[str, str]) -> None:
+        """Replace the tags that came from the configuration; those of `set_tags` still override them. Deprecated.
+
+        Raises:
+            InvalidRequest: out of bounds; nothing changed.
+        """
+        warn_deprecated("Node.configure_tags", "Node.set_tags or Node.prepare_tags")
+        async with self.record_lock:
+            self.prepare_tags(configured)()
+
+    async def raise_end(self) -> None:
+        """Wait until the node ends. Deprecated name for `wait_ended`."""
+        warn_deprecated("Node.raise_end", "Node.wait_ended")
+        await self.wait_ended()
+
+    @property
+    def journal(self) -> EventLog:
+        """Deprecated name for `event_log`."""
+        warn_deprecated("Node.journal", "Node.event_log")
+        return self.event_log
+
+    @property
+    def record_turn(self) -> trio.Lock:
+        """Deprecated name for `record_lock`."""
+        warn_deprecated("Node.record_turn", "Node.record_lock")
+        return self.record_lock

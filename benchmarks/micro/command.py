@@ -15,10 +15,17 @@ from shoal.benchmarks.micro.subject import BY_NAME, SUBJECTS
 from shoal.benchmarks.progress import Progress
 from shoal.simulations.machine import this_machine
 
+RENAMED = {"rumor": "broadcast"}
+"""Deprecated names of subjects, with their current names."""
+
 
 @click.command("micro", epilog="Subjects: " + "; ".join(f"{one.name}: {one.about}" for one in SUBJECTS) + ".")
 @click.option(
-    "--only", multiple=True, type=click.Choice(sorted(BY_NAME)), metavar="NAME", help="One subject; repeatable."
+    "--only",
+    multiple=True,
+    type=click.Choice(sorted(BY_NAME | RENAMED)),
+    metavar="NAME",
+    help="One subject; repeatable.",
 )
 @click.option("--instructions", is_flag=True, help="Instructions per call instead of time, counted by valgrind.")
 @tiny_option
@@ -29,6 +36,7 @@ def command(only: tuple[str, ...], instructions: bool, is_tiny: bool, as_json: b
     The exit code is 0 whatever the figures are, for a target is no test; 1 where instructions cannot be counted though
     valgrind is there.
     """
+    only = tuple(RENAMED.get(name, name) for name in only)
     machine = this_machine()
     if not as_json:
         print(machine.as_line(), flush=True)

@@ -179,6 +179,7 @@ def _engine(node: Node) -> tuple[Metric, ...]:
             counters.datagrams_blocked,
         ),
         _gauge("shoal_broadcast_queue", "Broadcasts waiting to be sent.", len(node.engine.gossip.queue)),
+        _gauge("shoal_rumor_queue", "Deprecated name for shoal_broadcast_queue.", len(node.engine.gossip.queue)),
         _histogram(
             "shoal_timer_lateness_seconds", "How late the engine's timers were served.", lateness
         ),

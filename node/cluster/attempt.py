@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 import trio
 
+from shoal.node.deprecation import warn_deprecated
 from shoal.protocol.address import Address
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.ulid import MemberId
@@ -34,11 +35,25 @@ class Attempt:
     """The peer that proved its identity there, even if the join failed."""
     was_live: bool = False
     """Whether that peer was a live member before."""
+    datagrams_reach: bool = True
+    """False if the peer admitted this node over TCP but could not reach it over UDP."""
 
     @property
     def joined(self) -> bool:
         """Whether another node answered, and admitted this one."""
         return self.peer is not None
+
+    @property
+    def own_echo(self) -> bool:
+        """Deprecated name for `is_self`."""
+        warn_deprecated("Attempt.own_echo", "Attempt.is_self")
+        return self.is_self
+
+    @property
+    def is_telling(self) -> bool:
+        """Whether a Shoal node was at the address, whatever its response. Deprecated."""
+        warn_deprecated("Attempt.is_telling", "Attempt.joined, is_self and refusal")
+        return self.joined or self.is_self or self.refusal is not None
 
 
 Join = Callable[[Address], Awaitable[Attempt]]

@@ -68,6 +68,7 @@ class Caller:
             is_vacant=ended.met is None and ended.refusal is None and self._could_be_own(address),
             met=ended.met,
             was_live=ended.was_live,
+            datagrams_reach=ended.datagrams_reach,
         )
 
     def _could_be_own(self, address: Address) -> bool:

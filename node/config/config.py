@@ -4,9 +4,11 @@ Config.lan(name="n1", bind="127.0.0.1:0", join=["10.0.0.1"])    in a program
 node.config.load.load_config(flags, os.environ)                 on the command line
 """
 
+import inspect
 import socket
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
+from functools import wraps
 from pathlib import Path
 from types import MappingProxyType
 from typing import Annotated, Any, Literal, Self, TypedDict, Unpack
@@ -14,6 +16,7 @@ from typing import Annotated, Any, Literal, Self, TypedDict, Unpack
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, DEFAULT_HTTP_PORT, Kind, Setting, show_value
 from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.deprecation import warn_deprecated
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
@@ -26,6 +29,12 @@ TlsVersion = Literal["1.2", "1.3"]
 
 DEFAULT_BIND = Address("0.0.0.0", DEFAULT_GOSSIP_PORT)
 DEFAULT_HTTP = Address("127.0.0.1", DEFAULT_HTTP_PORT)
+
+RENAMED = {"second_look": "final_probe", "own_look": "corroborate", "early_probe": "piggyback_probe"}
+"""Deprecated keys of settings, with their current keys. Each still works as a flag, a variable, a TOML key, and an
+argument and attribute of Config."""
+REDACTED_KEYS = ("key_file", "license", "http_tls_key")
+"""Paths that `Config.public_view` hides."""
 
 
 def default_name() -> str:
@@ -265,7 +274,18 @@ class Config:
         """
         profiles = {"lan": Settings.lan, "wan": Settings.wan, "local": Settings.local}
         switches = {one.name: getattr(self, one.name) for one in fields(Settings) if one.type is bool}
-        return profiles[self.profile](**({"reap_after_s": self.reap_after} | switches | changes))
+        return profiles[self.profile](**({"reap_after_s": self.reap_after} | switches | _rename_arguments(changes)))
+
+    def public_view(self) -> dict[str, object]:
+        """Return every setting as JSON values, with the paths of secrets redacted. Deprecated."""
+        from shoal.node.config.plain import plain_value
+
+        warn_deprecated("Config.public_view", "the attributes of Config, or `shoal config show --json`")
+        view: dict[str, object] = dict.fromkeys(BY_KEY)
+        for key, setting in BY_KEY.items():
+            if (value := getattr(self, key)) is not None:
+                view[key] = "<redacted>" if key in REDACTED_KEYS else plain_value(setting.kind, value)
+        return view | {old: view[new] for old, new in RENAMED.items()}
 
     def settings_for_restart(self, fresh: "Config") -> list[str]:
         """Return the keys of settings that differ in a reloaded config and take effect at the next start only."""
@@ -289,6 +309,59 @@ def _read_declarations() -> Iterator[Setting]:
 
 SETTINGS = tuple(_read_declarations())
 BY_KEY = {setting.key: setting for setting in SETTINGS}
+ALIASES = {old: replace(BY_KEY[new], key=old) for old, new in RENAMED.items()}
+"""The renamed settings under their deprecated keys, from which their deprecated flags and variables follow."""
+
+
+def merge_aliases(values: Mapping[str, Any], where: str) -> dict[str, Any]:
+    """Return the values of one source under their current keys.
+
+    Raises:
+        ConfigError: the source gives a setting different values under its two names.
+    """
+    merged = {key: value for key, value in values.items() if key not in RENAMED}
+    for old, new in RENAMED.items():
+        if old in values and merged.setdefault(new, values[old]) != values[old]:
+            raise ConfigError(f"{where}: {old} is a deprecated name for {new}, and their values differ: remove {old}")
+    return merged
+
+
+def _rename_arguments(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Return keyword arguments under their current names.
+
+    A deprecated name takes precedence, because `dataclasses.replace` passes it along with every current field.
+    """
+    renamed = {key: value for key, value in arguments.items() if key not in RENAMED}
+    for old in RENAMED.keys() & arguments.keys():
+        warn_deprecated(old, RENAMED[old])
+        renamed[RENAMED[old]] = arguments[old]
+    return renamed
+
+
+def _add_aliases() -> None:
+    """Give Config its deprecated arguments and attributes. They are not fields, so each value is stored only once."""
+    generated = Config.__init__
+
+    @wraps(generated)
+    def init(self: Config, **settings: Any) -> None:
+        generated(self, **_rename_arguments(settings))
+
+    def attribute(old: str, new: str) -> property:
+        def read(self: Config) -> Any:
+            warn_deprecated(f"Config.{old}", f"Config.{new}")
+            return getattr(self, new)
+
+        return property(read, doc=f"Deprecated name for `{new}`.")
+
+    signature = inspect.signature(generated)
+    deprecated = [signature.parameters[new].replace(name=old) for old, new in RENAMED.items()]
+    vars(init)["__signature__"] = signature.replace(parameters=[*signature.parameters.values(), *deprecated])
+    Config.__init__ = init  # type: ignore[method-assign]
+    for old, new in RENAMED.items():
+        setattr(Config, old, attribute(old, new))
+
+
+_add_aliases()
 
 
 def read_values(values: Mapping[str, Any], where: str) -> dict[str, Any]:
@@ -297,12 +370,14 @@ def read_values(values: Mapping[str, Any], where: str) -> dict[str, Any]:
     Raises:
         ConfigError: an unknown setting (the sentence names the nearest known one), or a wrong value.
     """
+    known = BY_KEY | ALIASES
     for key in values:
-        if key not in BY_KEY:
+        if key in ALIASES:
+            warn_deprecated(key, RENAMED[key])
+        elif key not in known:
             raise ConfigError(f"{where}: {unknown_sentence('setting', key, BY_KEY)}")
-    return {
-        key: read_value(BY_KEY[key], value, f"{where}: {key}") for key, value in values.items() if value is not None
-    }
+    given = {key: value for key, value in values.items() if value is not None}
+    return merge_aliases({key: read_value(known[key], value, f"{where}: {key}") for key, value in given.items()}, where)
 
 
 def _host_name() -> str:

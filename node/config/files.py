@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from shoal.node.config.config import BY_KEY, SETTINGS
+from shoal.node.config.config import ALIASES, BY_KEY, SETTINGS, merge_aliases
 from shoal.node.config.definitions import KEYS, DefinitionReader, read_json
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import MANY, Kind
@@ -123,12 +123,13 @@ def _read_tables(values: Mapping[str, Any], where: str) -> dict[str, Any]:
     for path, value in _leaves(values):
         shown = ".".join(path)
         key = _key_of(path)
-        if key not in BY_KEY:
+        setting = BY_KEY.get(key) or ALIASES.get(key)
+        if setting is None:
             raise ConfigError(f"{where}: {unknown_sentence('setting', shown, _known_names(path[:-1]))}")
         if key in read:
             raise ConfigError(f"{where}: {key} is given twice, once as {shown}")
-        read[key] = read_value(BY_KEY[key], value, f"{where}: {shown}")
-    return read
+        read[key] = read_value(setting, value, f"{where}: {shown}")
+    return merge_aliases(read, where)
 
 
 def _leaves(values: Mapping[str, Any], path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
@@ -137,7 +138,7 @@ def _leaves(values: Mapping[str, Any], path: tuple[str, ...] = ()) -> Iterator[t
         below = (*path, name)
         joined = "_".join(below)
         is_value = not isinstance(value, dict) or len(below) == TABLE_DEPTH_MAX or joined in _TABLES
-        if not is_value and (value or any(key.startswith(joined + "_") for key in BY_KEY)):
+        if not is_value and (value or any(key.startswith(joined + "_") for key in BY_KEY | ALIASES)):
             yield from _leaves(value, below)
         else:
             yield below, value

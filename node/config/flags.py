@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 
 import click
 
-from shoal.node.config.config import BY_KEY, SETTINGS
+from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS
 from shoal.node.config.load import CONFIG_VARIABLE, DIRECTORY_VARIABLE
 from shoal.node.config.schema import GROUPS, MANY, UNGROUPED, Kind, Setting
 
@@ -44,6 +44,8 @@ def config_flags(command: Command) -> Command:
     They are passed by the setting's key, `config` and `config_dir`: exactly what `load_config` takes. Values are not
     converted here, and nothing is read from the environment, so that all sources are read in one place.
     """
+    for old, alias in ALIASES.items():
+        command = click.option(_switch(alias), RENAMED[old], default=None, hidden=True)(command)
     for setting in reversed(SETTINGS):
         command = _option(setting)(command)
     directory = f"{_DIRECTORY} [env: {DIRECTORY_VARIABLE}]"
@@ -54,8 +56,7 @@ def config_flags(command: Command) -> Command:
 def _option(setting: Setting) -> Callable[[Command], Command]:
     described = f"{setting.meaning} [default: {setting.default}; env: {setting.variable}]"
     if setting.kind is Kind.FLAG:
-        off = "--no-" + setting.flag.removeprefix("--")
-        return click.option(f"{setting.flag}/{off}", setting.key, default=None, help=described)
+        return click.option(_switch(setting), setting.key, default=None, help=described)
     return click.option(
         setting.flag,
         setting.key,
@@ -64,6 +65,10 @@ def _option(setting: Setting) -> Callable[[Command], Command]:
         default=None,
         help=described,
     )
+
+
+def _switch(setting: Setting) -> str:
+    return f"{setting.flag}/--no-{setting.flag.removeprefix('--')}"
 
 
 def settings_table() -> str:

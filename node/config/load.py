@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from shoal.node.config.config import BY_KEY, SETTINGS, Config
+from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS, Config, merge_aliases
 from shoal.node.config.parse import ConfigError, read_text
 from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.suggestion import unknown_sentence
@@ -67,13 +67,14 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
             source.
     """
     from_flags = _read_flags({key: value for key, value in flags.items() if key not in ("config", "config_dir")})
-    from_environ = _read_environ(environ)
+    variables = _read_environ(environ)
+    from_environ = merge_aliases(variables, "in the environment")
     file = flags.get("config") or environ.get(CONFIG_VARIABLE)
     directories = tuple(filter(None, flags.get("config_dir", ()))) or _split(environ.get(DIRECTORY_VARIABLE, ""))
     files = _read_files(file, directories) if file or directories else None
     sources = dict.fromkeys(BY_KEY, Source("default"))
     sources |= {key: Source("file", name) for key, name in files.sources.items()} if files else {}
-    sources |= {key: Source("variable", BY_KEY[key].variable) for key in from_environ}
+    sources |= {RENAMED.get(key, key): Source("variable", (BY_KEY | ALIASES)[key].variable) for key in variables}
     sources |= {key: Source("flag", BY_KEY[key].flag) for key in from_flags}
     config = Config.from_read({**(files.settings if files else {}), **from_environ, **from_flags}, environ)
     if files is None:
@@ -111,9 +112,10 @@ def _read_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
 
 def _read_environ(environ: Mapping[str, str]) -> dict[str, Any]:
     known = {setting.variable: setting for setting in SETTINGS}
+    deprecated = {alias.variable: alias for alias in ALIASES.values()}
     read: dict[str, Any] = {}
     for variable, text in environ.items():
-        setting = known.get(variable)
+        setting = known.get(variable) or deprecated.get(variable)
         if setting is None:
             _refuse_unknown(variable, known.keys() | OTHER_VARIABLES)
         elif text:

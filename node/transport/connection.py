@@ -26,6 +26,8 @@ RECEIVED_MAX = 64 * 1024 * 1024
 """Bytes one stream may bring: a sync of 65,536 members with all their accusations."""
 QUEUED_MAX = 512 * 1024
 """Bytes waiting to be sent: some small messages and one frame of a sync, whose next is composed after it was sent."""
+NO_REASON = " without giving a reason; it may run an older version of Shoal, or be another program"
+"""Versions from before wire version 1 cannot read our hello, and hang up."""
 QUIET_MIN_S = 10.0
 """How long a peer may send and read nothing after the handshake, even if the profile's timeout is shorter: on a busy
 machine it may have megabytes to verify that the kernel has received for it."""
@@ -143,7 +145,7 @@ class StreamConnection:
         except trio.TooSlowError:
             raise ConnectionEnded(f"the peer did not finish the handshake within {timeout_s:g} s") from None
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            raise ConnectionEnded("the peer broke the connection during the handshake") from None
+            raise ConnectionEnded(f"the peer broke the connection during the handshake{NO_REASON}") from None
         self.established = True
         driver = self._driver
         driver.perform(driver.engine.handle_stream_opened(driver.now, self._number, peer.id, peer.purpose))
@@ -160,7 +162,7 @@ class StreamConnection:
                     continue
                 data = await self._stream.receive_some(4096)
                 if not data:
-                    raise ConnectionEnded("the peer closed the connection during the handshake")
+                    raise ConnectionEnded(f"the peer closed the connection during the handshake{NO_REASON}")
                 reply = machine.receive(data)
                 if reply:
                     await self._stream.send_all(reply)

@@ -111,6 +111,11 @@ class Record:
         """The process that signed it."""
         return Process(self.begun, self.start)
 
+    @property
+    def goodbye(self) -> bool:
+        """Deprecated name for `has_left`."""
+        return self.has_left
+
 
 @dataclass(frozen=True, slots=True)
 class Accusation:

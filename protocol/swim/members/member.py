@@ -101,6 +101,9 @@ class Member:
             claims.append(Claim(self.entry.eviction, age_s))
         return tuple(claims)
 
+    charges = accusations_against
+    """Deprecated name."""
+
     def claims(self, now: float) -> tuple[Claim, ...]:
         """Return all that is signed about the member, as a sync sends it."""
         age_s = self.age_s(now) if self.record.has_left else 0

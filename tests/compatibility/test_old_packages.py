@@ -1,0 +1,111 @@
+"""`from node import Config, open_node` works from a checkout and from an installation, and hides nobody's `node`."""
+
+import shutil
+import sys
+import sysconfig
+import venv
+from pathlib import Path
+
+import pytest
+
+from tests.end_to_end.environment import install, run
+
+pytestmark = pytest.mark.end_to_end
+
+ROOT = Path(__file__).parents[2]
+PROGRAM = """
+import sys
+import trio
+from node import Config, Node, open_node
+from node.node import NodeEnded
+import shoal
+
+assert (Config, Node, open_node, NodeEnded) == (shoal.Config, shoal.Node, shoal.open_node, shoal.NodeEnded)
+
+async def main():
+    async with open_node(Config.lan(name="n1", bind="127.0.0.1:0", data_dir=sys.argv[1], second_look=False)) as me:
+        print([(member.record.name, member.status.value) for member in me.members()])
+
+trio.run(main)
+"""
+EDITABLE_FINDER = """
+import sys
+from importlib.machinery import PathFinder
+
+class Finder:
+    def find_spec(name, path=None, target=None):
+        return PathFinder.find_spec(name, [{directory!r}]) if name == "node" else None
+
+sys.meta_path.append(Finder)
+"""
+
+
+@pytest.fixture
+def packages(tmp_path):
+    """Lay out an environment as the wheel does, without building it; return its site-packages."""
+    venv.create(tmp_path / "environment", symlinks=True)
+    [packages] = tmp_path.glob("environment/lib/python*/site-packages")
+    (packages / "shoal").symlink_to(ROOT / "shoal")
+    shutil.copy(ROOT / "shoal" / "old-packages.pth", packages)
+    (packages / "needed.pth").write_text(sysconfig.get_path("purelib"))
+    return packages
+
+
+def python(folder, *arguments, cwd=None):
+    """Run the interpreter of the environment in a folder, which has to succeed; return its output."""
+    done = run(folder / "environment" / "bin" / "python", *arguments, cwd=cwd or folder)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def check_installation(folder):
+    """Run a program and a command line that were written for 7877478."""
+    assert python(folder, "-c", PROGRAM, folder / "data") == "[('n1', 'alive')]\n"
+    assert python(folder, "-m", "node", "version").startswith("shoal ")
+
+
+def test_old_program_runs_in_a_checkout(tmp_path):
+    """Enums from the old top-level `protocol` are the real ones too, so they compare equal."""
+    program = PROGRAM + "from protocol.status import Status\nassert Status is shoal.Status"
+    done = run(sys.executable, "-c", program, tmp_path, cwd=ROOT)
+    assert (done.returncode, done.stdout) == (0, "[('n1', 'alive')]\n"), done.stderr
+
+
+def test_old_program_runs_in_an_installation(packages, tmp_path):
+    """The simulator and the benchmarks keep their module names as well."""
+    check_installation(tmp_path)
+    for module in ("simulations", "benchmarks"):
+        assert "Usage:" in python(tmp_path, "-m", module, "--help")
+
+
+@pytest.mark.parametrize("file", ["node/__init__.py", "node/own.py", "node.py"])
+@pytest.mark.parametrize("location", ["working directory", "site-packages", "later .pth", "appended", "editable"])
+def test_users_own_node_comes_first(packages, tmp_path, location, file):
+    """A package, a namespace package or a module called `node` is found wherever Python would find it without Shoal."""
+    directory = {"working directory": tmp_path, "site-packages": packages}.get(location, tmp_path / "elsewhere")
+    (directory / file).parent.mkdir(parents=True, exist_ok=True)
+    (directory / file).write_text("OWN = True")
+    if location == "later .pth":
+        (packages / "zz.pth").write_text(str(directory))
+    if location == "editable":
+        (packages / "own_finder.py").write_text(EDITABLE_FINDER.format(directory=str(directory)))
+        (packages / "zz.pth").write_text("import own_finder")
+    append = f"import sys; sys.path.append({str(directory)!r})\n" * (location == "appended")
+    module = "node.own" if file == "node/own.py" else "node"
+    assert python(tmp_path, "-c", f"{append}import shoal, {module}; print({module}.OWN)") == "True\n"
+
+
+def test_other_programs_import_nothing_of_shoal(packages, tmp_path):
+    """The .pth file loads no module at startup, nor when some other import fails."""
+    code = "import sys\ntry: import missing\nexcept ImportError: print(sorted(sys.modules))"
+    with_hook = python(tmp_path, "-c", code)
+    (packages / "old-packages.pth").unlink()
+    assert with_hook == python(tmp_path, "-c", code) != ""
+
+
+@pytest.mark.long
+def test_old_program_runs_with_the_wheel(tmp_path):
+    """The built wheel installs the hook, and no package other than `shoal`."""
+    ignored = shutil.ignore_patterns(".*", "build", "*.egg-info", "tests", "__pycache__")
+    install(shutil.copytree(ROOT, tmp_path / "source", symlinks=True, ignore=ignored), tmp_path)
+    check_installation(tmp_path)
