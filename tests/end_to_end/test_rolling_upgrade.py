@@ -1,6 +1,7 @@
 """A cluster is upgraded to the next protocol version and taken back, one agent after the other, while it works."""
 
 import json
+import shutil
 import signal
 import subprocess
 import sys
@@ -11,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from shoal.node.client.http import Client
-from shoal.simulations.processes.agent_process import AgentProcess, wait_until
+from shoal.simulations.processes.agent_process import COMMAND, AgentProcess, wait_until
 from shoal.simulations.processes.child import child_environ, start_child
 from shoal.simulations.processes.port_block import free_address
 from tests.end_to_end.cluster import Cluster
@@ -23,22 +24,28 @@ ROOT = Path(__file__).parents[2]
 FIRST = "b199f18a27fa51b60302810be0e22b3b73fa4741"
 """The commit that froze version 1 of the protocol."""
 LATER = (sys.executable, str(Path(__file__).with_name("later_agent.py")))
-AGENTS = 10
 STRANGER = "01M7YK369WX3QVW8RXX885F0H2"
 
 Command = tuple[str, ...]
+
+
+def export(commit: str, folder: Path) -> Path:
+    """Unpack a commit into `folder`/source and return that; skip the test where git does not have the commit."""
+    if shutil.which("git") is None:
+        pytest.skip(f"git is needed to get commit {commit[:8]}")
+    archive = folder / "source.tar"
+    found = run("git", "-C", ROOT, "archive", "--prefix=source/", "-o", archive, commit, cwd=folder)
+    if found.returncode:
+        pytest.skip(f"git has no commit {commit[:8]} here: {found.stderr.strip()}")
+    assert run("tar", "-xf", archive, cwd=folder).returncode == 0
+    return folder / "source"
 
 
 @pytest.fixture(scope="module")
 def first(tmp_path_factory: pytest.TempPathFactory) -> Command:
     """Install the wheel of the commit that froze version 1; return its `shoal`."""
     folder = tmp_path_factory.mktemp("first")
-    archive = folder / "first.tar"
-    found = run("git", "-C", ROOT, "archive", "--prefix=source/", "-o", archive, FIRST, cwd=folder)
-    if found.returncode:
-        pytest.skip(f"git has no commit {FIRST[:7]} here: {found.stderr.strip()}")
-    assert run("tar", "-xf", archive, cwd=folder).returncode == 0
-    install(folder / "source", folder)
+    install(export(FIRST, folder), folder)
     return (str(folder / "environment" / "bin" / "shoal"),)
 
 
@@ -96,17 +103,33 @@ def publish_all(cluster: Cluster, consul: str) -> None:
     assert cluster.seed.ask("POST", "/v1/cluster/keys/rotate").status == 200
 
 
-def test_cluster_is_upgraded_and_taken_back_without_a_failure(first: Command, tmp_path: Path) -> None:
-    """Ten agents are replaced one by one, forwards and back: nobody is held failed, and nothing is lost."""
+@pytest.mark.long
+def test_ten_agents_of_the_first_wheel_are_upgraded_and_rolled_back(first: Command, tmp_path: Path) -> None:
+    """The oldest build that speaks wire version 1 works beside the next version."""
+    events = upgrade_and_roll_back(first, tmp_path, agents=10, monitored=2)
+    assert events.count("member-leave") > 10
+    assert "member-failed" not in events
+
+
+def test_three_agents_are_upgraded_and_rolled_back(tmp_path: Path) -> None:
+    """This checkout works beside the next version."""
+    upgrade_and_roll_back(COMMAND, tmp_path, agents=3, monitored=0)
+
+
+def upgrade_and_roll_back(first: Command, tmp_path: Path, *, agents: int, monitored: int) -> list[str]:
+    """Replace the agents one by one, forward and back; check that none is declared failed and nothing is lost.
+
+    Returns the events that `shoal monitor` printed at the first `monitored` agents.
+    """
     cluster = Cluster(tmp_path, ("--profile", "lan", "--rejoin-after-leave"))
     consul = free_address()
     try:
-        for number in range(1, AGENTS + 1):
+        for number in range(1, agents + 1):
             cluster.make(f"n{number}", *(["--consul-http", consul] if number == 1 else [])).command = first
         cluster.start_made()
         publish_all(cluster, consul)
         held = state(cluster.seed, consul)
-        with monitors(first, cluster.agents[:2], tmp_path) as files:
+        with monitors(first, cluster.agents[:monitored], tmp_path) as files:
             replace_all(cluster, LATER)
             wait_until("all use the next version", lambda: common_version(cluster.seed) == "2")
             assert state(cluster.seed, consul) == held
@@ -114,9 +137,9 @@ def test_cluster_is_upgraded_and_taken_back_without_a_failure(first: Command, tm
             wait_until("all use the first version", lambda: common_version(cluster.seed) == "1")
             assert state(cluster.seed, consul) == held
             events = [json.loads(line)["event"] for file in files for line in file.read_text().splitlines()]
-        assert events.count("member-leave") > AGENTS
-        assert "member-failed" not in events
+        assert all(agent.history("member-leave") for agent in cluster.agents)
         assert not [one for agent in cluster.agents for one in agent.history("member-failed")]
+        return events
     finally:
         cluster.take_down()
 

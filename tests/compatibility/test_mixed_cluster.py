@@ -1,0 +1,82 @@
+"""Agents of 9033d749 and of this checkout form one cluster."""
+
+import sys
+
+import pytest
+
+from shoal.client import Client
+from shoal.simulations.processes.agent_process import COMMAND, wait_until
+from tests.compatibility.write_data import STRANGER
+from tests.end_to_end.cluster import Cluster
+from tests.end_to_end.environment import run
+from tests.end_to_end.test_rolling_upgrade import export
+
+pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
+
+RELEASE = "9033d749"
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory):
+    """Return the command that runs the release's `shoal`."""
+    folder = tmp_path_factory.mktemp("released")
+    source = export(RELEASE, folder)
+    python = ("env", f"PYTHONPATH={source}", sys.executable, "-P")
+    assert run(*python, "-c", "import shoal; print(shoal.__file__)", cwd=folder).stdout.startswith(str(source))
+    return (*python, "-m", "shoal")
+
+
+def consul(agent):
+    """Return a client for the agent's Consul listener."""
+    return Client(agent.listening["consul_http"], agent.token)
+
+
+def shared_state(agent):
+    """Return what gossip spreads, as one agent sees it."""
+    return {
+        "tags": {name: row["tags"].get("owner") for name, row in agent.rows().items()},
+        "healthy": sorted(one["Node"]["Node"] for one in consul(agent).get("/v1/health/service/web", {"passing": "1"})),
+        "revoked": [one["id"] for one in agent.get("/v1/cluster/revocations")["revocations"]],
+        "key": [one["id"] for one in agent.get("/v1/cluster/keys")["keys"] if one["state"] == "primary"],
+    }
+
+
+@pytest.mark.parametrize("is_seed_released", [True, False], ids=["released seed", "current seed"])
+def test_mixed_cluster_shares_state_and_upgrades(released, tmp_path, is_seed_released):
+    """Each version sees the other's tags, services, revocations, key rotation, crash and leave."""
+    cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
+    commands = (released, COMMAND) if is_seed_released else (COMMAND, released)
+    try:
+        for index in range(4):
+            cluster.make(f"n{index + 1}").command = commands[index % 2]
+        cluster.start_made()
+        names, seed = [agent.name for agent in cluster.agents], cluster.seed
+        for agent in cluster.agents:
+            assert agent.shoal("tags", "--set", f"owner={agent.name}").returncode == 0
+            service = {"Name": "web", "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}}
+            assert consul(agent).exchange("PUT", "/v1/agent/service/register", {}, service).status == 200
+        first_key = shared_state(seed)["key"]
+        assert seed.shoal("peers", "revoke", STRANGER).returncode == 0
+        assert seed.ask("POST", "/v1/cluster/keys/rotate").status == 200
+        key = shared_state(seed)["key"]
+        assert key != first_key
+        expected = {"tags": {name: name for name in names}, "healthy": names, "revoked": [STRANGER], "key": key}
+
+        def wait_agreed():
+            cluster.wait_all_alive(60)
+            wait_until("all agree", lambda: all(shared_state(agent) == expected for agent in cluster.agents), 60)
+
+        wait_agreed()
+        assert not [entry for agent in cluster.agents for entry in agent.history("member-failed")]
+
+        crashed, leaving = cluster.agents[2:]
+        crashed.kill()
+        cluster.wait_seen(crashed.name, "failed", timeout_s=60)
+        assert leaving.shoal("leave").returncode == leaving.wait_end() == 0
+        cluster.wait_seen(leaving.name, "left")
+        for agent in (crashed, leaving):
+            agent.command = COMMAND
+            agent.start(join=[seed.gossip])
+        wait_agreed()
+    finally:
+        cluster.take_down()

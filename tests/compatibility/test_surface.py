@@ -1,0 +1,76 @@
+"""Nothing that a release offered has disappeared."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.compatibility.compare import losses
+
+HERE = Path(__file__).parent
+RELEASES = {file.stem: json.loads(file.read_text()) for file in sorted((HERE / "released").glob("*.json"))}
+SECTIONS = [(release, title) for release, surface in RELEASES.items() for title, names in surface.items() if names]
+KNOWN_LOSSES = {
+    # The histogram of 9033d749 has this name, and one name cannot have two types. See docs/upgrade.md.
+    ("7877478", "metrics"): {f"shoal_probe_rtt_seconds{label}" for label in ("", "{id}", "{member}")},
+}
+
+
+@pytest.fixture(scope="module")
+def surface(tmp_path_factory):
+    """Record the surface of this checkout."""
+    file = tmp_path_factory.mktemp("surface") / "now.json"
+    command = [sys.executable, HERE / "record.py", HERE.parents[1], file]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
+    assert done.returncode == 0, done.stderr
+    return json.loads(file.read_text())
+
+
+@pytest.mark.end_to_end
+@pytest.mark.parametrize(("release", "title"), SECTIONS)
+def test_released_surface_is_still_there(surface, release, title):
+    """A failure here calls for an alias, never for a new recording."""
+    lost = losses(RELEASES[release][title], surface[title])
+    assert {name: why for name, why in lost.items() if name not in KNOWN_LOSSES.get((release, title), ())} == {}
+
+
+def function(*parameters, is_async=False):
+    """Return a recorded signature; a parameter without a kind is positional or keyword."""
+    return {
+        "async": is_async,
+        "parameters": [one if " " in one else f"POSITIONAL_OR_KEYWORD {one}" for one in parameters],
+    }
+
+
+def command(least, most, *required):
+    """Return a recorded command."""
+    return {"least": least, "most": most, "required": list(required)}
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "is_lost"),
+    [
+        ("str", "number", True),
+        ("null", "number", False),
+        (0, 1, True),
+        (command(1, 1), command(0, 2), False),
+        (command(0, 1), command(1, 1), True),
+        (command(0, 2), command(0, 1), True),
+        (command(0, 0), command(0, 0, "--name"), True),
+        (function("a"), function("a=", "b="), False),
+        (function("KEYWORD_ONLY a"), function("a"), False),
+        (function("a"), function("a", "b"), True),
+        (function("a="), function("a"), True),
+        (function("a"), function("b"), True),
+        (function("a", "b"), function("b", "a"), True),
+        (function("a"), function("KEYWORD_ONLY a"), True),
+        (function("VAR_KEYWORD settings"), function(), True),
+        (function(), function(is_async=True), True),
+        (function(), "attribute", True),
+    ],
+)
+def test_comparison_tells_breaking_changes_from_additions(before, now, is_lost):
+    """A missing name is always a loss, and a new name never is."""
+    assert set(losses({"kept": before, "gone": before}, {"kept": now, "new": now})) == {"gone", *["kept"] * is_lost}
