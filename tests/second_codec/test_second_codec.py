@@ -21,7 +21,7 @@ from .codec import PACKET, STREAM, RefusedError
 from .seals import Cluster, Identity
 
 PAGE: Final = (Path(__file__).parents[2] / "docs/protocol.md").read_text()
-FENCED: Final = dict(re.findall(r"^```\S+ (\S+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
+FENCED: Final = dict(re.findall(r'^```\S+ title="(\S+)"\n(.*?)^```$', PAGE, re.MULTILINE | re.DOTALL))
 HEX: Final = {name: bytes.fromhex(text) for name, text in FENCED.items() if re.fullmatch(r"[0-9a-f\s]+", text)}
 ROWS: Final = [  # name, kind, example or ""
     (name, int(kind), example)
@@ -244,9 +244,8 @@ def test_second_codec_forgets_no_example() -> None:
     """Every fence and every row with bytes was found, every check has its example, and every message its row."""
     assert PAGE.count("```") == 2 * len(FENCED)
     assert set(CHECKS) == set(FENCED)
-    in_tables = [
-        found for line in PAGE.splitlines() if line[:1] == "|" for found in re.findall("`([0-9a-f]{4,})`", line)
-    ]
+    msgpack_array = re.compile("`(9[0-9a-f]{3,})`")
+    in_tables = [found for line in PAGE.splitlines() if line[:1] == "|" for found in msgpack_array.findall(line)]
     assert in_tables == [example for *_, example in ROWS if example]
     assert {name for name, _, example in ROWS if not example} == set(WITHOUT_EXAMPLE)
     assert {kind: name for name, kind, _ in ROWS} == {kind: name for kind, (name, _) in (PACKET | STREAM).items()}
@@ -282,9 +281,8 @@ def test_second_codec_reads_statements_without_an_example() -> None:
 
 def test_second_codec_refuses_the_letters_of_the_page() -> None:
     """The table of refused letters and the codec agree on every code point."""
-    section = PAGE.partition("### Letters")[2].partition("\n## ")[0]
     refused = {code for plane in range(1, 17) for code in (plane * 0x10000 + 0xFFFE, plane * 0x10000 + 0xFFFF)}
-    for row in re.findall(r"^\| (U\+.*?) \|", section, re.MULTILINE):
+    for row in re.findall(r"^\| (U\+.*?) \|", PAGE, re.MULTILINE):
         for first, last in re.findall(r"U\+([0-9A-F]+)(?:.U\+([0-9A-F]+))?", row):
             refused |= set(range(int(first, 16), int(last or first, 16) + 1))
     assert {code for code in range(0x110000) if not codec.is_clean(chr(code))} == refused

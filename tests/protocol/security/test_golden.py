@@ -13,7 +13,7 @@ from tests.protocol.security.golden import cluster, examples, identities
 
 ROOT = Path(__file__).parents[3]
 PAGES = ("docs/protocol.md",)
-FENCE = re.compile(r"^```(hex|key-file|text) ([a-z-]+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+FENCE = re.compile(r'^```(hex|text) title="([a-z-]+)"\n(.*?)^```$', re.MULTILINE | re.DOTALL)
 
 
 def shown_examples() -> dict[str, bytes]:

@@ -6,12 +6,16 @@ from pathlib import Path
 
 import pytest
 
+from shoal.protocol.security.datagram import DATAGRAM_SIZE_MAX
+from shoal.protocol.security.hello import HELLO_SIZE_MAX
 from shoal.protocol.security.identity import StatementSigner
 from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FACTS_TOTAL_SIZE_MAX, Facts
 from shoal.protocol.swim.gossip.gossiper import FACT_BROADCAST_SIZE_MAX
 from shoal.protocol.swim.members.view_hash import ViewHash
+from shoal.protocol.wire import codec
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX, FACT_SIZE_MAX, Fact, encode_fact, fact_id
-from shoal.protocol.wire.statement import decode_statement
+from shoal.protocol.wire.framing import FRAME_SIZE_MAX
+from shoal.protocol.wire.statement import ARRAY_LENGTH_MAX, RECORD_SIZE_MAX, decode_statement
 from shoal.protocol.wire.text import REFUSED
 from tests.protocol.security.golden import cluster, identities
 from tests.protocol.wire.test_golden import PACKETS, STREAM
@@ -21,6 +25,26 @@ IN_TABLES = [
     *(("packet", name) for name, (packet, _) in PACKETS.items() if packet.messages),
     *(("stream", name) for name in ("stream ping", "stream pong", "sync root", "sync summaries", "sync end")),
 ]
+LIMITS = {
+    "DATAGRAM_SIZE_MAX": DATAGRAM_SIZE_MAX,
+    "PACKET_ITEM_MAX": codec.PACKET_ITEM_MAX,
+    "HELLO_SIZE_MAX": HELLO_SIZE_MAX,
+    "FRAME_SIZE_MAX": FRAME_SIZE_MAX,
+    "STREAM_MESSAGE_SIZE_MAX": codec.STREAM_MESSAGE_SIZE_MAX,
+    "SUMMARIES_MAX": codec.SUMMARIES_MAX,
+    "CLAIMS_MAX": codec.CLAIMS_MAX,
+    "CLAIMS_SIZE_MAX": codec.CLAIMS_SIZE_MAX,
+    "KEY_CHANGES_MAX": codec.KEY_CHANGES_MAX,
+    "RECORD_SIZE_MAX": RECORD_SIZE_MAX,
+    "ARRAY_LENGTH_MAX": ARRAY_LENGTH_MAX,
+    "FACT_SIZE_MAX": FACT_SIZE_MAX,
+    "FACT_KEY_SIZE_MAX": FACT_KEY_SIZE_MAX,
+    "FACT_BROADCAST_SIZE_MAX": FACT_BROADCAST_SIZE_MAX,
+    "FACTS_MAX": FACTS_MAX,
+    "FACTS_SIZE_MAX": FACTS_SIZE_MAX,
+    "FACTS_TOTAL_MAX": FACTS_TOTAL_MAX,
+    "FACTS_TOTAL_SIZE_MAX": FACTS_TOTAL_SIZE_MAX,
+}
 
 
 @pytest.mark.parametrize(("where", "name"), IN_TABLES)
@@ -33,7 +57,7 @@ def test_protocol_page_shows_the_golden_bytes(where: str, name: str) -> None:
 
 def shown(name: str) -> bytes:
     """Return the bytes of an example."""
-    found = re.search(rf"^```hex {name}\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+    found = re.search(rf'^```hex title="{name}"\n(.*?)^```$', PAGE.read_text(), re.MULTILINE | re.DOTALL)
     return bytes.fromhex(found.group(1)) if found else b""
 
 
@@ -55,24 +79,17 @@ def test_protocol_page_shows_a_fact_with_its_id_and_mark() -> None:
     assert hash.digest == blake2b(b"".join(buckets), digest_size=16, person=b"shoal-view").digest()
 
 
-def test_protocol_page_has_the_bounds_of_facts() -> None:
-    """The bounds of facts in the document are those of the code."""
-    page = " ".join(PAGE.read_text().split())
-    assert f"a fact {FACT_SIZE_MAX:,}" in page
-    assert f"key (at most {FACT_KEY_SIZE_MAX} bytes)" in page
-    assert f"at most {FACTS_MAX:,} facts of one owner, of {FACTS_SIZE_MAX >> 20} MiB together" in page
-    assert f"Of all members a node keeps {FACTS_TOTAL_SIZE_MAX >> 20} MiB" in page
-    assert f"a fact counts as {FACTS_TOTAL_SIZE_MAX // FACTS_TOTAL_MAX:,} bytes at least" in page
-    assert f"A fact of more than {FACT_BROADCAST_SIZE_MAX:,} bytes travels in syncs alone" in page
+def test_protocol_page_has_the_limits_of_the_code() -> None:
+    """Each row of the table of limits has the value of the constant that it names."""
+    rows = re.findall(r"\| ([\d,]+)( MiB)? \| `([A-Z_]+)` \|$", PAGE.read_text(), re.MULTILINE)
+    documented = {name: int(value.replace(",", "")) << (20 if mib else 0) for value, mib, name in rows}
+    assert documented == LIMITS
 
 
-def test_protocol_page_lists_the_refused_letters() -> None:
-    """The document lists all refused letters, but for the noncharacters at the end of each plane after the first."""
-    rows = re.findall(r"^\| (U\+[^|]+) \| ([^|]+) \|$", PAGE.read_text(), re.MULTILINE)
-    shown = [(part, meaning) for parts, meaning in rows for part in parts.split(", ")]
-    expected = [
-        (f"U+{one.first:04X}" + (f"\N{EN DASH}U+{one.last:04X}" if one.last > one.first else ""), one.meaning)
-        for one in REFUSED
-        if one.first <= 0xFFFF or one.meaning != "noncharacter"
-    ]
-    assert sorted(shown) == sorted(expected)
+def test_protocol_page_lists_the_forbidden_characters() -> None:
+    """The table has every forbidden range, except the noncharacters that end each plane after the first."""
+    cells = re.findall(r"^\| (U\+[^|]+) \|", PAGE.read_text(), re.MULTILINE)
+    ranges = re.findall(r"U\+([0-9A-F]+)(?:\N{EN DASH}U\+([0-9A-F]+))?", " ".join(cells))
+    documented = {(int(first, 16), int(last or first, 16)) for first, last in ranges}
+    plane_ends = {(plane << 16 | 0xFFFE, plane << 16 | 0xFFFF) for plane in range(1, 17)}
+    assert documented | plane_ends == {(one.first, one.last) for one in REFUSED}
