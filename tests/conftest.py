@@ -1,5 +1,6 @@
 """What applies to every test: laws without a deadline, no settings from the shell, and a Ctrl-C that works."""
 
+import gc
 import logging
 import os
 import signal
@@ -64,7 +65,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if collection_path.suffix == ".py":
         text = collection_path.read_text()
         selection = config.option.markexpr.removesuffix(" and not long")
-        if selection in ("end_to_end", "long") and f"mark.{selection}" not in text:
+        if selection == "end_to_end" and "mark.end_to_end" not in text:
             return True
         if selection == "not end_to_end" and "\npytestmark = pytest.mark.end_to_end\n" in text:
             return True
@@ -74,6 +75,16 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Begin with whole benchmarks and scenarios: a file with one test of half a minute must not come last."""
     items.sort(key=lambda item: item.path.is_relative_to(WHOLE_AGENTS))
+
+
+def pytest_collection() -> None:
+    """Collect garbage less often: with the default thresholds it takes a large share of the suite's CPU time."""
+    gc.set_threshold(20_000, 10, 10)
+
+
+def pytest_collection_finish() -> None:
+    """Exempt the imported modules and collected tests, which live until the end, from garbage collection."""
+    gc.freeze()
 
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

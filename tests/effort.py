@@ -1,13 +1,24 @@
-"""How many examples an expensive law is tried with: some with the suite, many after a change of its subject."""
+"""How much work a test does: a small slice in `make test`, the rest in `make test-long`."""
 
 import os
 from typing import Final
 
+import pytest
+
 FACTOR: Final = int(os.environ.get("SHOAL_EXAMPLES", "1"))
-"""The factor of all numbers of examples. It is read when the tests are imported, as no test sees the shell's
-settings."""
+"""Multiplies every number of examples. It is read at import, because tests run without the SHOAL_* variables."""
 
 
 def examples(count: int) -> int:
-    """Return how many examples to try where `count` are enough each time the suite runs."""
+    """Return how many examples a property test tries, given the count that is enough for every run."""
     return count * FACTOR
+
+
+def long_cases(*cases):
+    """Mark cases of a parametrized test as `long`. A tuple holds the values of several parameters."""
+    return [pytest.param(*(case if isinstance(case, tuple) else (case,)), marks=pytest.mark.long) for case in cases]
+
+
+def long_except(cases, *quick):
+    """Return all `cases`, marked as `long` unless they are among `quick`."""
+    return [*quick, *long_cases(*(case for case in cases if case not in quick))]

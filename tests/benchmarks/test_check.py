@@ -112,7 +112,7 @@ def _doctor(file: Path, unit: Unit, factor: float) -> None:
 
 
 @pytest.mark.usefixtures("counted_once")
-@pytest.mark.parametrize("unit", [Unit.CPU, pytest.param(Unit.INSTRUCTIONS, marks=needs_valgrind)])
+@pytest.mark.parametrize("unit", [Unit.CPU, pytest.param(Unit.INSTRUCTIONS, marks=[needs_valgrind, pytest.mark.long])])
 def test_check_finds_a_loss_in_a_doctored_baseline(
     tmp_path: Path, unit: Unit, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -245,6 +245,7 @@ def test_check_without_the_tool_counts_cpu_time(
 
 
 @needs_valgrind
+@pytest.mark.long
 def test_micro_counts_instructions(capsys: pytest.CaptureFixture[str]) -> None:
     """A count is of the call alone: the start and the preparation, a thousand times more, are not in it."""
     assert main(["micro", "--instructions", "--only", "broadcast", "--only", "udp", "--tiny", "--json"]) == 0

@@ -150,6 +150,7 @@ def test_http_refuses_a_time_that_is_none(text: str) -> None:
 
 
 @pytest.mark.end_to_end
+@pytest.mark.long
 def test_http_gives_figures(capsys: pytest.CaptureFixture[str]) -> None:
     """Both sides of every route answered, the nodes under load served their timers, and nobody was held failed."""
     assert main(["http", "--tiny", "--json"]) == 0

@@ -32,6 +32,12 @@ MAY_BE_ZERO = ("dropped", "failed", "accused", "refuted", "stalls", "lateness")
 """Counts of what should not happen, and a lateness that is below a clock's step."""
 
 
+@pytest.fixture
+def small_fact_store(monkeypatch):
+    """Have the subject `turn` fill the fact store with a thousand facts, not to its limit."""
+    monkeypatch.setattr("shoal.benchmarks.micro.insider.FACTS_TOTAL_MAX", 1_000)
+
+
 def _run(capsys: pytest.CaptureFixture[str], name: str) -> list[dict[str, object]]:
     assert main(["micro", "--only", name, "--tiny", "--json"]) == 0
     report = json.loads(capsys.readouterr().out)
@@ -52,6 +58,7 @@ def _check(figures: list[dict[str, object]]) -> None:
         assert one["sample_count"], one
 
 
+@pytest.mark.usefixtures("small_fact_store")
 @pytest.mark.parametrize("name", IN_MEMORY)
 def test_micro_gives_figures(capsys: pytest.CaptureFixture[str], name: str) -> None:
     """A subject in this process returns positive figures."""

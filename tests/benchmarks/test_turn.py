@@ -17,6 +17,7 @@ from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_TOTAL_MAX
 from shoal.protocol.swim.timers import DUE_AT_ONCE
 from shoal.protocol.wire.codec import CLAIMS_SIZE_MAX
 from shoal.protocol.wire.statement import SIGNATURE_SIZE
+from tests.effort import long_cases
 from tests.work import count_lines
 
 FEW, MANY = 60, 1_500
@@ -31,6 +32,8 @@ ENDS_FACTS = {
     "a sync that revokes many owners of facts": FACTS_TOTAL_MAX,
 }
 """How many at the most."""
+EXPENSIVE = (*list(ENDS_FACTS)[1:], "a sync that lacks the last of all facts")
+"""These fill the fact store first, which takes seconds. One such case stays in `make test`."""
 LINES_MAX = 100_000
 """Some 5 ms, without signatures."""
 LINES_EACH_MAX = 20
@@ -65,7 +68,7 @@ def _work(keyring: Keyring, authors: list[Author], prepare: Callable[[Insider], 
     return Work(lines, verifier.verified_count - before, kinds.count(StreamSend), kinds.count(Send))
 
 
-@pytest.mark.parametrize("name", TURNS)
+@pytest.mark.parametrize("name", [*(name for name in TURNS if name not in EXPENSIVE), *long_cases(*EXPENSIVE)])
 def test_turn_is_bounded(cluster: tuple[Keyring, list[Author]], name: str) -> None:
     """It does no more among many than among few, but where it reads the whole list; and no more than a turn may."""
     keyring, authors = cluster

@@ -16,7 +16,7 @@ from tests.deploy.manifest import DEPLOY
 from tests.deploy.source import copy_source
 from tests.end_to_end.agent_process import ExpectationFailed, wait_until
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 BUILD_TIMEOUT_S = 600.0
 OWN_OF_DPKG = ("/var/lib/dpkg/status-old", "/var/log/", "/var/cache/man/")

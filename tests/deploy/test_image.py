@@ -18,7 +18,7 @@ from tests.deploy.source import copy_source
 from tests.end_to_end.agent_process import wait_until
 from tests.end_to_end.network import NamespaceNetwork, address_of, why_not
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 CERTIFICATES = "etc/ssl/certs/ca-certificates.crt"
 BUILD_TIMEOUT_S = 400.0

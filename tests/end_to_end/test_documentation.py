@@ -23,6 +23,7 @@ RUN = (
 )
 
 
+@pytest.mark.long
 def test_answers_are_as_documented(tmp_path: Path) -> None:
     """Whatever a request contains, status, content type and JSON of the answer are as both listeners document them."""
     (tmp_path / "schemathesis.toml").write_text(AT_ONCE)

@@ -128,6 +128,7 @@ def test_foreign_program_sees_types(installed: Path) -> None:
     assert lines[-1].startswith("Found 1 error") or checked.stdout.count("error:") == 1
 
 
+@pytest.mark.long
 def test_no_expression_of_a_foreign_program_is_any(installed: Path) -> None:
     """All that the interfaces for other programs return has a type: mypy's strictest settings find nothing."""
     (installed / "strict.py").write_text(STRICT)
@@ -136,6 +137,7 @@ def test_no_expression_of_a_foreign_program_is_any(installed: Path) -> None:
     assert checked.stdout.startswith("Success"), checked.stdout
 
 
+@pytest.mark.long
 def test_foreign_program_that_calls_an_agent_sees_no_any(installed: Path) -> None:
     """With `shoal.client` each expression has a type: mypy finds no `Any` in a program, nor in a method's signature."""
     methods = [name for name, value in vars(AsyncClient).items() if callable(value) and not name.startswith("_")]

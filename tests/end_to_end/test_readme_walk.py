@@ -153,6 +153,7 @@ def test_readme_prints_what_the_page_shows(tmp_path: Path) -> None:
 
 
 @pytest.mark.end_to_end
+@pytest.mark.long
 def test_readme_installs_and_joins_two_machines(tmp_path: Path) -> None:
     """The commands under "Install" make an environment from a clone, and two nodes that know each other."""
     section = re.search(r"^## Install\n(.*?)^## ", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)

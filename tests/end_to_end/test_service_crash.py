@@ -18,10 +18,10 @@ from shoal.node.process import parent_death
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.services.restore import open_services
 from shoal.node.storage.store import Store
+from tests.effort import long_cases
 
 pytestmark = pytest.mark.end_to_end
 
-ROUNDS = 15
 KILL_WITHIN_S = 0.05
 """A change takes about a millisecond: some dozens are made, and the kill comes during one."""
 ANSWERS_MIN = 3
@@ -84,14 +84,15 @@ class ConfirmedServices:
         assert set(registry.checks()) == checks
 
 
-def test_services_confirmed_before_kills_are_kept(tmp_path: Path) -> None:
-    """15 processes on one data directory, each killed at a random moment, lose no confirmed change and add none."""
+@pytest.mark.parametrize("rounds", [6, *long_cases(15)])
+def test_services_confirmed_before_kills_are_kept(rounds: int, tmp_path: Path) -> None:
+    """Processes on one data directory, each killed at a random moment, lose no confirmed change and add none."""
     rng, confirmed = Random(11), ConfirmedServices()
     data_dir = tmp_path / "data"
-    for number in range(ROUNDS):
+    for number in range(rounds):
         _live_and_die(data_dir, number, rng.random() * KILL_WITHIN_S, confirmed)
         trio.run(_check_disk, data_dir, confirmed)
-    assert confirmed.change_count + confirmed.gone_count >= ROUNDS // 2 * ANSWERS_MIN
+    assert confirmed.change_count + confirmed.gone_count >= rounds // 2 * ANSWERS_MIN
     assert confirmed.gone_count
 
 

@@ -24,11 +24,11 @@ from shoal.node.client.http import ClientError
 from shoal.node.process import parent_death
 from shoal.node.storage.store import Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens
+from tests.effort import long_cases
 from tests.end_to_end.agent_process import AgentProcess, run_shoal, wait_until
 
 pytestmark = pytest.mark.end_to_end
 
-ROUNDS = 20
 KILL_WITHIN_S = 0.05
 """A change takes about a millisecond: some dozens are made, and the kill comes during one."""
 ANSWERS_MIN = 3
@@ -277,14 +277,15 @@ class ConfirmedTokens:
         assert admin_secret is None or tokens.find(admin_secret) is not None
 
 
-def test_tokens_confirmed_before_kills_are_kept(tmp_path: Path) -> None:
-    """20 processes on one data directory, each killed at a random moment, lose no confirmed token or revocation."""
+@pytest.mark.parametrize("rounds", [6, *long_cases(20)])
+def test_tokens_confirmed_before_kills_are_kept(rounds: int, tmp_path: Path) -> None:
+    """Processes on one data directory, each killed at a random moment, lose no confirmed token or revocation."""
     rng, confirmed = Random(7), ConfirmedTokens()
     data_dir = tmp_path / "data"
-    for number in range(ROUNDS):
+    for number in range(rounds):
         _live_and_die(data_dir, number, rng.random() * KILL_WITHIN_S, confirmed)
         _check_disk(data_dir, confirmed)
-    assert confirmed.change_count > ROUNDS
+    assert confirmed.change_count > rounds
     assert confirmed.revoked
 
 

@@ -16,6 +16,7 @@ from typing import Any
 import msgpack
 import pytest
 
+from tests.effort import long_cases, long_except
 from tests.protocol.security.golden import examples
 from tests.protocol.wire.test_golden import PACKETS, STATEMENTS, STREAM
 
@@ -75,7 +76,7 @@ def ask(path: str, seed: str) -> dict[str, Any]:
     return answer
 
 
-@pytest.fixture(params=[*(f"3.{minor}" for minor in VERSIONS)])
+@pytest.fixture(params=long_except((f"3.{minor}" for minor in VERSIONS), f"3.{sys.version_info.minor}"))
 def python(request: pytest.FixtureRequest) -> str:
     """Return an interpreter of one version; skip the test if there is none."""
     path = next((path for version, path in pythons().items() if version.startswith(f"{request.param}.")), None)
@@ -117,7 +118,7 @@ def test_seals_are_the_same_under_every_python(python: str) -> None:
     assert seals == {name: made.hex() for name, made in examples().items()}
 
 
-@pytest.mark.parametrize("seed", SEEDS[1:])
+@pytest.mark.parametrize("seed", [SEEDS[1], *long_cases(SEEDS[2])])
 def test_wire_is_the_same_under_every_hash_seed(python: str, seed: str) -> None:
     """No encoded byte depends on the order of a set: every hash seed gives the same results."""
     assert ask(python, seed) == ask(python, SEEDS[0])

@@ -7,6 +7,7 @@ from shoal.protocol.swim.own_record import ANNOUNCE_FANOUT
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
+from tests.effort import long_cases
 from tests.simulations.playbook import all_alive, all_see
 
 LONGEST_TRIP_S = 0.002
@@ -27,7 +28,7 @@ def arrivals(seed: int, size: int, gap_s: float) -> tuple[World, list[Node]]:
     return world, nodes
 
 
-@pytest.mark.parametrize(("size", "gap_s"), [(20, 0.16), (20, 0.02), (50, 0.16), (50, 0.02)])
+@pytest.mark.parametrize(("size", "gap_s"), [(20, 0.16), (20, 0.02), *long_cases((50, 0.16), (50, 0.02))])
 def test_all_know_all_once_the_last_is_in(size: int, gap_s: float) -> None:
     """However closely they follow each other: no record waits its turn behind those of the others."""
     for seed in (1, 2, 3):

@@ -11,6 +11,7 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
+from tests.effort import long_except
 from tests.simulations.playbook import all_alive, changes
 
 STEPS = 40
@@ -82,7 +83,7 @@ def test_campaign_checker_sees_a_broken_history(history: list[Change]) -> None:
         check_history(history, [])
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", long_except(range(12), 0, 1, 3))
 def test_campaign_after_any_troubles_all_views_are_equal(seed: int) -> None:
     """Seven nodes, forty troubles; then the network is whole, all run, those that left join again."""
     rng = Random(seed)

@@ -11,6 +11,7 @@ from shoal.protocol.wire.message import Ack, Claim, Nack, Packet, Ping, PingReq
 from shoal.simulations.attackers.signer import made_up_signer
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
+from tests.effort import long_cases
 from tests.simulations.playbook import all_see
 
 BEFORE_S = 700.0
@@ -75,7 +76,7 @@ def reach(size: int, seed: int = 1, stays_s: float = 0.0) -> tuple[float | None,
     return spread_s, world.run_until(lambda: all_see([nodes[0], *nodes[2:]], nodes[1], Status.FAILED), 600.0)
 
 
-@pytest.mark.parametrize(("size", "seed"), [(300, 1), (3_000, 1), (3_000, 2), (3_000, 3)])
+@pytest.mark.parametrize(("size", "seed"), [(300, 1), *long_cases((3_000, 1), (3_000, 2), (3_000, 3))])
 def test_crowd_hides_neither_a_change_nor_a_crash(size: int, seed: int) -> None:
     """The five know each other for longer, and keep turns for each other."""
     spread_s, found_s = reach(size, seed)

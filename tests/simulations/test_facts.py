@@ -14,6 +14,7 @@ from shoal.simulations.world import Node, Step, World
 from shoal.simulations.world.object_transport import ObjectTransport
 from shoal.simulations.world.sealed_transport import SealedTransport
 from shoal.simulations.world.transport import Transport
+from tests.effort import long_cases
 from tests.simulations.playbook import HOUR_S, lan_cluster
 
 LARGE = bytes(range(1, 251)) * 10
@@ -221,7 +222,7 @@ def test_one_that_was_away_brings_nothing_back() -> None:
     assert all_hold(nodes, owner)
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", [1, *long_cases(2, 3)])
 def test_held_facts_never_vanish_at_an_observer(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     """An owner that writes anew what stands, to be rid of tombstones, removed none of it: nobody may see it gone."""
     monkeypatch.setattr(publisher_module, "TOMBSTONES_MIN", 8)

@@ -1,8 +1,11 @@
 """A flood of new identities: no refutation may drown in it."""
 
+import pytest
+
 from shoal.protocol.status import Status
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Claim
+from tests.effort import long_cases
 from tests.protocol.swim.bench import ACCUSER, FIRST, ME, PEER, SUBJECT, advance, deliver_claim, started, status
 from tests.protocol.wire.sample import author
 from tests.simulations.playbook import all_see, deliver, failures, lan_cluster
@@ -12,9 +15,10 @@ CONGESTED = 64
 SYBILS = [author(300 + index) for index in range(4)]
 
 
-def test_insider_who_floods_with_identities_and_accuses_ends_nobody() -> None:
+@pytest.mark.parametrize("size", [8, *long_cases(24)])
+def test_insider_who_floods_with_identities_and_accuses_ends_nobody(size: int) -> None:
     """Among five new identities a second for each node, and four accusers, a victim's refutation gets through."""
-    world, nodes = lan_cluster(24)
+    world, nodes = lan_cluster(size)
     evil, victim = nodes[-1], nodes[1]
     honest = [node for node in nodes if node not in (evil, victim)]
     for node in honest:

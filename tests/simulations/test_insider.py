@@ -1,9 +1,12 @@
 """What an insider, who holds the cluster key, can do, and what it cannot."""
 
+import pytest
+
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.wire.message import Claim, Forgotten, Packet
+from tests.effort import long_cases
 from tests.protocol.wire.sample import author
 from tests.simulations.playbook import (
     accusation,
@@ -19,17 +22,18 @@ from tests.simulations.playbook import (
 MINUTES_10_S = 600
 
 
-def test_insider_lone_accuser_who_never_stops_ends_nobody() -> None:
-    """Each 10 ms for ten minutes, always at the newest incarnation: no failure, and bounded refutations."""
+@pytest.mark.parametrize("lasts_s", [60, *long_cases(MINUTES_10_S)])
+def test_insider_lone_accuser_who_never_stops_ends_nobody(lasts_s: int) -> None:
+    """Every 10 ms, always at the newest incarnation: no failure, and bounded refutations."""
     world, nodes = lan_cluster(5)
     evil, victim = nodes[4], nodes[1]
     packets = sent(nodes)
-    for turn in range(MINUTES_10_S * 100):
+    for turn in range(lasts_s * 100):
         deliver(world, evil, nodes[turn % 4], accusation(evil, victim, victim.engine.local.incarnation))
         world.run(0.01)
     assert failures(nodes) == []
-    assert victim.engine.counters.refutations <= 2 * MINUTES_10_S + 40
-    assert sent(nodes) - packets <= 5 * MINUTES_10_S * 40
+    assert victim.engine.counters.refutations <= 2 * lasts_s + 40
+    assert sent(nodes) - packets <= 5 * lasts_s * 40
     world.run(60.0)
     assert all_alive(nodes)
 

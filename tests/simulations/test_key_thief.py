@@ -12,6 +12,7 @@ from shoal.protocol.wire.message import Claim, Packet
 from shoal.simulations.attackers.signer import Signer, made_up_signer
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.sealed_transport import SealedTransport
+from tests.effort import long_cases
 from tests.simulations.playbook import all_alive
 from tests.simulations.world.sealed_cluster import sealed_cluster
 
@@ -38,6 +39,7 @@ def send_keys(world: World, signers: Iterable[Signer], targets: Iterable[Node]) 
             world.transport.inject(signer.node, target, Packet((), (Claim(key),)), record)
 
 
+@pytest.mark.long
 def test_rotation_goes_through_while_strangers_fill_the_ring() -> None:
     """Forty identities bring a key each, again and again; by then they have been members for long."""
     world, transport, nodes = sealed_cluster()
@@ -96,7 +98,7 @@ def go_on_stealing(world: World, nodes: list[Node], thief: Node, duration_s: flo
             world.restart(nodes[3])
 
 
-@pytest.mark.parametrize("seed", range(1, 6))
+@pytest.mark.parametrize("seed", [1, *long_cases(2, 3, 4, 5)])
 def test_revoked_member_does_not_get_the_new_key(seed: int) -> None:
     """Neither as the one that was revoked nor as a new one, though a member returns in the midst of it."""
     world, transport, nodes, thief = begin_theft(seed)

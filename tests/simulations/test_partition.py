@@ -8,6 +8,7 @@ from shoal.protocol.swim.effects import Contact
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
+from tests.effort import long_cases
 from tests.simulations.playbook import HOUR_S, all_alive, all_see, lan_cluster, local_cluster, sent, status
 
 RETRY_CAP_S = 60.0
@@ -30,10 +31,11 @@ def test_defect_04_partition_of_a_minute_heals_within_30_s(size: int, seed: int)
     assert all_alive(nodes)
 
 
-def test_defect_04_partition_of_sixty_heals_in_seconds_and_nobody_thinks_it_stalled() -> None:
+@pytest.mark.parametrize("size", [20, *long_cases(60)])
+def test_defect_04_even_partition_heals_in_seconds_and_nobody_thinks_it_stalled(size: int) -> None:
     """A late confirmation is not taken for lateness of the node itself: 60 nodes then took 41 s to heal, not 5."""
-    world, nodes = lan_cluster(60)
-    world.network.cut(nodes[:30], nodes[30:])
+    world, nodes = lan_cluster(size)
+    world.network.cut(nodes[: size // 2], nodes[size // 2 :])
     world.run(60.0)
     world.network.heal()
     assert world.run_until(lambda: all_alive(nodes), 15.0) is not None

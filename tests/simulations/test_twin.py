@@ -8,11 +8,12 @@ from shoal.simulations.faults.joining import keep_joining
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
 from shoal.simulations.world.sealed_transport import SealedTransport
+from tests.effort import long_cases
 from tests.simulations.playbook import all_alive
 
 
 @pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport], ids=["objects", "sealed"])
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.parametrize("seed", [1, 2, 3, *long_cases(*range(4, 9))])
 def test_of_many_copies_that_start_at_once_one_stays(
     seed: int, transport: type[ObjectTransport] | type[SealedTransport]
 ) -> None:

@@ -75,6 +75,7 @@ def test_compare_shoal_alone(capsys: pytest.CaptureFixture[str], tmp_path: Path)
 @pytest.mark.end_to_end
 @LINUX
 @pytest.mark.parametrize("name", sorted(set(PEERS) - {"bare"}))
+@pytest.mark.long
 def test_compare_a_peer(capsys: pytest.CaptureFixture[str], name: str) -> None:
     """The same of a peer, where it is, and its traffic without encryption."""
     if reason := PEERS[name].why_not():
@@ -87,6 +88,7 @@ def test_compare_a_peer(capsys: pytest.CaptureFixture[str], name: str) -> None:
 
 @pytest.mark.end_to_end
 @LINUX
+@pytest.mark.long
 def test_compare_a_bare_loop_at_rest(capsys: pytest.CaptureFixture[str]) -> None:
     """The loop that is the floor of idle CPU costs something, and no more than a node."""
     readings = _compare(capsys, "--peers", "bare", "--only", "idle")
@@ -95,6 +97,7 @@ def test_compare_a_bare_loop_at_rest(capsys: pytest.CaptureFixture[str]) -> None
 
 @pytest.mark.end_to_end
 @LINUX
+@pytest.mark.long
 def test_compare_without_networks_of_its_own(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -111,6 +114,7 @@ def test_compare_without_networks_of_its_own(
 
 @pytest.mark.end_to_end
 @LINUX
+@pytest.mark.long
 def test_compare_counts_alarms_under_load_and_starts(capsys: pytest.CaptureFixture[str]) -> None:
     """With `--starts` or `--hog-s` only these are measured, and no lifecycles."""
     readings = _compare(capsys, "--peers", "", "--starts", "1", "--hog-s", "2")["shoal"]

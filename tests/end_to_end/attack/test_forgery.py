@@ -17,6 +17,7 @@ from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.ulid import ClusterId, MemberId, parse_ulid
 from shoal.protocol.wire.message import Claim, Ping
 from shoal.protocol.wire.statement import decode_statement
+from tests.effort import long_cases
 from tests.end_to_end.agent_process import AgentProcess, hold_for, wait_until
 from tests.end_to_end.attack.insider import Insider
 from tests.end_to_end.cluster import Cluster
@@ -140,11 +141,12 @@ def test_eviction_of_an_alive_member_is_refuted(three: Cluster, insider: Insider
     assert not any(agent.logged("member-reap", name="n2") for agent in three.agents)
 
 
-def test_single_accuser_never_fails_an_alive_member(three: Cluster, insider: Insider) -> None:
+@pytest.mark.parametrize("lasts_s", [2, *long_cases(8)])
+def test_single_accuser_never_fails_an_alive_member(lasts_s: int, three: Cluster, insider: Insider) -> None:
     """A single accuser never makes an alive member failed or left, however often it repeats itself."""
     first = _facts(three.seed, "n2")[1]
     insider.socket.settimeout(0.05)
-    until = time.monotonic() + 8
+    until = time.monotonic() + lasts_s
     sent = 0
     while time.monotonic() < until or sent <= 20:
         victim, incarnation = _facts(three.seed, "n2")

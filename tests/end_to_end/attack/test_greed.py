@@ -65,6 +65,7 @@ def test_keys_of_many_identities_do_not_stop_a_rotation(tmp_path: Path) -> None:
             wait_until(f"{agent.name} holds the new key alone", lambda a=agent: _keys(a) == [new])  # type: ignore[misc]
 
 
+@pytest.mark.long
 def test_keys_stop_a_rotation_without_the_protection(tmp_path: Path) -> None:
     """With the protection removed, a full keyring has no room for the new key, and the rotation fails."""
     with unprotected_cluster(tmp_path, "keys") as cluster, gang(cluster.seed, cluster.key_file, GANG) as members:
@@ -94,6 +95,7 @@ def test_held_streams_do_not_stop_a_join(three: Cluster, count: int, each: int) 
     assert _join_while_held(three, count, each) < IN_WITHIN_S
 
 
+@pytest.mark.long
 def test_held_streams_stop_a_join_without_the_protection(tmp_path: Path) -> None:
     """With the protection removed, streams that do not finish keep a node from joining."""
     with (
@@ -121,6 +123,7 @@ def test_syncs_of_all_facts_neither_slow_nor_fill_a_node(three: Cluster) -> None
         assert slowest_s < TURN_MAX_S
 
 
+@pytest.mark.long
 def test_syncs_of_all_facts_fill_a_node_without_the_protection(tmp_path: Path) -> None:
     """With the protection removed, each frame of a sync is composed at once and kept, and memory grows."""
     with unprotected_cluster(tmp_path, "frames") as cluster, gang(cluster.seed, cluster.key_file, 3) as members:

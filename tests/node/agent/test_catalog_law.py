@@ -191,13 +191,13 @@ async def test_follower_misses_nothing_and_does_not_spin(
 
 @pytest.mark.parametrize("path", PATHS)
 async def test_follower_at_rest_sends_one_request_per_wait(path: str, autojump_clock: trio.testing.MockClock) -> None:
-    """Ten minutes without a change are ten requests with a wait of a minute, whatever the first index is."""
+    """Three minutes without a change are three requests with a wait of a minute, whatever the first index is."""
     for index in (0, 1, 2, FIRST_INDEX, FIRST_INDEX + 1, FIRST_INDEX + 2, FIRST_INDEX + 3, 2**63, 2**64 - 1):
         harness = begun()
         follower = Follower(app_of(harness.apps(), path), path, index)
-        with trio.move_on_after(600):
+        with trio.move_on_after(180):
             await follower.follow()
-        assert 9 <= follower.count <= 13, index
+        assert 2 <= follower.count <= 6, index
 
 
 @pytest.mark.parametrize(

@@ -159,18 +159,18 @@ def test_every_warning_in_the_source_goes_through_the_limit() -> None:
 
 @pytest.mark.parametrize("changing", [False, True], ids=["same", "changing"])
 def test_no_warning_in_the_source_can_flood_the_log(log: Log, changing: bool) -> None:
-    """Each warning in the source, logged twice a second for ten minutes, results in a few lines a minute."""
+    """Each warning in the source, logged twice a second for three minutes, results in a few lines a minute."""
     calls = list(_calls())
     assert len(calls) > 20
     for where, _, sentence, count in calls:
         log.lines.clear()
-        for number in range(1_200):
+        for number in range(360):
             log.warning(sentence, *(number if changing else 0 for _ in range(count)))
             log.clock.now += 0.5
             if number % 120 == 0:
                 log.limit.report()
         log.limit.report(is_last=True)
-        assert len(log.lines) <= 12 * (SENTENCES_MAX + 1 if changing else 1), where
+        assert len(log.lines) <= 5 * (SENTENCES_MAX + 1 if changing else 1), where
 
 
 def test_event_is_no_warning_to_be_limited(caplog: pytest.LogCaptureFixture) -> None:

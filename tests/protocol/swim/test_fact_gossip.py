@@ -15,6 +15,7 @@ from shoal.protocol.wire.codec import decode_stream_message, encode_packet, enco
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.message import Claim, Packet, StreamMessage
 from shoal.protocol.wire.statement import statement_digest
+from tests.effort import long_cases
 from tests.protocol.swim.bench import (
     ME,
     PEER,
@@ -332,14 +333,15 @@ def test_sync_drops_facts_of_an_unlisted_owner() -> None:
     assert held(one, STRANGER) == set()
 
 
-def test_sync_of_more_lines_than_one_listing_may_have_goes_on() -> None:
+@pytest.mark.parametrize("facts_each", [300, *long_cases(7_000)])
+def test_sync_of_more_lines_than_one_listing_may_have_goes_on(facts_each: int) -> None:
     """A sync with more differences than one listing may have summaries goes on in further listings."""
     one, other = pair()
     owners = [author(n) for n in range(300, 310)]
     for who in owners:
         deliver_claim(one, 0.0, who.record())
         deliver_claim(other, 0.0, who.record())
-        fill(one, who, 7_000)
+        fill(one, who, facts_each)
     fill(one, SUBJECT, 1_500)
     sync(one, other)
     assert len(other.membership.facts) == len(one.membership.facts)

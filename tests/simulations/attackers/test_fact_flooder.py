@@ -66,6 +66,7 @@ def test_fact_flooder_that_is_honest_again_removes_all() -> None:
     assert not any(fact.value for fact in harness.nodes[1].engine.membership.facts)
 
 
+@pytest.mark.long
 def test_fact_flooder_is_held_to_its_bounds() -> None:
     """A node's facts stay within their bounds, however long it floods."""
     harness = AttackHarness("boaster", 3)

@@ -13,6 +13,7 @@ from shoal.simulations.run import Run
 from shoal.simulations.scenarios import SCENARIOS
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
+from tests.effort import long_cases
 from tests.simulations.playbook import status
 
 LONG_AGO_S = 10**9
@@ -70,7 +71,7 @@ def test_accusation_that_its_subject_cannot_read_is_refuted_all_the_same(loss: f
     assert all(status(other, victim) is Status.ALIVE for other in others)
 
 
-@pytest.mark.parametrize("plan", ["liar-1", "liar-4"])
+@pytest.mark.parametrize("plan", ["liar-1", *long_cases("liar-4")])
 def test_newcomer_is_not_made_to_hold_healthy_members_failed(plan: str) -> None:
     """Old accusations do not make a newcomer declare healthy members failed; one lost ping was enough once."""
     assert violations_of(plan) == ()

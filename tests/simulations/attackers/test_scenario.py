@@ -12,6 +12,7 @@ from shoal.simulations.scenarios import SCENARIOS
 from shoal.simulations.scenarios.insiders.forger import LOUD, PACES
 from shoal.simulations.scenarios.insiders.forger import SCENARIO as FORGER
 from shoal.simulations.scenarios.insiders.liar import SCENARIO as LIAR
+from tests.effort import long_cases
 
 
 def carry_out(name: str, seed: int, nodes: int, **options: str) -> Result:
@@ -20,7 +21,7 @@ def carry_out(name: str, seed: int, nodes: int, **options: str) -> Result:
     return Run(scenario.plan(seed, nodes, options), scenario).carry_out("")
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", [1, *long_cases(2, 3)])
 def test_liar_harms_nobody(seed: int) -> None:
     """A member that lies for 15 s ends none, while some die and one joins."""
     result = carry_out("liar", seed, 6 + seed, for_s="15")

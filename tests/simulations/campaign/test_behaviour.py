@@ -7,6 +7,9 @@ import pytest
 from shoal.protocol.swim.effects import Effect
 from shoal.simulations.behaviour import KINDS, BehaviourCase, cases, hash_run, read_kept
 from shoal.simulations.scenarios import SCENARIOS
+from tests.effort import long_cases
+
+EXPENSIVE = ("crowd", "flip_flop", "forger", "liar")
 
 
 def test_behaviour_has_a_number_for_each_kind_of_effect() -> None:
@@ -20,7 +23,7 @@ def test_behaviour_is_kept_of_each_scenario() -> None:
     assert read_kept().keys() == {case.row for case in cases(SCENARIOS.values(), [1])}
 
 
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", [*(name for name in SCENARIOS if name not in EXPENSIVE), *long_cases(*EXPENSIVE)])
 def test_behaviour_is_as_it_was(name: str) -> None:
     """`python -m simulations behaviour` compares 20 seeds of each in each profile; here it is one."""
     case = BehaviourCase(name, "local", encode=True, seed=1)

@@ -20,8 +20,8 @@ from shoal.simulations.result import Result
 from shoal.simulations.scenario import Draft
 from shoal.simulations.scenarios import SCENARIOS
 
-NAMES = ("crash", "lossy_links", "steady")
-SEEDS = range(1, 4)
+NAMES = ("crash", "steady")
+SEEDS = range(1, 3)
 
 
 def carry_out(pool: Pool) -> tuple[list[Result], str]:

@@ -11,6 +11,7 @@ import pytest
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
+from tests.effort import long_cases
 
 ROOT = Path(__file__).parents[3]
 
@@ -40,7 +41,7 @@ def test_determinism_same_seed_same_trace() -> None:
     assert trace(7) != trace(8)
 
 
-@pytest.mark.parametrize("hash_seed", ["1", "4242"])
+@pytest.mark.parametrize("hash_seed", ["1", *long_cases("4242")])
 def test_determinism_does_not_depend_on_the_hash_seed(hash_seed: str) -> None:
     """Runs are equal under different hash seeds: no order of a set decides anything."""
     code = "from tests.simulations.campaign.test_determinism import trace; print(trace(7))"

@@ -8,6 +8,7 @@ from shoal.simulations.faults.attack import Attack
 from shoal.simulations.run import Run
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
+from tests.effort import long_cases
 from tests.simulations.checkers.checker_harness import CheckerHarness
 from tests.simulations.checkers.trouble import TROUBLE
 
@@ -31,7 +32,7 @@ def test_checkers_each_have_a_name_and_a_law() -> None:
     assert all(checker.__doc__ and checker.name for checker in ALL_CHECKERS)
 
 
-@pytest.mark.parametrize("seed", range(1, 31))
+@pytest.mark.parametrize("seed", [*range(1, 8), *long_cases(*range(8, 31))])
 def test_checkers_accept_the_production_engine_in_trouble(seed: int) -> None:
     """Crashes, pauses, cuts, leaves, restarts, prunes, tags, jumps: eight within twenty seconds."""
     run = Run(TROUBLE.plan(seed, TROUBLE.size(seed)), TROUBLE)

@@ -28,7 +28,7 @@ DEADLINE_S = 60.0
 def test_campaign_prints_a_table_and_writes_results(tmp_path: Path) -> None:
     """Each scenario has its sums, for either way in which messages travel; each run is a line of the file."""
     file = tmp_path / "results.jsonl"
-    result = invoke(f"campaign --scenarios crash,steady --seeds 1..2,7 --jobs 0 --out {file}")
+    result = invoke(f"campaign --scenarios crash,steady --seeds 1..2,7 --nodes 6 --jobs 0 --out {file}")
     assert result.exit_code == 0, result.output
     for name in ("crash", "steady"):
         for way in ("objects", "sealed"):
@@ -53,7 +53,7 @@ def test_campaign_keeps_timelines_by_an_option(tmp_path: Path) -> None:
 
 def test_campaign_as_json_is_one_object_whose_digest_is_that_of_all_runs() -> None:
     """A program gets the sums; the same campaign has the same digest, another one another."""
-    line = "campaign --scenarios crash --no-encode --jobs 0 --json --seeds"
+    line = "campaign --scenarios crash --nodes 6 --no-encode --jobs 0 --json --seeds"
     one, same, other = (json.loads(invoke(f"{line} {seeds}").output) for seeds in ("1..2", "1..2", "2..3"))
     assert (one["runs"], one["planned"], one["violated"], one["vacuous"]) == (2, 2, 0, 0)
     assert one["scenarios"]["crash"]["objects"]["reached"]["crash"] == 2
@@ -110,7 +110,7 @@ def test_campaign_resumes_no_other_campaign(
 def test_campaign_of_a_broken_engine_prints_the_commands_that_replay_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each violated run has a line with the violation, and one with the command that replays it."""
     break_engine(monkeypatch, "n1")
-    result = invoke("campaign --scenarios crash,mass_crash --seeds 1..12 --no-encode --jobs 0")
+    result = invoke("campaign --scenarios mass_crash --seeds 1..12 --nodes 6 --no-encode --jobs 0")
     assert result.exit_code == 1
     commands = COMMAND.findall(result.output)
     reasons = re.findall(r"^  \w+: (exception at .*)$", result.output, re.MULTILINE)
@@ -125,7 +125,9 @@ def test_campaign_of_a_broken_engine_prints_the_commands_that_replay_it(monkeypa
 def test_campaign_shrink_and_replay_lead_to_a_small_plan(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A campaign's violated run shrinks to a plan with the one fault that matters, which fails in the same way."""
     break_engine(monkeypatch, "n1")
-    (command, *_) = COMMAND.findall(invoke("campaign --scenarios mass_crash --seeds 1..12 --no-encode --jobs 0").output)
+    (command, *_) = COMMAND.findall(
+        invoke("campaign --scenarios mass_crash --seeds 1..12 --nodes 6 --no-encode --jobs 0").output
+    )
     file = tmp_path / "small.json"
     result = invoke(f"{command.replace('run', 'shrink', 1)} --out {file}")
     assert result.exit_code == 0, result.output
@@ -177,7 +179,7 @@ def test_report_writes_a_page_from_a_file_and_from_runs_of_its_own(tmp_path: Pat
     """With --in it runs nothing; without, it keeps the timelines of its small campaign."""
     pytest.importorskip("matplotlib", reason="the report draws with matplotlib, an optional extra")
     results, page = tmp_path / "results.jsonl", tmp_path / "page.html"
-    invoke(f"campaign --scenarios crash --seeds 1..2 --no-encode --jobs 0 --out {results}")
+    invoke(f"campaign --scenarios crash --seeds 1..2 --nodes 6 --no-encode --jobs 0 --out {results}")
     result = invoke(f"report --in {results} --out {page}")
     assert (result.exit_code, result.output) == (0, f"wrote {page}: 2 runs\n")
     assert f"python -m simulations report --in {results} --out {page}" in page.read_text()

@@ -15,6 +15,7 @@ from shoal.simulations.experiments.lifeguard_experiment import (
     run_cell,
     thin_ladder,
 )
+from tests.effort import long_cases
 
 NODES = 16
 HARD = Cell(6, 8_192, 16)
@@ -70,12 +71,13 @@ def test_experiment_counts_alarms_about_the_healthy_apart() -> None:
     assert swim.bytes > 80 * swim.datagrams > 0
 
 
+@pytest.mark.long
 def test_experiment_is_the_same_each_time() -> None:
     """The same cell and seed have the same counts."""
     assert outcome("SWIM") == outcome.__wrapped__("SWIM")
 
 
-@pytest.mark.parametrize("configuration", ["SWIM", "Shoal"])
+@pytest.mark.parametrize("configuration", ["Shoal", *long_cases("SWIM")])
 def test_experiment_stalled_processes_accuse_nobody_healthy(configuration: str) -> None:
     """A process that was stopped as a whole accuses no healthy member, in every configuration."""
     assert outcome(configuration, "stalled").false_alarms == 0

@@ -45,10 +45,11 @@ def test_table_of_few_cells_has_a_wide_interval() -> None:
 def test_command_prints_a_table_and_json(monkeypatch: pytest.MonkeyPatch) -> None:
     """The command prints a table, or with `--json` one object."""
     monkeypatch.setattr(cli, "thin_ladder", lambda repetitions: [Cell(4, 2_048, 256, 0)])
+    monkeypatch.setattr(cli, "CONFIGURATIONS", cli.CONFIGURATIONS[:2])
     arguments = ["--nodes", "40", "--duration", "5", "--jobs", "1", "--alpha", "2"]
     table = CliRunner().invoke(cli.command, arguments)
     assert table.exit_code == 0, table.output
-    assert "LHA-Suspicion" in table.output
+    assert cli.CONFIGURATIONS[1].name in table.output
     answer = json.loads(CliRunner().invoke(cli.command, [*arguments, "--json"]).output)
     assert answer["rows"][0]["configuration"] == "SWIM"
     assert (answer["nodes"], answer["cells"]) == (40, 1)

@@ -13,6 +13,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.simulations.report import write_report
 from shoal.simulations.report.page import PER_RUN_MAX
 from shoal.simulations.result import Moment, Result, Violation
+from tests.effort import long_cases
 from tests.simulations.report.invented import invent_campaign, invent_long_partition, invent_result
 
 pytest.importorskip("matplotlib", reason="the plots are an extra: shoal[simulations]")
@@ -179,7 +180,7 @@ def test_page_is_the_same_for_the_same_results(tmp_path: Path, broken: str) -> N
     assert write(tmp_path, BROKEN) == broken
 
 
-@pytest.mark.parametrize("broken_every", [0, 1], ids=["whole", "all broken"])
+@pytest.mark.parametrize("broken_every", [1, *long_cases(0)], ids=["all broken", "whole"])
 def test_page_of_two_thousand_runs_is_bounded(tmp_path: Path, broken_every: int) -> None:
     """The page's size hardly depends on the number of runs; all broken, their commands are the larger part."""
     few = invent_campaign(120, broken_every=broken_every, nodes=12)
@@ -191,6 +192,7 @@ def test_page_of_two_thousand_runs_is_bounded(tmp_path: Path, broken_every: int)
     assert len(page.encode()) < MEGABYTE
 
 
+@pytest.mark.long
 def test_page_of_a_run_that_never_rests_is_bounded(tmp_path: Path) -> None:
     """A hundred thousand changes of all kinds at thirty nodes do not make the page large."""
     kinds = ("member-suspect", "member-alive", "member-failed", "member-update")
@@ -202,6 +204,7 @@ def test_page_of_a_run_that_never_rests_is_bounded(tmp_path: Path) -> None:
     assert page.count('<use href="#mark-failed"') > 100
 
 
+@pytest.mark.long
 def test_page_of_many_scenarios_is_bounded(tmp_path: Path) -> None:
     """More scenarios than are drawn, with more runs broken than are listed, still make a page one can open."""
     long = "x" * 10_000

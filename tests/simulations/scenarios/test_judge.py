@@ -18,6 +18,7 @@ from shoal.simulations.scenarios import SCENARIOS
 from shoal.simulations.scenarios.network.partition_heal import sides
 from shoal.simulations.scenarios.observations import faults_of
 from shoal.simulations.world import Node
+from tests.effort import long_cases
 from tests.protocol.security.sample import add_key
 from tests.simulations.scenarios.finished import (
     add_false_change,
@@ -293,19 +294,20 @@ def test_partition_heal_sees_a_list_that_is_never_shortened() -> None:
     assert "off its list" in verdict(run)
 
 
-@pytest.mark.parametrize("name", ["slow_member", "stalled_process"])
+@pytest.mark.parametrize("name", ["stalled_process", *long_cases("slow_member")])
 def test_judge_sees_an_engine_that_ignores_its_lateness(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The judge reports an engine that ignores its own lateness: on waking it accuses healthy members."""
     settings = {"final_probe": False, "corroborate": False}
 
-    def found() -> list[str]:
-        runs = (carry_out(name, seed, 8, settings=settings, typical_s=0.15, longest_s=0.3) for seed in range(1, 17))
-        return [text for text in map(verdict, runs) if text]
+    def judge(seed):
+        return verdict(carry_out(name, seed, 8, settings=settings, typical_s=0.15, longest_s=0.3))
 
-    assert found() == []
-    monkeypatch.setattr(StallDetector, "notice", lambda self, now: False)
-    monkeypatch.setattr(Node, "enqueue", lambda self, queue, arrival: None)
-    assert found()
+    with monkeypatch.context() as broken:
+        broken.setattr(StallDetector, "notice", lambda self, now: False)
+        broken.setattr(Node, "enqueue", lambda self, queue, arrival: None)
+        caught = next(filter(judge, range(1, 17)), None)
+    assert caught is not None
+    assert [judge(seed) for seed in range(1, caught + 1)] == [""] * caught
 
 
 def test_slow_member_sees_a_verdict_that_is_never_reached() -> None:

@@ -11,11 +11,12 @@ from shoal.simulations.campaign import Trial, run_trial
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.run import Run
 from shoal.simulations.scenarios import SCENARIOS
+from tests.effort import long_cases
 from tests.simulations.scenarios.finished import carry_out
 
 NODES_MAX = 12
 """Of a run here; a campaign has larger ones."""
-CAMPAIGN = [(False, 5), (True, 5_000_005)]
+CAMPAIGN = [(False, 5), *long_cases((True, 5_000_005))]
 """A small part of the campaign that each release is held to: sealed or not, and the seed."""
 
 

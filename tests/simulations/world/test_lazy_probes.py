@@ -35,6 +35,7 @@ def run(seed: int, *, lazy: bool) -> tuple[float, float, float, float, float]:
     return min(known_at.values()), fmean(known_at.values()), max(known_at.values()), probes, packets
 
 
+@pytest.mark.long
 def test_lazy_probes_find_out_the_same() -> None:
     """Over many seeds verdicts come as early, and as many probes and packets are sent, with lazy probes as without."""
     seeds = range(examples(20))

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.effort import long_cases
 from tests.simulations.world.sealed_cluster import sealed_world
 
 ROOT = Path(__file__).parents[3]
@@ -38,7 +39,7 @@ def test_sealed_determinism_same_seed_same_trace() -> None:
     assert trace(7) != trace(8)
 
 
-@pytest.mark.parametrize("hash_seed", ["1", "4242"])
+@pytest.mark.parametrize("hash_seed", ["1", *long_cases("4242")])
 def test_sealed_determinism_does_not_depend_on_the_hash_seed(hash_seed: str) -> None:
     """Sealed runs are equal under different hash seeds: no order of a set decides anything."""
     code = "from tests.simulations.world.test_sealed_determinism import trace; print(trace(7))"

@@ -309,7 +309,7 @@ plans = st.lists(st.tuples(some_claims, st.sampled_from([0.0, 0.3, 7.0, 40.0, 90
 
 
 @given(plans)
-@settings(max_examples=examples(40), deadline=None)
+@settings(max_examples=examples(12), deadline=None)
 def test_census_and_records_lead_to_the_same_events(plan: list[tuple[tuple[Claim, ...], float]]) -> None:
     """An engine with a shared view publishes the same changes as one that merged the records.
 
