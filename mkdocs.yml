@@ -1,6 +1,6 @@
-# The site of docs/ and of the pages beside it. `make docs` builds it into site/, where index.html opens from the disk.
+# The manual: docs/ plus the pages at the repository root. `make docs` builds it; open site/index.html in a browser.
 site_name: Shoal
-site_description: A cluster-membership node. Who is alive, who failed and who left, with no server in the middle.
+site_description: Cluster membership, failure detection and service discovery over gossip, in Python.
 docs_dir: docs
 site_dir: site
 use_directory_urls: false
@@ -9,23 +9,23 @@ hooks: [tests/pages/site.py]
 
 theme:
   name: material
-  font: false  # the system's fonts: a page asks no other host
+  font: false  # use system fonts, so that pages load nothing from other hosts
   logo: icon.svg
   favicon: icon.svg
   features: [navigation.sections, navigation.top, navigation.footer, content.code.copy, search.highlight]
   palette:
     - media: "(prefers-color-scheme)"
-      toggle: {icon: material/brightness-auto, name: Light}
+      toggle: {icon: material/brightness-auto, name: Switch to light mode}
     - media: "(prefers-color-scheme: light)"
       scheme: default
       primary: white
       accent: teal
-      toggle: {icon: material/weather-sunny, name: Dark}
+      toggle: {icon: material/weather-sunny, name: Switch to dark mode}
     - media: "(prefers-color-scheme: dark)"
       scheme: slate
       primary: black
       accent: teal
-      toggle: {icon: material/weather-night, name: As the system}
+      toggle: {icon: material/weather-night, name: Switch to system preference}
 
 plugins: [offline, search]
 
@@ -49,29 +49,29 @@ nav:
   - Concepts: concepts.md
   - Coming from Serf or Consul: coming-from.md
   - Operate:
-      - Machines: machines.md
-      - Keys, peers, licenses: keys.md
-      - Containers and packages: deploy.md
-      - Upgrade and back up: upgrade.md
-      - Services: services.md
+      - Running a cluster: machines.md
+      - Packages and containers: deploy.md
+      - Services and health checks: services.md
+      - Keys, peers and licenses: keys.md
+      - Tokens and HTTP access: tokens.md
       - Tuning: tuning.md
       - Limits and sizing: limits.md
-      - Tokens: tokens.md
       - Metrics and alerts: metrics.md
+      - Upgrades and backups: upgrade.md
       - Troubleshooting: troubleshooting.md
       - Security: security.md
   - Develop:
-      - In a program: embedding.md
-      - HTTP: http.md
-      - Simulate: simulations.md
+      - Embedding a node: embedding.md
+      - HTTP API: http.md
+      - Simulator: simulations.md
   - Reference:
       - Settings: settings.md
       - Commands: commands.md
-      - Changes: changelog.md
-  - Inside:
+      - Performance: performance.md
+      - Changelog: changelog.md
+  - Internals:
       - Architecture: architecture.md
       - Protocol: protocol.md
-      - Performance: performance.md
       - Design notes: design/README.md
-      - Extend: extending.md
+      - Extending Shoal: extending.md
       - Contributing: contributing.md

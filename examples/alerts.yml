@@ -1,5 +1,5 @@
-# Rules for Prometheus. Scrape /metrics of every node in one job; with several clusters in it, give their targets a
-# label `cluster`. `promtool test rules examples/alerts_test.yml` shows when each rule fires and when it does not.
+# Prometheus alerting rules. Scrape /metrics on every node in a single job. If that job covers several clusters, add a
+# `cluster` label to its targets. Test the rules with `promtool test rules examples/alerts_test.yml`.
 groups:
   - name: shoal
     rules:
@@ -83,7 +83,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the license expires in {{ $value | humanizeDuration }}"
-          runbook: "Install the next one with `shoal license apply FILE`; one node is enough."
+          runbook: "Run `shoal license apply FILE` with the renewed license on every node. Licenses are not gossiped."
       - alert: ShoalCertificateExpires
         expr: shoal_certificate_expires_seconds < 14 * 86400
         labels: {severity: warning}

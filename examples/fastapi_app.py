@@ -1,13 +1,13 @@
-"""A cache in several FastAPI processes: each holds the keys that it owns, and sends others to their owner.
+"""A cache sharded across FastAPI processes. Each stores the keys that it owns and redirects requests for the rest.
 
     pip install fastapi uvicorn
     shoal keys new cluster.key
     PORT=8001 uvicorn --app-dir examples fastapi_app:app --port 8001
     PORT=8002 SEEDS=127.0.0.1:7946 GOSSIP=127.0.0.1:0 uvicorn --app-dir examples fastapi_app:app --port 8002
-    curl -L -X PUT 127.0.0.1:8001/cache/colour?value=blue
-    curl -L 127.0.0.1:8002/cache/colour
+    curl -L -X PUT '127.0.0.1:8001/cache/color?value=blue'
+    curl -L 127.0.0.1:8002/cache/color
 
-Each process of a server runs a node; with several workers behind one port keep one cache a host, or none.
+Run one worker per port: a redirect cannot select among workers that share a port.
 """
 
 import os
@@ -27,7 +27,7 @@ data: dict[str, str] = {}
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-    """Run a node for as long as the app runs."""
+    """Run a node for the lifetime of the app."""
     config = shoal.Config.lan(
         name="cache",
         bind=os.environ.get("GOSSIP", "127.0.0.1:7946"),
@@ -51,7 +51,7 @@ async def members() -> dict[str, str]:
 
 @app.get("/cache/{key}", response_model=None)
 async def read(key: str) -> str | RedirectResponse:
-    """Return a value."""
+    """Return a cached value, or redirect to the key's owner."""
     owner = app.state.ring.owner(key)
     if not owner.is_local:
         return RedirectResponse(f"{owner.tags['url']}/cache/{quote(key, safe='')}", 307)
@@ -62,7 +62,7 @@ async def read(key: str) -> str | RedirectResponse:
 
 @app.put("/cache/{key}", response_model=None)
 async def write(key: str, value: str) -> RedirectResponse | None:
-    """Keep a value."""
+    """Store a value, or redirect to the key's owner."""
     owner = app.state.ring.owner(key)
     if not owner.is_local:
         return RedirectResponse(f"{owner.tags['url']}/cache/{quote(key, safe='')}?value={quote(value, safe='')}", 307)

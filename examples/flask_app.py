@@ -1,11 +1,12 @@
-"""A Flask app behind gunicorn, each of whose workers is a member.
+"""A Flask app under gunicorn, in which every worker is a cluster member.
 
     pip install flask gunicorn
     shoal keys new cluster.key
+    shoal agent --bind 127.0.0.1:7946 --key-file cluster.key   # the seed, in another terminal
     SEEDS=127.0.0.1:7946 gunicorn --workers 4 --bind 127.0.0.1:8001 --pythonpath examples flask_app:app
 
-The cluster starts when a worker imports this file, after the fork. With gunicorn's --preload it would start before, and
-the workers would be refused with that reason: start it in the hook `post_fork` then.
+Each worker starts its node when it imports this module, after the fork. With gunicorn's --preload the import happens
+before the fork, and the workers cannot use the node. In that case, start it in the `post_fork` hook instead.
 """
 
 import os
@@ -34,6 +35,6 @@ def members() -> dict[str, str]:
 
 @app.get("/slow")
 def slow() -> dict[str, str]:
-    """Sleep ten seconds: nobody suspects this worker meanwhile, as its node has a separate thread."""
+    """Sleep for ten seconds. Sleeping releases the GIL, so the node's thread keeps responding to probes."""
     time.sleep(10)
     return members()

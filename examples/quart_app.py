@@ -1,7 +1,10 @@
-"""A Quart app that knows its cluster.
+"""A Quart app that joins a cluster and lists its members.
 
-shoal keys new cluster.key
-SEEDS=127.0.0.1:7946 hypercorn --bind 127.0.0.1:8001 examples/quart_app:app
+    shoal keys new cluster.key
+    shoal agent --bind 127.0.0.1:7946 --key-file cluster.key   # the seed, in another terminal
+    SEEDS=127.0.0.1:7946 hypercorn --bind 127.0.0.1:8001 examples/quart_app:app
+
+Without SEEDS, the app runs as a cluster of one.
 """
 
 import os
@@ -17,7 +20,7 @@ app = Quart(__name__)
 
 @app.while_serving
 async def run_node() -> AsyncIterator[None]:
-    """Run a node for as long as the app runs."""
+    """Run a node for the lifetime of the app."""
     seeds = os.environ.get("SEEDS", "").split()
     config = shoal.Config.lan(name="quart", bind="127.0.0.1:0", join=seeds, key_file="cluster.key")
     async with aio.Cluster(config, is_temporary=True) as cluster:

@@ -1,11 +1,11 @@
-"""Workers that share jobs without a queue: each job is done by the worker that owns it.
+"""Workers that divide jobs among themselves without a queue, by hashing each job to a live member.
 
     shoal keys new cluster.key
-    python examples/worker_pool.py 7946                  # in one terminal
-    python examples/worker_pool.py 7947 127.0.0.1:7946   # in others
+    python examples/worker_pool.py 7946                  # the first worker
+    python examples/worker_pool.py 7947 127.0.0.1:7946   # each further worker, on its own port
 
-Stop one with Ctrl-C or kill -9, and the others take over its jobs. While workers come and go, two of them can do one
-job: work that must not be done twice needs a store that compares `ring.fence(job)`.
+Stop a worker with Ctrl-C or kill -9, and the others take over its jobs. While membership is changing, two workers can
+both own a job, so jobs must be safe to run twice.
 """
 
 import sys
@@ -20,7 +20,7 @@ JOBS = [f"job {number}" for number in range(12)]
 
 
 def main(port: str, *seeds: str) -> None:
-    """Do the jobs that are this worker's, for ever."""
+    """Print the jobs that this worker owns, once a second."""
     config = shoal.Config.local(
         name="worker", bind=f"127.0.0.1:{port}", join=list(seeds), key_file="cluster.key", tags={"role": "worker"}
     )
