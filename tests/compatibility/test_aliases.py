@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+from functools import partial
 
 import pytest
 import trio
@@ -163,3 +164,16 @@ async def test_rumor_queue_is_the_broadcast_queue(tmp_path):
         samples = {metric.name: metric.samples for metric in measure(node)}
         assert samples["shoal_rumor_queue"] == samples["shoal_broadcast_queue"]
         assert samples["shoal_rumor_queue"][0].value > 0
+
+
+@pytest.mark.parametrize("reads_hello", [True, False], ids=["closed", "reset"])
+async def test_peer_that_hangs_up_may_be_an_older_version(tmp_path, nursery, reads_hello):
+    """That is all a node with the wire protocol of 7877478 does with our hello."""
+
+    async def hang_up(stream):
+        await stream.receive_some(None if reads_hello else 1)
+
+    [listener] = await nursery.start(partial(trio.serve_tcp, hang_up, 0, host="127.0.0.1"))
+    async with open_node(local(tmp_path, "a")) as node:
+        [attempt] = await node.join([f"127.0.0.1:{listener.socket.getsockname()[1]}"])
+    assert "older version" in attempt.reason

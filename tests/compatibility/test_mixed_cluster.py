@@ -53,8 +53,9 @@ def test_mixed_cluster_shares_state_and_upgrades(released, tmp_path, is_seed_rel
         names, seed = [agent.name for agent in cluster.agents], cluster.seed
         for agent in cluster.agents:
             assert agent.shoal("tags", "--set", f"owner={agent.name}").returncode == 0
-            service = {"Name": "web", "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}}
+            service = {"Name": "web", "Port": 80, "Check": {"TTL": "1h"}}
             assert consul(agent).exchange("PUT", "/v1/agent/service/register", {}, service).status == 200
+            assert consul(agent).exchange("PUT", "/v1/agent/check/pass/service:web").status == 200
         first_key = shared_state(seed)["key"]
         assert seed.shoal("peers", "revoke", STRANGER).returncode == 0
         assert seed.ask("POST", "/v1/cluster/keys/rotate").status == 200

@@ -58,6 +58,12 @@ def python(folder, *arguments, cwd=None):
     return done.stdout
 
 
+def copy_source(folder):
+    """Copy the checkout, so that a build leaves nothing in it."""
+    ignored = shutil.ignore_patterns(".*", "build", "*.egg-info", "tests", "__pycache__")
+    return shutil.copytree(ROOT, folder / "source", symlinks=True, ignore=ignored)
+
+
 def check_installation(folder):
     """Run a program and a command line that were written for 7877478."""
     assert python(folder, "-c", PROGRAM, folder / "data") == "[('n1', 'alive')]\n"
@@ -106,6 +112,15 @@ def test_other_programs_import_nothing_of_shoal(packages, tmp_path):
 @pytest.mark.long
 def test_old_program_runs_with_the_wheel(tmp_path):
     """The built wheel installs the hook, and no package other than `shoal`."""
-    ignored = shutil.ignore_patterns(".*", "build", "*.egg-info", "tests", "__pycache__")
-    install(shutil.copytree(ROOT, tmp_path / "source", symlinks=True, ignore=ignored), tmp_path)
+    install(copy_source(tmp_path), tmp_path)
+    check_installation(tmp_path)
+
+
+@pytest.mark.long
+def test_old_program_runs_with_an_editable_install(packages, tmp_path):
+    """`make setup` installs this way, and its environment is used from other directories."""
+    (packages / "shoal").unlink()
+    (packages / "old-packages.pth").unlink()
+    options = ("--no-deps", "--no-build-isolation", "--no-index", "--ignore-installed")
+    python(tmp_path, "-m", "pip", "install", *options, "--editable", copy_source(tmp_path))
     check_installation(tmp_path)
