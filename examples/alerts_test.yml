@@ -2,8 +2,8 @@
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:
-  - name: one of three nodes is killed
-    interval: 15s
+  # One of three nodes is killed
+  - interval: 15s
     input_series:
       - {series: 'shoal_members{job="shoal", instance="a", status="alive"}', values: '3x4 2x40'}
       - {series: 'shoal_members{job="shoal", instance="b", status="alive"}', values: '3x4 2x40'}
@@ -29,8 +29,8 @@ tests:
       - {eval_time: 10m, alertname: ShoalPartition, exp_alerts: []}
       - {eval_time: 10m, alertname: ShoalViewsDiffer, exp_alerts: []}
 
-  - name: four nodes are parted in two halves, which Prometheus both reaches
-    interval: 15s
+  # Four nodes are parted in two halves, which Prometheus both reaches
+  - interval: 15s
     input_series:
       - {series: 'shoal_members{job="shoal", cluster="east", instance="a", status="alive"}', values: '4x4 2x40'}
       - {series: 'shoal_members{job="shoal", cluster="east", instance="b", status="alive"}', values: '4x4 2x40'}
@@ -53,8 +53,8 @@ tests:
                 a route between them; UDP and TCP on the gossip port must pass both ways. The sides join again without
                 help.
 
-  - name: three nodes are upgraded one after the other, each away for half a minute
-    interval: 15s
+  # Three nodes are upgraded one after the other, each away for half a minute
+  - interval: 15s
     input_series:
       - {series: 'shoal_members{job="shoal", instance="a", status="alive"}', values: '3x3 _ _ 3x3 2x1 3x3 2x1 3x20'}
       - {series: 'shoal_members{job="shoal", instance="b", status="alive"}', values: '3x3 2x1 3x3 _ _ 3x3 2x1 3x20'}
