@@ -134,7 +134,7 @@ class Tracer:
         if self._lines < LINES_MAX:
             self._write(f"{self._world.now:11.4f} {node:<6}{text}")
         elif self._lines == LINES_MAX:
-            self._write(f"# {LINES_MAX} lines are the most: the rest is not written down")
+            self._write(f"# trace truncated at {LINES_MAX} lines")
 
     # --- what came in ---------------------------------------------------------------------------
 

@@ -26,8 +26,8 @@ def draw_laws() -> str:
     """Return the table of the invariants that the simulator checks in every run."""
     checkers: list[type[Checker]] = [*ALL_CHECKERS, FalsePositives]
     laws = [(checker.name, (checker.__doc__ or "").partition("\n")[0]) for checker in checkers]
-    laws.append(("convergence", "all views are equal within the bound, once the faults are undone"))
-    return "".join(["| law | what must hold |\n|---|---|\n", *(f"| {name} | {law} |\n" for name, law in laws)])
+    laws.append(("convergence", "After the last fault ends, all running members agree before a deadline."))
+    return "".join(["| Name | Invariant |\n|---|---|\n", *(f"| {name} | {law} |\n" for name, law in laws)])
 
 
 DRAWINGS: dict[str, Callable[[], str]] = {"reactions": draw_reactions, "laws": draw_laws}

@@ -63,7 +63,7 @@ class Campaign:
             if not result.violations:
                 last = result, trial
         if last is not None and run_trial(last[1]).digest != last[0].digest:
-            raise InvalidRequest(f"the results there are of other code: {last[0].command!r} has another digest now")
+            raise InvalidRequest(f"the results are from different code: {last[0].command!r} now has another digest")
         return count
 
     def carry_out(self, pool: Pool, tally: Tally, out: BinaryIO | None = None, done: int = 0) -> Iterator[Result]:

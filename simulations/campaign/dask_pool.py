@@ -91,7 +91,7 @@ def _connect(distributed: Any, address: str) -> Any:
         InvalidRequest: it cannot be.
     """
     if ADDRESS.fullmatch(address) is None:  # a client made with it would hang as it is thrown away
-        raise InvalidRequest(f"{address!r} is no address of a scheduler, as tcp://10.0.0.1:8786 is")
+        raise InvalidRequest(f"{address!r} is not a scheduler address such as tcp://10.0.0.1:8786")
     try:
         return distributed.Client(address, timeout=CONNECT_S, set_as_default=False)
     except (OSError, TimeoutError, OverflowError):

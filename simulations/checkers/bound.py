@@ -32,7 +32,7 @@ Measure = tuple[str, int, int]
 
 
 class Bounds(Checker):
-    """Every list, queue, log and cache of a node is within the bound that its constant names."""
+    """Every list, queue, log and cache stays within its limit."""
 
     name = "bounds"
 

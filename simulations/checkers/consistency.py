@@ -18,7 +18,7 @@ MARKS_MAX = 20_000
 
 
 class PartsAgree(Checker):
-    """View hash, live list, names, ring, timers and broadcasts of an engine agree with its members' states."""
+    """An engine's view hash, indexes, probe ring, timers and broadcasts are consistent with its member list."""
 
     name = "parts-agree"
 

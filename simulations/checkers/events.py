@@ -27,7 +27,7 @@ FOLLOWS: dict[ChangeKind, tuple[tuple[Status | None, ...], tuple[Status, ...]]] 
 
 
 class PublishedChanges(Checker):
-    """Each change of a member is published in the step that made it, with the state that the list then holds."""
+    """Every change to a member emits an event in the same step, and the event matches the member list."""
 
     name = "published-changes"
 

@@ -14,7 +14,7 @@ KEYS_MAX = 200_000
 
 
 class FactsGenuine(Checker):
-    """Each fact that a node merges was signed by its owner's own engine, in these very bytes."""
+    """Every fact that a node merges is byte for byte what its owner signed."""
 
     name = "facts-said"
 
@@ -37,7 +37,7 @@ class FactsGenuine(Checker):
 
 
 class FactsGrow(Checker):
-    """A fact that a node merges is newer than its last of that key and than the watermark, and is what it holds."""
+    """A node merges a fact only if it is newer than the stored version and the watermark, and keeps the newest."""
 
     name = "facts-grow"
 

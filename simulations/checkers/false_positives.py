@@ -36,7 +36,7 @@ class FalsePositivePolicy(Enum):
 
 
 class FalsePositives(Checker):
-    """A member that runs is not declared failed, by as many observers as the scenario promises."""
+    """No running member is declared failed, apart from the exceptions that the scenario allows."""
 
     name = "spared"
 

@@ -12,7 +12,7 @@ Key = tuple[int, int]
 
 
 class Seats(Checker):
-    """Beyond its seats a list takes no newcomer but a few rivals of a race, and members that a healed cut parted.
+    """A list exceeds the licensed seats only by a few concurrent joins, or when a partition heals.
 
     A member that is in the node's contacts returns, and is no newcomer.
     """

@@ -11,7 +11,7 @@ from shoal.simulations.world.stream import claims_of
 
 
 class OwnIncarnation(Checker):
-    """Each record that a node signs has a higher incarnation than its last, in this life or an earlier one."""
+    """Every record that a node signs has a higher incarnation than the previous one, even across restarts."""
 
     name = "own-incarnation"
 
@@ -32,7 +32,7 @@ class OwnIncarnation(Checker):
 
 
 class OwnStatus(Checker):
-    """A running node never holds itself suspect or failed, and holds itself left exactly when it has left."""
+    """A running node never lists itself as suspect or failed, and lists itself as left only when it has left."""
 
     name = "own-status"
 
@@ -56,7 +56,7 @@ class OwnStatus(Checker):
 
 
 class PersistedFirst(Checker):
-    """Reserve, leave, return and revocations are on disk before any message has them."""
+    """The engine asks to store an incarnation reserve, leave, rejoin or revocation before it asks to send it."""
 
     name = "persisted-first"
 

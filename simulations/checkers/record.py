@@ -10,7 +10,7 @@ from shoal.simulations.world.object_transport import ObjectTransport
 
 
 class OneRecord(Checker):
-    """All observers that hold a member at one incarnation hold the same record."""
+    """All nodes that list a member at the same incarnation store the same record for it."""
 
     name = "one-record"
 
@@ -45,7 +45,7 @@ class OneRecord(Checker):
 
 
 class Genuine(Checker):
-    """Each record held was made by its subject's own engine, and each statement held is signed by its author."""
+    """Every stored record was created by the member it describes, and every statement is signed by its author."""
 
     name = "genuine"
 

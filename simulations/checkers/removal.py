@@ -13,7 +13,7 @@ ROUNDING_S = 1e-6
 
 
 class RemovedWithCause(Checker):
-    """A member is taken off a list only if it was revoked, pruned, or gone for its time, or longest of too many."""
+    """A member is removed only if it was revoked, pruned or reaped, or is the oldest of too many departed members."""
 
     name = "removed-with-cause"
 

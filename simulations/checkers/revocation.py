@@ -41,7 +41,7 @@ class RevocationChecker(Checker):
 
 
 class RevokedStayOff(RevocationChecker):
-    """A revoked id is not on the list of a node that merged the revocation, until it merged a reinstatement."""
+    """A node that has merged a revocation does not list that member until it merges a reinstatement."""
 
     name = "out-stays-out"
 
@@ -73,7 +73,7 @@ class RevokedStayOff(RevocationChecker):
 
 
 class RevocationsGrow(RevocationChecker):
-    """Each revocation that a node merges is newer than its last of that id, and the last is what it holds."""
+    """A node merges a revocation only if it is newer than the last one for that member, and keeps the newest."""
 
     name = "words-grow"
 

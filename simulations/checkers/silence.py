@@ -18,7 +18,7 @@ RETRIES_MIN = 3
 
 
 class SilentAfterLeave(Checker):
-    """A node that left, or was revoked, neither probes nor gossips, accuses nor syncs until it joins again."""
+    """A node that has left or been revoked does not probe, gossip, accuse or sync until it rejoins."""
 
     name = "silent-after-leave"
 
@@ -74,7 +74,7 @@ class SilentAfterLeave(Checker):
 
 
 class QuietAboutTheDead(Checker):
-    """A dead process's address gets, once gossip to the failed is over, only the decaying retries."""
+    """Once gossip to a failed member has stopped, its address gets only reconnection attempts, with backoff."""
 
     name = "quiet-about-the-dead"
 

@@ -18,7 +18,7 @@ LEGAL: dict[Status, tuple[Status, ...]] = {
 
 
 class IncarnationGrows(Checker):
-    """An observer never goes back to a smaller incarnation of a member on its list."""
+    """The incarnation that a node stores for a member never decreases."""
 
     name = "incarnation-grows"
 
@@ -30,7 +30,7 @@ class IncarnationGrows(Checker):
 
 
 class NoResurrection(Checker):
-    """A member that failed, left or was reaped is alive or suspect again only at a higher incarnation."""
+    """A member that failed, left or was reaped becomes alive or suspect only at a higher incarnation."""
 
     name = "no-resurrection"
 
@@ -58,7 +58,7 @@ class NoResurrection(Checker):
 
 
 class LegalStates(Checker):
-    """At one incarnation alive is followed by suspect, suspect by failed, each by left, and by nothing else."""
+    """Within one incarnation, a status only moves from alive to suspect to failed, or from any of them to left."""
 
     name = "legal-states"
 

@@ -37,7 +37,7 @@ class OpenSuspicion:
 
 
 class VerdictInTime(Checker):
-    """No member fails before its shortest suspicion is over, and no dead one is suspect beyond the longest.
+    """No member is declared failed before the minimum suspicion timeout; no dead one is suspect past the maximum.
 
     For a process that has ended 0.55 alpha probe intervals are enough. The formulas are written out here again, so that
     a slip in the engine's shows.
@@ -152,7 +152,7 @@ class VerdictInTime(Checker):
 
 
 class StalledJudge(Checker):
-    """A node that was stopped accuses no member that ran and was reachable, and none that it just asked about."""
+    """A node that resumes after a pause accuses no member that was reachable, or that it has only just probed."""
 
     name = "stalled-judge"
 

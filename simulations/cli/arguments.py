@@ -29,7 +29,7 @@ def find_scenario(name: str) -> Scenario:
     """
     scenario = SCENARIOS.get(name)
     if scenario is None:
-        raise InvalidRequest(f"{unknown_sentence('scenario', name, SCENARIOS)} (`list` shows all)")
+        raise InvalidRequest(f"{unknown_sentence('scenario', name, SCENARIOS)} (see `list`)")
     return scenario
 
 
@@ -54,7 +54,7 @@ def parse_seeds(text: str) -> Sequence[int]:
     parts = [_parse_range(part) for part in text.split(",")]
     count = sum(map(len, parts))
     if count > SEEDS_MAX:
-        raise InvalidRequest(f"{count} seeds, at most {SEEDS_MAX}")
+        raise InvalidRequest(f"{count} seeds are too many; the limit is {SEEDS_MAX}")
     return tuple(dict.fromkeys(seed for part in parts for seed in part))
 
 
@@ -64,11 +64,11 @@ def _parse_range(text: str) -> range:
         begin = int(first)
         end = int(last) if dots else begin
     except ValueError:
-        raise InvalidRequest(f"seeds are A..B, as 1..100 is, or one number, not {text!r}") from None
+        raise InvalidRequest(f"seeds must be a number or a range such as 1..100, not {text!r}") from None
     if end < begin:
-        raise InvalidRequest(f"seeds are A..B with A at most B, not {text!r}")
+        raise InvalidRequest(f"seeds must be a range A..B with A at most B, not {text!r}")
     if begin < 0:
-        raise InvalidRequest(f"seeds are 0 or more, not {begin}")
+        raise InvalidRequest(f"seeds must be 0 or more, not {begin}")
     return range(begin, end + 1)
 
 
@@ -110,7 +110,7 @@ def check_nodes(count: int) -> None:
         InvalidRequest: fewer than 1, or more than one process bears.
     """
     if not 1 <= count <= NODES_MAX:
-        raise InvalidRequest(f"{count} nodes: a run has 1 to {NODES_MAX}")
+        raise InvalidRequest(f"a run must have 1 to {NODES_MAX} nodes, not {count}")
 
 
 def check_duration(duration: float) -> None:
@@ -120,7 +120,7 @@ def check_duration(duration: float) -> None:
         InvalidRequest: it is none.
     """
     if not isfinite(duration) or duration < 0:
-        raise InvalidRequest(f"a duration of {duration:g} s: give 0 or more virtual seconds")
+        raise InvalidRequest(f"the duration must be 0 or more virtual seconds, not {duration:g}")
 
 
 def read_plan(file: Path, scenario: Scenario) -> Plan:
@@ -135,13 +135,13 @@ def read_plan(file: Path, scenario: Scenario) -> Plan:
     except OSError as error:
         raise InvalidRequest(f"{file} cannot be read: {error.strerror}") from None
     if len(text) > PLAN_SIZE_MAX:
-        raise InvalidRequest(f"{file} has more than {PLAN_SIZE_MAX} bytes: it is no plan")
+        raise InvalidRequest(f"{file} is not a plan: it has more than {PLAN_SIZE_MAX} bytes")
     try:
         plan = decode_plan(text)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise InvalidRequest(f"{file} is no plan: {error}") from None
+        raise InvalidRequest(f"{file} is not a plan: {error}") from None
     if plan.scenario != scenario.name:
-        raise InvalidRequest(f"{file} is a plan of {plan.scenario}, not of {scenario.name}")
+        raise InvalidRequest(f"{file} is a plan for {plan.scenario}, not for {scenario.name}")
     check_nodes(plan.nodes)
     for number in (plan.lasts_s, *(planned.at for planned in plan.faults)):
         check_duration(number)
@@ -160,5 +160,7 @@ def write_file(file: Path, content: bytes) -> None:
         raise InvalidRequest(f"{file} cannot be written: {error.strerror}") from None
 
 
-encode_option = click.option("--encode", is_flag=True, help="Seal every message and open it again, as a node does.")
-scenarios_option = click.option("--scenarios", "names", metavar="A,B", default="", help="These only.")
+encode_option = click.option("--encode", is_flag=True, help="Serialize and encrypt messages as a real node does.")
+scenarios_option = click.option(
+    "--scenarios", "names", metavar="A,B", default="", help="Scenarios to include (default: all)."
+)

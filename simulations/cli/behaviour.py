@@ -8,26 +8,28 @@ from shoal.simulations.cli.arguments import choose_scenarios, parse_seeds, scena
 from shoal.simulations.cli.root import EXIT_VIOLATED
 
 
-@click.command("behaviour", short_help="Compare what engines do with what is kept of it.")
+@click.command("behaviour", short_help="Check that the engine's behavior is unchanged.")
 @scenarios_option
-@click.option("--seeds", "seeds_text", metavar="A..B", default="1..20", show_default=True, help="Both ends included.")
-@click.option("--write", is_flag=True, help="Keep what they do now, with all seeds.")
+@click.option(
+    "--seeds", "seeds_text", metavar="A..B", default="1..20", show_default=True, help="Seed range, inclusive."
+)
+@click.option("--write", is_flag=True, help="Save the current hashes, for all seeds.")
 @click.pass_context
 def command(ctx: click.Context, names: str, seeds_text: str, write: bool) -> None:
-    """Compare runs with the numbers in simulations/behaviour.json; the exit code is 1 if any differs.
+    """Compare the engine's behavior with the hashes in simulations/behaviour.json. Exits with 1 if any differs.
 
-    Each scenario runs in each profile, with messages as objects and sealed. A change of names, files or sentences
-    leaves all numbers equal. One that is to change what nodes do writes them anew, in a commit that says why. A new
-    scenario writes its own: --scenarios NAME --write.
+    Runs each scenario in each profile, with and without encoding. Renaming code or rewording messages does not change
+    the hashes. After an intended change in behavior, update them with --write and give the reason in the commit
+    message. For a new scenario, use --scenarios NAME --write.
     """
     seeds = parse_seeds(seeds_text)
     if not set(seeds) <= set(SEEDS):
-        raise InvalidRequest(f"numbers are kept of the seeds {SEEDS[0]}..{SEEDS[-1]}")
+        raise InvalidRequest(f"hashes are saved only for seeds {SEEDS[0]}..{SEEDS[-1]}")
     scenarios = choose_scenarios(names)
     if write:
         rows = hash_all(cases(scenarios, SEEDS))
         write_kept((read_kept() if names else {}) | rows)
-        click.echo(f"kept the numbers of {sum(map(len, rows.values())):,} runs")
+        click.echo(f"saved the hashes of {sum(map(len, rows.values())):,} runs")
         return
     kept, rows = read_kept(), hash_all(cases(scenarios, seeds))
     changed = {

@@ -25,25 +25,28 @@ WAYS = ("objects", "sealed")
 """How messages travel, as tables and summaries have it."""
 
 
-@click.command("campaign", short_help="Run scenarios with many seeds, on all cores or machines.")
+@click.command("campaign", short_help="Run scenarios over many seeds in parallel.")
 @scenarios_option
-@click.option("--seeds", "seeds_text", metavar="A..B[,C..D]", required=True, help="Both ends included.")
-@click.option("--nodes", type=int, metavar="N", help="Nodes of every run; drawn from the seeds if left.")
-@click.option("--jobs", type=click.IntRange(0, JOBS_MAX), metavar="J", help="Processes; all cores if left, 0 for none.")
+@click.option("--seeds", "seeds_text", metavar="A..B[,C..D]", required=True, help="Seed range, inclusive.")
+@click.option("--nodes", type=int, metavar="N", help="Cluster size (default: chosen by each seed).")
 @click.option(
-    "--scheduler", metavar="ADDRESS", default="", help="A Dask scheduler, tcp://host:port, whose workers run."
+    "--jobs",
+    type=click.IntRange(0, JOBS_MAX),
+    metavar="J",
+    help="Worker processes (default: one per core); 0 runs in this process.",
 )
+@click.option("--scheduler", metavar="ADDRESS", default="", help="Run on the Dask cluster at tcp://HOST:PORT.")
 @click.option(
-    "--out", "out_file", metavar="FILE", type=click.Path(path_type=Path), help="Results, a line of JSON each."
+    "--out", "out_file", metavar="FILE", type=click.Path(path_type=Path), help="Write the results as JSON lines."
 )
-@click.option("--resume", is_flag=True, help="Go on behind the results that --out FILE holds already.")
-@click.option("--timelines", is_flag=True, help="Write the timelines of runs without violations too.")
+@click.option("--resume", is_flag=True, help="Continue from the results already in the --out file.")
+@click.option("--timelines", is_flag=True, help="Also save the timelines of runs that pass.")
 @click.option(
     "--encode/--no-encode",
     default=None,
-    help="Seal every message, as a node does, or none; if left, each run is made both ways.",
+    help="Serialize and encrypt messages, or pass them as objects (default: run both ways).",
 )
-@click.option("--json", "as_json", is_flag=True, help="Print the results as one object.")
+@click.option("--json", "as_json", is_flag=True, help="Print the results as JSON.")
 @click.pass_context
 def command(
     ctx: click.Context,
@@ -58,11 +61,10 @@ def command(
     encode: bool | None,
     as_json: bool,
 ) -> None:
-    """Run each scenario with each seed; the exit code is 1 if anything was violated, or a run was vacuous.
+    """Run each scenario with each seed. Exits with 1 if an invariant is violated or a run is vacuous.
 
-    A run is vacuous when what its scenario is there for did not happen in it. Each is made twice: with messages as
-    objects, and with every message sealed. Sizes are drawn from the seeds. Results do not depend on how many processes
-    or machines there are. Ctrl-C ends it with what was done so far; the same command with --resume goes on from there.
+    A run is vacuous if the events that its scenario is meant to test never happened. Results do not depend on the
+    number of processes or machines. Ctrl-C prints the results so far; repeat the command with --resume to continue.
 
     \b
     Examples:
@@ -71,9 +73,9 @@ def command(
       python -m simulations campaign --seeds 1..9 --scheduler tcp://10.0.0.1:8786
     """
     if scheduler and jobs is not None:
-        raise InvalidRequest("--jobs is for this machine: with --scheduler the cluster has its own number of workers")
+        raise InvalidRequest("--jobs cannot be combined with --scheduler: the Dask cluster sets the number of workers")
     if resume and out_file is None:
-        raise InvalidRequest("--resume goes on behind the results in a file: name it with --out")
+        raise InvalidRequest("--resume needs --out to name the results file")
     if nodes is not None:
         check_nodes(nodes)
     campaign = Campaign(choose_scenarios(names), parse_seeds(seeds_text), encode, timelines, nodes)
@@ -159,8 +161,8 @@ def _print(campaign: Campaign, tally: Tally, interrupted: bool) -> None:
         "runs",
         "violated",
         "vacuous",
-        "first found",
-        "all found",
+        "first detected",
+        "all detected",
         "virtual",
         "wall",
     )
@@ -192,9 +194,9 @@ def _print(campaign: Campaign, tally: Tally, interrupted: bool) -> None:
             print_text(f"  {result.scenario}: never reached {', '.join(unreached)}")
             click.echo(f"    {result.command}")
     if interrupted:
-        click.echo("interrupted: the table is what was done so far")
+        click.echo("interrupted: the table shows the runs that finished")
     elif not tally.violated and not tally.vacuous:
-        click.secho("all that must hold held", fg="green")
+        click.secho("no violations", fg="green")
 
 
 def _median(seconds: list[float]) -> str:
@@ -202,7 +204,7 @@ def _median(seconds: list[float]) -> str:
 
 
 def _first(count: int, shown: int) -> str:
-    return f", of which the first {shown}" if count > shown else ""
+    return f", showing the first {shown}" if count > shown else ""
 
 
 def _summary(campaign: Campaign, seeds: str, tally: Tally, interrupted: bool) -> dict[str, object]:

@@ -8,10 +8,10 @@ from shoal.node.cli.output import print_text
 from shoal.simulations.cli.printing import print_object
 
 
-@click.command("list", short_help="List the scenarios, what they promise, and their options.")
-@click.option("--json", "as_json", is_flag=True, help="Print one object.")
+@click.command("list", short_help="List the scenarios, their checks and their options.")
+@click.option("--json", "as_json", is_flag=True, help="Print the list as JSON.")
 def command(as_json: bool) -> None:
-    """List the scenarios: what happens, what must hold, and what `run --set` takes.
+    """List each scenario with its faults, its checks and the options that `run --set` accepts.
 
     \b
     Example:
@@ -39,9 +39,9 @@ def command(as_json: bool) -> None:
     click.secho("Simulated (run, campaign, shrink):", bold=True)
     for scenario in simulated:
         _print(scenario)
-    click.secho("\nOver real processes (real):", bold=True)
+    click.secho("\nReal processes (real):", bold=True)
     for other in real:
-        needs = f" (needs a separate {other['needs']}, and so root)" if other["needs"] else ""
+        needs = f" (needs root to create a separate {other['needs']})" if other["needs"] else ""
         print_text(f"  {click.style(other['name'], bold=True)}: {other['summary']}{needs}")
 
 

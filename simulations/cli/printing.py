@@ -45,7 +45,7 @@ def print_result(result: Result) -> None:
 def print_violations(result: Result) -> None:
     """Print what was violated, or that all held."""
     if not result.violations:
-        click.secho("all that must hold held", fg="green")
+        click.secho("no violations", fg="green")
         return
     count = len(result.violations)
     click.secho(f"{count} violation{'' if count == 1 else 's'}:", fg="red")

@@ -6,17 +6,17 @@ from shoal.node.cli.output import print_text
 from shoal.simulations.cli.root import EXIT_USAGE
 
 
-@click.command("real", short_help="Run a scenario over real processes.")
+@click.command("real", short_help="Run a scenario against real agent processes.")
 @click.argument("name", required=False)
-@click.option("--nodes", type=int, metavar="N", help="Agents to start; the scenario's own number if left.")
-@click.option("--seed", type=int, default=1, show_default=True, help="Decides who is hit.")
-@click.option("--duration", type=float, metavar="S", help="Seconds that the fault lasts.")
-@click.option("--json", "as_json", is_flag=True, help="Print what came of it as one object.")
+@click.option("--nodes", type=int, metavar="N", help="Number of agents (default: set by the scenario).")
+@click.option("--seed", type=int, default=1, show_default=True, help="Selects the nodes that the fault affects.")
+@click.option("--duration", type=float, metavar="S", help="Duration of the fault, in seconds.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 @click.pass_context
 def command(
     ctx: click.Context, name: str | None, nodes: int | None, seed: int, duration: float | None, as_json: bool
 ) -> None:
-    """Start `shoal agent` processes, do to them what the scenario NAME has, and check them by HTTP.
+    """Start `shoal agent` processes, apply the faults of scenario NAME, and check the agents over HTTP.
 
     \b
     Example:
@@ -25,7 +25,7 @@ def command(
     from shoal.simulations.processes import REAL_SCENARIOS, run_real
 
     if name is None:
-        click.echo("which one? There are:", err=True)
+        click.echo("Name one of these scenarios:", err=True)
         for scenario in REAL_SCENARIOS.values():
             print_text(f"  {scenario.name}: {scenario.summary}", err=True)
         ctx.exit(EXIT_USAGE)

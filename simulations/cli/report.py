@@ -20,15 +20,17 @@ from shoal.simulations.scenario import Scenario
 SEEDS = "1..5"
 
 
-@click.command("report", short_help="Write a page with plots of many runs.")
-@click.option("--in", "in_file", metavar="FILE", type=click.Path(path_type=Path), help="What `campaign --out` wrote.")
+@click.command("report", short_help="Write an HTML report with plots.")
+@click.option("--in", "in_file", metavar="FILE", type=click.Path(path_type=Path), help="Results from `campaign --out`.")
 @click.option("--out", "out_file", metavar="FILE", type=click.Path(path_type=Path), default="report.html",
-              show_default=True, help="The page.")  # fmt: skip
+              show_default=True, help="The HTML file to write.")  # fmt: skip
 @scenarios_option
-@click.option("--seeds", "seeds_text", metavar="A..B", help=f"Without --in: of a new small campaign; {SEEDS} if left.")
-@click.option("--jobs", type=click.IntRange(0, 256), metavar="J", help="Processes; all cores if left.")
-@click.option("--run", "shown", metavar="SCENARIO:SEED", help="The run shown in full; one is chosen if left.")
-@click.option("--title", default="Simulations", show_default=True, help="Of the page.")
+@click.option("--seeds", "seeds_text", metavar="A..B", help=f"Seeds to run without --in (default: {SEEDS}).")
+@click.option("--jobs", type=click.IntRange(0, 256), metavar="J", help="Worker processes (default: one per core).")
+@click.option(
+    "--run", "shown", metavar="SCENARIO:SEED", help="Run to show in detail (default: a failed or the busiest run)."
+)
+@click.option("--title", default="Simulations", show_default=True, help="Title of the report.")
 def command(
     in_file: Path | None,
     out_file: Path,
@@ -38,9 +40,9 @@ def command(
     shown: str | None,
     title: str,
 ) -> None:
-    """Write one HTML page: detection times, view sizes, messages, and the timeline of one run.
+    """Write an HTML report of detection times, view sizes, traffic and the timeline of one run.
 
-    Without --in it runs a small campaign itself, and keeps its timelines.
+    Without --in, runs a small campaign first.
 
     \b
     Examples:
@@ -55,7 +57,7 @@ def command(
     run_shown = None if shown is None else _parse_run(shown)
     if in_file is not None:
         if seeds_text is not None or jobs is not None:
-            raise InvalidRequest("with --in there is nothing to run: leave out --seeds and --jobs")
+            raise InvalidRequest("--in cannot be combined with --seeds or --jobs")
         chosen = {scenario.name for scenario in scenarios} if names else None
         results = [result for result in read_results(in_file) if chosen is None or result.scenario in chosen]
         words += ["--in", str(in_file)]

@@ -17,40 +17,42 @@ EXIT_INTERRUPTED = 130
 """128 + SIGINT, as shells report it."""
 
 COMMANDS: dict[str, tuple[str, str]] = {
-    "list": ("shoal.simulations.cli.catalogue:command", "List the scenarios, what they promise, and their options."),
-    "run": ("shoal.simulations.cli.run:command", "Run one scenario once, or a stored plan."),
-    "campaign": ("shoal.simulations.cli.campaign:command", "Run scenarios with many seeds, on all cores or machines."),
-    "behaviour": ("shoal.simulations.cli.behaviour:command", "Compare what engines do with what is kept of it."),
-    "shrink": ("shoal.simulations.cli.shrink:command", "Find the least plan that still fails."),
-    "report": ("shoal.simulations.cli.report:command", "Write a page with plots of many runs."),
+    "list": ("shoal.simulations.cli.catalogue:command", "List the scenarios, their checks and their options."),
+    "run": ("shoal.simulations.cli.run:command", "Run one scenario or a saved plan."),
+    "campaign": ("shoal.simulations.cli.campaign:command", "Run scenarios over many seeds in parallel."),
+    "behaviour": ("shoal.simulations.cli.behaviour:command", "Check that the engine's behavior is unchanged."),
+    "shrink": ("shoal.simulations.cli.shrink:command", "Reduce a failing run to a minimal plan."),
+    "report": ("shoal.simulations.cli.report:command", "Write an HTML report with plots."),
     "lifeguard": (
         "shoal.simulations.experiments.lifeguard_command:command",
-        "Run Lifeguard's experiment in its five configurations.",
+        "Count false positives, as in the Lifeguard paper.",
     ),
-    "rapid": ("shoal.simulations.experiments.rapid_command:command", "Run Rapid's set-ups at a thousand nodes."),
+    "rapid": (
+        "shoal.simulations.experiments.rapid_command:command",
+        "Run the large-cluster experiments of the Rapid paper.",
+    ),
     "catalog": (
         "shoal.simulations.experiments.catalog_command:command",
-        "Measure the cost of the facts that members publish.",
+        "Measure the cost of gossiping the service catalog.",
     ),
-    "real": ("shoal.simulations.cli.real:command", "Run a scenario over real processes."),
+    "real": ("shoal.simulations.cli.real:command", "Run a scenario against real agent processes."),
 }
 """Name, where the command is, and its line in `--help`; nothing is imported for that page."""
 
-HELP = """Drive the engine of a Shoal node through made-up troubles, in virtual time.
+HELP = """Test Shoal's engine against simulated faults, in virtual time.
 
 \b
-See what there is, and run one of them:
+List the scenarios and run one:
   python -m simulations list
   python -m simulations run crash --nodes 12 --seed 7
-Run all with many seeds, on all cores; each failure prints the command that
-replays it:
+Run every scenario over many seeds; each failure prints a replay command:
   python -m simulations campaign --seeds 1..100
-Find out why one failed:
+Debug a failure:
   python -m simulations shrink crash --seed 7 --out small.json
   python -m simulations run crash --plan small.json --trace -
 
-The same scenario, seed, nodes and options give the same run on every machine: its digest says so. Exit codes: 0 all
-that must hold held, 1 something was violated, 2 usage, 130 interrupted.
+Runs are deterministic: the same scenario, seed and options give the same digest on every machine. Exit codes: 0
+success, 1 an invariant was violated, 2 usage error, 130 interrupted.
 """
 
 

@@ -22,14 +22,14 @@ STDOUT = "-"
 R = TypeVar("R", bound=Run)
 
 
-@click.command("run", short_help="Run one scenario once, or a stored plan.")
+@click.command("run", short_help="Run one scenario or a saved plan.")
 @order_command
-@click.option("--json", "as_json", is_flag=True, help="Print the result as one object.")
-@click.option("--trace", "trace_file", metavar="FILE", help="Write down every event, a line each; - for the output.")
-@click.option("--no-check", is_flag=True, help="Leave out the laws of every step: faster, and only the end is judged.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@click.option("--trace", "trace_file", metavar="FILE", help="Write one line per event to FILE, or - for stdout.")
+@click.option("--no-check", is_flag=True, help="Skip the per-step invariants and check only the end state.")
 @click.pass_context
 def command(ctx: click.Context, order: RunOptions, as_json: bool, trace_file: str | None, no_check: bool) -> None:
-    """Run SCENARIO once and print the result; the exit code is 1 if anything was violated.
+    """Run SCENARIO once and print the result. Exits with 1 if an invariant is violated.
 
     \b
     Examples:
@@ -38,7 +38,7 @@ def command(ctx: click.Context, order: RunOptions, as_json: bool, trace_file: st
       python -m simulations run crash --plan small.json --trace trace.txt
     """
     if as_json and trace_file == STDOUT:
-        raise InvalidRequest("--json and --trace - both want the output: give the trace a file")
+        raise InvalidRequest("--json and --trace - both write to stdout; give --trace a file name")
     result = _carry_out(order, trace_file, () if no_check else ALL_CHECKERS)
     if as_json:
         print_object(result)

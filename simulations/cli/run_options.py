@@ -39,15 +39,15 @@ def order_command(function: Callable[..., None]) -> Callable[..., None]:
     """Add SCENARIO and the options that decide its plan to a command, whose function gets them as `order`."""
 
     @click.argument("scenario_name", metavar="SCENARIO")
-    @click.option("--nodes", type=int, metavar="N", help="Nodes to begin with; drawn from the seed if left.")
-    @click.option("--seed", type=int, metavar="S", help=f"Decides everything that is drawn; {SEED} if left.")
-    @click.option("--duration", type=float, metavar="D", help="Virtual seconds until calm; all faults are waited for.")
-    @click.option("--profile", type=click.Choice(["lan", "wan", "local"]), help="The nodes' timing.")
+    @click.option("--nodes", type=int, metavar="N", help="Initial cluster size (default: chosen by the seed).")
+    @click.option("--seed", type=int, metavar="S", help=f"Random seed (default: {SEED}).")
+    @click.option("--duration", type=float, metavar="D", help="Minimum virtual seconds before faults are lifted.")
+    @click.option("--profile", type=click.Choice(["lan", "wan", "local"]), help="Timing profile of the nodes.")
     @encode_option
     @click.option("--set", "pairs", metavar="NAME=VALUE", multiple=True,
-                  help="An option of the scenario; repeat for more.")  # fmt: skip
+                  help="Set a scenario option; see `list`. Repeatable.")  # fmt: skip
     @click.option("--plan", "plan_file", metavar="FILE", type=click.Path(path_type=Path),
-                  help="A stored plan instead of a drawn one.")  # fmt: skip
+                  help="Run a saved plan instead of generating one.")  # fmt: skip
     @functools.wraps(function)
     def command(
         scenario_name: str,
@@ -79,7 +79,7 @@ def place_order(name: str, wanted: dict[str, Any], options: dict[str, str], plan
         plan = _change(drawn, changes)  # the scenario decides how many nodes there are: it may need fewer
         return RunOptions(scenario, plan, replay_command(plan, scenario))
     if options:
-        raise InvalidRequest("a stored plan was drawn already: --set comes too late")
+        raise InvalidRequest("--set cannot be combined with --plan: a saved plan is already generated")
     stored = read_plan(plan_file, scenario)
     plan = _change(stored, changes)
     return RunOptions(scenario, plan, stored_command(plan, stored, str(plan_file)))

@@ -21,21 +21,27 @@ from shoal.simulations.shrink import ATTEMPTS_MAX, Fails, Shrinker, Shrunk, desc
 ATTEMPTS_LONGEST = 100_000
 
 
-@click.command("shrink", short_help="Find the least plan that still fails.")
+@click.command("shrink", short_help="Reduce a failing run to a minimal plan.")
 @order_command
 @click.option(
     "--attempts",
     type=click.IntRange(1, ATTEMPTS_LONGEST),
     default=ATTEMPTS_MAX,
     show_default=True,
-    help="Runs at most.",
+    help="Maximum number of runs.",
 )
-@click.option("--out", "out_file", metavar="FILE", type=click.Path(path_type=Path), help="SCENARIO-SEED.json if left.")
+@click.option(
+    "--out",
+    "out_file",
+    metavar="FILE",
+    type=click.Path(path_type=Path),
+    help="Where to save the plan (default: SCENARIO-SEED.json).",
+)
 def command(order: RunOptions, attempts: int, out_file: Path | None) -> None:
-    """Remove from a failing run of SCENARIO all that it does not need to fail in the same way.
+    """Reduce a failing run of SCENARIO to a minimal plan.
 
-    Faults are left out and shortened, nodes and delays removed, as long as the same checker still reports. What is
-    left is printed, and written as a plan that `run --plan` carries out.
+    Removes faults, nodes and delays for as long as the same invariant still fails. Prints the resulting plan and saves
+    it for `run --plan`.
 
     \b
     Example:
@@ -44,7 +50,7 @@ def command(order: RunOptions, attempts: int, out_file: Path | None) -> None:
     plan, scenario = order.plan, order.scenario
     first = _carry_out(plan, scenario, order.line)
     if not first.violations:
-        raise InvalidRequest(f"nothing to shrink: all that must hold held in {order.line}")
+        raise InvalidRequest(f"nothing to shrink: no violations in {order.line}")
     print_text(f"fails with {violation_line(first.violations[0])}")
     shrunk = _shrink(plan, scenario, kind_of(first.violations[0]), attempts)
     file = out_file or Path(f"{scenario.name}-{plan.seed}.json")
@@ -84,7 +90,7 @@ def _print(before: Plan, shrunk: Shrunk, result: Result) -> None:
     for violation in result.violations[:1]:
         print_text(f"violates {violation_line(violation)}")
     if not shrunk.is_least:
-        click.echo("the attempts were used up: with more --attempts it may become smaller")
+        click.echo("stopped at the attempt limit; a higher --attempts may find a smaller plan")
     click.echo(f"replay: {result.command}")
 
 

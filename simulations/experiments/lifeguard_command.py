@@ -94,27 +94,33 @@ def _interval(own: list[CellResult], first: list[CellResult]) -> tuple[float, fl
 
 
 HEADINGS = (
-    *("Configuration", "FP", "FP-", "FP %", "FP %, paper", "FP- %", "FP- %, 95 % sure", "FP- %, paper"),
+    *("Configuration", "FP", "FP-", "FP %", "FP %, paper", "FP- %", "FP- %, 95 % CI", "FP- %, paper"),
     *("Messages", "Bytes"),
 )
 LEGEND = """\
-FP       members held failed that were running, at all observers
-FP-      of these, at observers that were well themselves
-FP %     share of what SWIM alone has; "paper": the same in the Lifeguard paper (arXiv 1707.00788)
-Messages, Bytes   sent, against SWIM alone"""
+FP       false positives: running members declared failed, summed over all nodes
+FP-      false positives reported by healthy nodes
+FP %     relative to plain SWIM; "paper" is the same ratio in the Lifeguard paper (arXiv 1707.00788)
+Messages, Bytes   traffic sent, relative to plain SWIM"""
 
 
 @click.command("lifeguard", context_settings={"help_option_names": ["-h", "--help"]})
-@click.option("--nodes", default=128, show_default=True, type=click.IntRange(40, 2_000), help="Members.")
-@click.option("--alpha", default=5, show_default=True, type=click.IntRange(1, 20))
-@click.option("--beta", default=6, show_default=True, type=click.IntRange(1, 20))
-@click.option("--full", is_flag=True, help="The paper's 648 cells, not 24 of those that matter most.")
-@click.option("--repetitions", default=1, show_default=True, type=click.IntRange(1, 100))
-@click.option("--anomaly", default="blocked", show_default=True, type=click.Choice(get_args(Anomaly)))
-@click.option("--duration", default=LASTS_S, show_default=True, help="Virtual seconds of trouble per cell.")
-@click.option("--seed", default=1, show_default=True)
-@click.option("--jobs", type=click.IntRange(1), help="Processes; all cores by default.")
-@click.option("--json", "as_json", is_flag=True, help="One object instead of a table.")
+@click.option("--nodes", default=128, show_default=True, type=click.IntRange(40, 2_000), help="Cluster size.")
+@click.option("--alpha", default=5, show_default=True, type=click.IntRange(1, 20), help="Minimum suspicion multiplier.")
+@click.option("--beta", default=6, show_default=True, type=click.IntRange(1, 20), help="Maximum suspicion multiplier.")
+@click.option("--full", is_flag=True, help="Run all 648 parameter combinations of the paper instead of 24.")
+@click.option("--repetitions", default=1, show_default=True, type=click.IntRange(1, 100), help="Runs per combination.")
+@click.option(
+    "--anomaly",
+    default="blocked",
+    show_default=True,
+    type=click.Choice(get_args(Anomaly)),
+    help="Block a member's messages, or stall its whole process.",
+)
+@click.option("--duration", default=LASTS_S, show_default=True, help="Virtual seconds of faults per run.")
+@click.option("--seed", default=1, show_default=True, help="Random seed.")
+@click.option("--jobs", type=click.IntRange(1), help="Worker processes (default: one per core).")
+@click.option("--json", "as_json", is_flag=True, help="Print the results as JSON.")
 def command(
     nodes: int,
     alpha: int,
@@ -127,7 +133,7 @@ def command(
     jobs: int | None,
     as_json: bool,
 ) -> None:
-    """Run Lifeguard's interval experiment in its five configurations and in Shoal's."""
+    """Count false positives in the Lifeguard paper's interval experiment, with and without Shoal's extensions."""
     ladder = full_ladder(repetitions) if full else thin_ladder(repetitions)
     tasks = make_tasks(ladder, anomaly, nodes, alpha, beta, seed, duration)
     outcomes = compute_all(run_cell, tasks, f"{len(ladder)} cells x {len(CONFIGURATIONS)} configurations", jobs)

@@ -14,25 +14,25 @@ Task = tuple[str, int, int, float]
 
 @click.command("rapid", context_settings={"help_option_names": ["-h", "--help"]})
 @click.argument("names", nargs=-1, type=click.Choice(list(SETUPS)))
-@click.option("--nodes", type=click.IntRange(100, 10_000), help="Members; as many as theirs by default.")
-@click.option("--seed", default=1, show_default=True)
+@click.option("--nodes", type=click.IntRange(100, 10_000), help="Cluster size (default: as in the paper).")
+@click.option("--seed", default=1, show_default=True, help="Random seed.")
 @click.option("--duration", type=click.FloatRange(10, 3_600), help="Virtual seconds after the fault.")
-@click.option("--jobs", type=click.IntRange(1), help="Processes; all cores by default.")
-@click.option("--json", "as_json", is_flag=True, help="One object per line instead of a table.")
+@click.option("--jobs", type=click.IntRange(1), help="Worker processes (default: one per core).")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 def command(
     names: tuple[str, ...], nodes: int | None, seed: int, duration: float | None, jobs: int | None, as_json: bool
 ) -> None:
-    """Run Rapid's set-ups (all, or those named): bootstrap, crash, flip_flop, loss."""
+    """Run the named experiments from the Rapid paper, or all four."""
     chosen = [SETUPS[name] for name in names or tuple(SETUPS)]
     tasks: list[Task] = [(setup.name, nodes or setup.nodes, seed, duration or setup.lasts_s) for setup in chosen]
-    found = compute_all(run_task, tasks, "Rapid's set-ups", jobs)
+    found = compute_all(run_task, tasks, "Rapid experiments", jobs)
     if as_json:
         for findings in found:
             click.echo(json.dumps(asdict(findings)))
     else:
         _print(found)
     if any(findings.healthy_removed for findings in found):
-        click.echo("a healthy member was held failed by a healthy one", err=True)
+        click.echo("a healthy member was declared failed by another healthy member", err=True)
         raise SystemExit(1)
 
 
@@ -43,7 +43,16 @@ def run_task(task: Task) -> Findings:
 
 
 def _print(found: list[Findings]) -> None:
-    headings = ("set-up", "nodes", "faulty", "complete", "first seen", "all seen", "healthy removed", "faulty removed")
+    headings = (
+        "experiment",
+        "nodes",
+        "faulty",
+        "complete",
+        "first seen",
+        "all seen",
+        "healthy removed",
+        "faulty removed",
+    )
     print_table((*headings, "B/s mean", "B/s max", "wall"), [_cells(one) for one in found])
 
 

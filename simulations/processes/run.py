@@ -82,7 +82,7 @@ def _what_is_wrong(name: str, nodes: int | None, duration_s: float | None) -> st
     if nodes is not None and not nodes_min <= nodes <= NODES_MAX:
         return f"{nodes} nodes: {name} takes {nodes_min} to {NODES_MAX}"
     if duration_s is not None and not 0 <= duration_s < float("inf"):
-        return f"a duration of {duration_s:g} s: give 0 or more"
+        return f"the duration must be 0 or more seconds, not {duration_s:g}"
     return ""
 
 
@@ -116,13 +116,13 @@ def _print_end(
     print(f"\nreached: {reached}")
     size = f"{nodes} nodes, seed {seed}, {run_log.now:.1f} s"
     if not run_log.violations:
-        print(f"{scenario.name}: every promise held ({size})")
+        print(f"{scenario.name}: no violations ({size})")
         return
     broken = len(run_log.violations)
     print(f"{scenario.name}: {broken} violation{'' if broken == 1 else 's'} ({size})")
     print(f"  first: {run_log.violations[0].text}")
     print(f"  the agents' logs: {directory}")
-    print(f"  run it again: {command}")
+    print(f"  replay: {command}")
 
 
 def _answer(scenario: RealScenario, nodes: int, seed: int, run_log: RunLog, command: str) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """The next protocol version as an upgrade might bring it: fields of a record, a kind of message, a kind of fact.
 
-Nodes of today's version carry all of it. docs/protocol.md ("What later versions may add") has the rules.
+Nodes of today's version carry all of it. docs/protocol.md ("Compatibility") has the rules.
 """
 
 from dataclasses import replace

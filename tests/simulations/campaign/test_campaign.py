@@ -69,7 +69,7 @@ def test_campaign_without_dask_names_what_to_install(monkeypatch: pytest.MonkeyP
 def test_campaign_refuses_what_is_no_address_of_a_scheduler(address: str) -> None:
     """An address that is none is refused at once, and nothing is dialled."""
     pytest.importorskip("distributed", reason="dask.distributed is an optional extra")
-    with pytest.raises(InvalidRequest, match="is no address of a scheduler"):
+    with pytest.raises(InvalidRequest, match="is not a scheduler address"):
         open_pool(0, address)
 
 

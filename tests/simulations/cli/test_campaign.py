@@ -33,7 +33,7 @@ def test_campaign_prints_a_table_and_writes_results(tmp_path: Path) -> None:
     for name in ("crash", "steady"):
         for way in ("objects", "sealed"):
             assert re.search(rf"^{name} +{way} +3 +0 +0 ", result.output, re.MULTILINE)
-    assert "all that must hold held" in result.output
+    assert "no violations" in result.output
     results = read_results(file)
     assert [(one.scenario, one.seed, one.encode) for one in results] == [
         (name, seed, encode) for seed in (1, 2, 7) for name in ("crash", "steady") for encode in (False, True)
@@ -88,7 +88,7 @@ def test_campaign_resumes_behind_what_was_written(tmp_path: Path) -> None:
     ("change", "wrong"),
     [
         (lambda lines: lines[1:], "run 1 there is 'python -m simulations run steady"),
-        (lambda lines: [re.sub(rb'"digest":"\w+"', b'"digest":"00"', line) for line in lines], "of other code"),
+        (lambda lines: [re.sub(rb'"digest":"\w+"', b'"digest":"00"', line) for line in lines], "from different code"),
         (lambda lines: [b"{}\n"], "is not a result"),
     ],
     ids=["other campaign", "other code", "no results"],
@@ -148,25 +148,25 @@ def test_shrink_of_a_run_that_holds_is_refused(tmp_path: Path) -> None:
     result = invoke(f"shrink crash --nodes 4 --seed 1 --out {file}")
     assert result.exit_code == 2
     line = "python -m simulations run crash --nodes 4 --seed 1"
-    assert result.output == f"simulations: nothing to shrink: all that must hold held in {line}\n"
+    assert result.output == f"simulations: nothing to shrink: no violations in {line}\n"
     assert not file.exists()
 
 
 @pytest.mark.parametrize(
     ("line", "sentence"),
     [
-        ("campaign --seeds 5..1", "seeds are A..B with A at most B, not '5..1'"),
-        ("campaign --seeds many", "seeds are A..B, as 1..100 is, or one number, not 'many'"),
-        ("campaign --seeds -3..1", "seeds are 0 or more, not -3"),
-        ("campaign --seeds 1..2000000", "2000000 seeds, at most 1000000"),
+        ("campaign --seeds 5..1", "seeds must be a range A..B with A at most B, not '5..1'"),
+        ("campaign --seeds many", "seeds must be a number or a range such as 1..100, not 'many'"),
+        ("campaign --seeds -3..1", "seeds must be 0 or more, not -3"),
+        ("campaign --seeds 1..2000000", "2000000 seeds are too many; the limit is 1000000"),
         ("campaign --seeds 1 --scenarios steady,crsh",
-         "unknown scenario 'crsh'; did you mean 'crash'? (`list` shows all)"),
-        ("campaign --seeds 1 --resume", "--resume goes on behind the results in a file: name it with --out"),
+         "unknown scenario 'crsh'; did you mean 'crash'? (see `list`)"),
+        ("campaign --seeds 1 --resume", "--resume needs --out to name the results file"),
         ("campaign --seeds 1 --out no/such/file", "no/such/file cannot be written: No such file or directory"),
         ("campaign --seeds 1 --jobs 2 --scheduler tcp://127.0.0.1:1",
-         "--jobs is for this machine: with --scheduler the cluster has its own number of workers"),
+         "--jobs cannot be combined with --scheduler: the Dask cluster sets the number of workers"),
         ("report --in no/such/file", "cannot read no/such/file: No such file or directory"),
-        ("report --in no/such/file --seeds 1", "with --in there is nothing to run: leave out --seeds and --jobs"),
+        ("report --in no/such/file --seeds 1", "--in cannot be combined with --seeds or --jobs"),
     ],
 )  # fmt: skip
 def test_campaign_and_report_refuse_mistakes_in_one_sentence(line: str, sentence: str) -> None:
@@ -206,7 +206,7 @@ def test_campaign_interrupted_prints_what_was_done_so_far(tmp_path: Path) -> Non
         process.send_signal(signal.SIGINT)
         output, complaints = process.communicate(timeout=DEADLINE_S)
     assert (process.returncode, complaints) == (130, "")
-    assert "interrupted: the table is what was done so far" in output
+    assert "interrupted: the table shows the runs that finished" in output
     done = len(read_results(file))
     assert done > 2
     assert f"{done:,} of 200,000 runs" in output

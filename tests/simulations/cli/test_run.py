@@ -91,17 +91,17 @@ def test_run_of_a_broken_engine_prints_the_violations_and_fails(monkeypatch: pyt
 @pytest.mark.parametrize(
     ("line", "sentence"),
     [
-        ("run crsh", "unknown scenario 'crsh'; did you mean 'crash'? (`list` shows all)"),
-        ("run crash --nodes 0", "0 nodes: a run has 1 to 20000"),
-        ("run crash --nodes 20001", "20001 nodes: a run has 1 to 20000"),
+        ("run crsh", "unknown scenario 'crsh'; did you mean 'crash'? (see `list`)"),
+        ("run crash --nodes 0", "a run must have 1 to 20000 nodes, not 0"),
+        ("run crash --nodes 20001", "a run must have 1 to 20000 nodes, not 20001"),
         ("run steady --set lasts=3", "steady has no option 'lasts'; it has: lasts_s"),
         ("run steady --set lasts_s=soon", "lasts_s is a number, not 'soon'"),
         ("run steady --set lasts_s", "--set takes name=value, not 'lasts_s'"),
-        ("run crash --duration nan", "a duration of nan s: give 0 or more virtual seconds"),
-        ("run crash --duration -1", "a duration of -1 s: give 0 or more virtual seconds"),
+        ("run crash --duration nan", "the duration must be 0 or more virtual seconds, not nan"),
+        ("run crash --duration -1", "the duration must be 0 or more virtual seconds, not -1"),
         ("run crash --plan no/such/file", "no/such/file cannot be read: No such file or directory"),
         ("run crash --trace no/such/file", "no/such/file cannot be written: No such file or directory"),
-        ("run crash --json --trace -", "--json and --trace - both want the output: give the trace a file"),
+        ("run crash --json --trace -", "--json and --trace - both write to stdout; give --trace a file name"),
     ],
 )
 def test_run_refuses_mistakes_in_one_sentence(line: str, sentence: str) -> None:
@@ -117,15 +117,15 @@ def test_run_refuses_a_file_that_is_no_plan(tmp_path: Path, content: bytes) -> N
     file.write_bytes(content)
     result = invoke(f"run crash --plan {file}")
     assert result.exit_code == 2
-    assert result.output.startswith(f"simulations: {file} is no plan: ")
+    assert result.output.startswith(f"simulations: {file} is not a plan: ")
     assert result.output.count("\n") == 1
 
 
 @pytest.mark.parametrize(
     ("old", "new", "sentence"),
     [
-        ('"scenario": "crash"', '"scenario": "steady"', "is a plan of steady, not of crash"),
-        ('"nodes": 4', '"nodes": -4', "-4 nodes: a run has 1 to 20000"),
+        ('"scenario": "crash"', '"scenario": "steady"', "is a plan for steady, not for crash"),
+        ('"nodes": 4', '"nodes": -4', "a run must have 1 to 20000 nodes, not -4"),
         ('"settings": {}', '"settings": {"haste": 1}', "the plan cannot be run: "),
     ],
 )
@@ -148,7 +148,7 @@ def test_run_refuses_options_of_a_plan_that_was_drawn(tmp_path: Path) -> None:
     result = invoke(f"run steady --plan {file} --set lasts_s=3")
     assert (result.exit_code, result.output) == (
         2,
-        "simulations: a stored plan was drawn already: --set comes too late\n",
+        "simulations: --set cannot be combined with --plan: a saved plan is already generated\n",
     )
 
 

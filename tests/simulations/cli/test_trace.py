@@ -59,7 +59,7 @@ def test_trace_ends_at_its_bound(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(tracer, "LINES_MAX", 20)
     lines = _trace(tmp_path / "trace", "run crash --nodes 4 --seed 2")
     assert sum(not line.startswith("#") for line in lines) == 19
-    assert lines[-2] == "# 20 lines are the most: the rest is not written down"
+    assert lines[-2] == "# trace truncated at 20 lines"
     assert lines[-1].endswith(digest(invoke("run crash --nodes 4 --seed 2").output))
 
 

@@ -62,7 +62,7 @@ def test_catalog_command_prints_a_table_and_json() -> None:
     arguments = ["catalog", "--nodes", "4", "--facts", "3", "--changes", "5"]
     table = CliRunner().invoke(simulations, arguments)
     assert table.exit_code == 0
-    assert "idle, bytes sent per node and second" in table.output
+    assert "idle traffic per node" in table.output
     objects = CliRunner().invoke(simulations, [*arguments, "--json"])
     costs = [json.loads(line) for line in objects.output.splitlines() if line.startswith("{")]
     assert [one["facts_each"] for one in costs] == [0, 3]

@@ -89,8 +89,8 @@ def test_scenarios_are_listed_with_what_they_need() -> None:
         ("kill_and_retrun", {}, "unknown scenario 'kill_and_retrun'; did you mean 'kill_and_return'?"),
         ("kill_and_return", {"nodes": 2}, "2 nodes: kill_and_return takes 3 to 50"),
         ("kill_and_return", {"nodes": 51}, "51 nodes: kill_and_return takes 3 to 50"),
-        ("lossy_network", {"duration_s": -1.0}, "a duration of -1 s: give 0 or more"),
-        ("lossy_network", {"duration_s": float("nan")}, "a duration of nan s: give 0 or more"),
+        ("lossy_network", {"duration_s": -1.0}, "the duration must be 0 or more seconds, not -1"),
+        ("lossy_network", {"duration_s": float("nan")}, "the duration must be 0 or more seconds, not nan"),
     ],
     ids=["name", "few", "many", "negative", "nan"],
 )
@@ -136,7 +136,7 @@ def test_broken_promise_prints_the_command_that_runs_it_again(
     out = capsys.readouterr().out
     assert "made: 1 violation (4 nodes, seed 7, " in out
     assert "first: n1 shows n2 alive\n" in out
-    assert "run it again: python -m simulations real made --nodes 4 --seed 7 --duration 4\n" in out
+    assert "replay: python -m simulations real made --nodes 4 --seed 7 --duration 4\n" in out
     logs = Path(out.partition("the agents' logs: ")[2].splitlines()[0])
     assert (logs / "cluster.key").exists()
     (logs / "cluster.key").unlink()
