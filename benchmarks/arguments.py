@@ -8,9 +8,9 @@ import click
 DAY_S = 86_400.0
 NONE = "none"
 
-json_option = click.option("--json", "as_json", is_flag=True, help="One JSON object on stdout.")
+json_option = click.option("--json", "as_json", is_flag=True, help="Print the results as JSON.")
 tiny_option = click.option(
-    "--tiny", "is_tiny", is_flag=True, help="As little as possible: shows that it runs, measures nothing."
+    "--tiny", "is_tiny", is_flag=True, help="Run a quick smoke test; the figures are meaningless."
 )
 
 
@@ -28,7 +28,7 @@ class Seconds(click.ParamType[float]):
         except ValueError:
             seconds = nan
         if not 0 < seconds <= self._most:
-            self.fail(f"{value!r}: a number of seconds above 0, at most {self._most:,.0f}", param, ctx)
+            self.fail(f"{value!r} is not a number of seconds above 0 and at most {self._most:,.0f}", param, ctx)
         return seconds
 
 
@@ -46,8 +46,8 @@ class NodeCounts(click.ParamType[tuple[int, ...]]):
             return ()
         parts = value.split(",")
         if not all(part.isdecimal() and part.isascii() for part in parts):
-            self.fail(f"{value!r} is no list of numbers such as 5,20", param, ctx)
+            self.fail(f"{value!r} is not a list of numbers such as 5,20", param, ctx)
         counts = sorted({int(part) for part in parts})
         if counts[0] < self._least or counts[-1] > self._most:
-            self.fail(f"{value!r}: a cluster has {self._least} to {self._most:,} nodes", param, ctx)
+            self.fail(f"{value!r}: a cluster must have {self._least} to {self._most:,} nodes", param, ctx)
         return tuple(counts)

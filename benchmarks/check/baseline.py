@@ -46,7 +46,7 @@ def read_baseline(file: Path) -> Baseline:
     try:
         text = file.read_text(encoding="utf-8")
     except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is no text"
+        reason = error.strerror if isinstance(error, OSError) else "it is not text"
         raise BadBaseline(f"No baseline in {file}: {reason}; `python -m benchmarks check --write` makes one.") from None
     try:
         return _parse(json.loads(text))
@@ -71,7 +71,7 @@ def write_baseline(file: Path, baseline: Baseline) -> None:
 
 def _parse(data: Any) -> Baseline:
     if not isinstance(data, dict):
-        raise ValueError("it is no JSON object")
+        raise ValueError("it is not a JSON object")
     machine, by_unit = data.get("machine"), data.get("ratios")
     if not isinstance(machine, dict) or not isinstance(by_unit, dict):
         raise ValueError("it lacks the machine or the ratios")
@@ -87,5 +87,5 @@ def _parse_ratios(unit: Unit, data: Any) -> Ratios:
     for label, ratio in data.items():
         is_number = isinstance(ratio, int | float) and not isinstance(ratio, bool)
         if not is_number or not isfinite(ratio) or ratio <= 0:
-            raise ValueError(f"the ratio of {label!r} is no positive number")
+            raise ValueError(f"the ratio of {label!r} is not a positive number")
     return {str(label): float(ratio) for label, ratio in data.items()}

@@ -21,23 +21,23 @@ GOOD, LOST, UNUSABLE = 0, 1, 2
 
 
 @click.command("check")
-@click.option("--write", is_flag=True, help="Measure, and make that the baseline.")
+@click.option("--write", is_flag=True, help="Save the measurements as the new baseline.")
 @click.option("--comparison", type=click.Path(path_type=Path), metavar="FILE",
-              help="Take ratios from this output of `compare --json` or `scale --json`, and compare them with "
+              help="Instead of measuring, check this output of `compare --json` or `scale --json` against "
                    "benchmarks/clusters.json or growth.json.")  # fmt: skip
-@click.option("--baseline", "file", type=click.Path(path_type=Path), metavar="FILE", help="Another baseline.")
+@click.option("--baseline", "file", type=click.Path(path_type=Path), metavar="FILE", help="Use this baseline file.")
 @click.option("--by", type=click.Choice([unit.value for unit in KERNEL_UNITS]), metavar="UNIT",
-              help="instructions or cpu, of the kernels alone; if left, instructions where they can be counted, "
-                   "and a start of `shoal up`.")  # fmt: skip
+              help="Measure only the components, by instructions or cpu. By default, counts instructions if "
+                   "valgrind is available, and also times `shoal up`.")  # fmt: skip
 @tiny_option
 @json_option
 def command(
     write: bool, comparison: Path | None, file: Path | None, by: str | None, is_tiny: bool, as_json: bool
 ) -> int:
-    """Compare what the parts cost with benchmarks/baseline.json.
+    """Check the cost of each component against benchmarks/baseline.json.
 
-    Costs are ratios to a reference kernel of the same run. Exit codes: 0 no loss, 1 a ratio is 25 % larger, 2 there is
-    no baseline to compare with, or it is damaged.
+    Costs are relative to a reference workload from the same run. Exit codes: 0 no regression, 1 a cost has grown by 25%
+    or more, 2 the baseline is missing or damaged.
     """
     unit = Unit(by) if by else None
     try:
@@ -113,14 +113,14 @@ def _best_unit(baseline: Baseline) -> Unit:
 
 def _print(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: list[RatioRow]) -> None:
     if unit is Unit.CLUSTERS:
-        print("Readings of Shoal's clusters, divided by those of the peer's.")
+        print("Shoal's figures divided by the other product's.")
     elif unit is Unit.GROWTH:
-        print("Readings of Shoal's clusters, divided by what the formulas say for their size.")
+        print("Shoal's figures divided by the theoretical value for each cluster size.")
     else:
-        print(f"Cost by {unit.value}, a start's by time, in calls of the reference kernel.")
+        print(f"Cost by {unit.value} (startup by time), relative to the reference kernel.")
     print(f"Now: commit {machine.get('commit')}, {machine.get('python')}; baseline: commit {baseline.commit}.")
     if machine.get("python") != baseline.python:
-        print(f"The baseline was measured on {baseline.python}: some of the change is the interpreter's.")
+        print(f"The baseline was measured on {baseline.python}: the interpreter may explain some changes.")
     print(f"\n{format_rows(rows)}\n")
     losses = [row.label for row in rows if row.is_loss]
     if losses:
@@ -128,4 +128,4 @@ def _print(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: 
     else:
         print(f"None is {LOSS_MAX:.0%} larger.")
     if any(row.change is None for row in rows):
-        print("Some are only in the baseline, or only here; --write makes these the baseline.")
+        print("Some entries are new or gone; run with --write to update the baseline.")

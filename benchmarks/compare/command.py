@@ -47,19 +47,19 @@ def read_peers(text: str) -> list[Product]:
 
 @click.command("compare")
 @click.option("--peers", type=read_peers, default=USUAL_PEERS, metavar="NAMES",
-              help="Of serf, kinship, and bare, a loop that only pings; with a comma between; none: '' "
-                   "(default: serf,kinship).")  # fmt: skip
+              help="Comma-separated products to compare with: serf, kinship, or bare (a minimal Python ping loop). "
+                   "Use '' for none (default: serf,kinship).")  # fmt: skip
 @click.option("--nodes", type=NodeCounts(NODES_MIN, NODES_MAX), metavar="COUNTS",
-              help="Sizes of clusters (default: 5,20,50).")  # fmt: skip
-@click.option("--repetitions", type=COUNT, metavar="R", help="Lifecycles of each (default: 3).")
+              help="Cluster sizes (default: 5,20,50).")  # fmt: skip
+@click.option("--repetitions", type=COUNT, metavar="R", help="Clusters per product and size (default: 3).")
 @click.option("--only", multiple=True, type=click.Choice(STAGES), metavar="STAGE",
-              help=f"Measure only {', '.join(STAGES[:-1])} or {STAGES[-1]}; repeatable.")  # fmt: skip
-@click.option("--starts", type=COUNT, metavar="K", help="K starts of the largest cluster of each.")
-@click.option("--hog-s", type=Seconds(), metavar="S", help="S seconds of each with one spinning process per core.")
-@click.option("--idle-s", type=Seconds(), metavar="S", help="The idle window (default: 30).")
-@click.option("--rest-s", type=Seconds(), metavar="S", help="From a start to the idle window (default: 60).")
-@click.option("--seed", type=int, default=1, help="Decides which nodes are killed and leave (default: 1).")
-@click.option("--html", "page", type=click.Path(path_type=Path), metavar="FILE", help="Write a page with plots.")
+              help=f"Measure only {', '.join(STAGES[:-1])} or {STAGES[-1]}. Repeatable.")  # fmt: skip
+@click.option("--starts", type=COUNT, metavar="K", help="Time K starts of the largest cluster.")
+@click.option("--hog-s", type=Seconds(), metavar="S", help="Run for S seconds with one busy loop per core.")
+@click.option("--idle-s", type=Seconds(), metavar="S", help="Seconds to measure idle cost for (default: 30).")
+@click.option("--rest-s", type=Seconds(), metavar="S", help="Seconds to wait before measuring it (default: 60).")
+@click.option("--seed", type=int, default=1, help="Selects the nodes that crash and leave (default: 1).")
+@click.option("--html", "page", type=click.Path(path_type=Path), metavar="FILE", help="Write an HTML report.")
 @tiny_option
 @json_option
 def command(
@@ -76,10 +76,10 @@ def command(
     is_tiny: bool,
     as_json: bool,
 ) -> int:
-    """Compare Shoal with Serf and kinship: the same cluster of real processes of each, in turn.
+    """Compare Shoal with Serf and kinship by running a cluster of real processes of each in turn.
 
-    With --starts or --hog-s only these are done, unless --only is given too. As root each cluster has its own network,
-    and only then are packets and bytes counted. The exit code is 0 whatever the figures are.
+    --starts and --hog-s replace the usual stages unless --only is also given. Counting packets and bytes needs root,
+    because each cluster gets its own network namespace. A missed target does not change the exit code.
     """
     scale = (ComparisonScale.tiny() if is_tiny else ComparisonScale()).with_idle(rest_s, idle_s)
     selection = ComparisonOptions(
@@ -102,7 +102,7 @@ def command(
             comparison.carry_out(make_plan(products, selection, scale), out)
     except KeyboardInterrupt:
         code = INTERRUPTED
-        comparison.notes.append("It was interrupted: the figures are those of the turns that were complete.")
+        comparison.notes.append("The run was interrupted; the figures cover only the clusters that finished.")
     return _show(comparison, page, as_json=as_json) or code
 
 

@@ -27,7 +27,7 @@ def format_table(node_count: int, lines: Sequence[Line], products: Sequence[str]
     """Lay out all rows for one size of cluster."""
     head = [f"N = {node_count}", ""]
     for product in products:
-        head += [product] if product == OURS else [product, "ratio, aim"]
+        head += [product] if product == OURS else [product, "ratio, target"]
     rows = [head, *(_cells(line, products) for line in lines)]
     widths = [max(len(row[column]) for row in rows) for column in range(len(head))]
     return "\n".join(

@@ -19,22 +19,21 @@ RENAMED = {"rumor": "broadcast"}
 """Deprecated names of subjects, with their current names."""
 
 
-@click.command("micro", epilog="Subjects: " + "; ".join(f"{one.name}: {one.about}" for one in SUBJECTS) + ".")
+@click.command("micro", epilog="\b\nSubjects:\n" + "\n".join(f"  {one.name:<10} {one.about}" for one in SUBJECTS))
 @click.option(
     "--only",
     multiple=True,
     type=click.Choice(sorted(BY_NAME | RENAMED)),
     metavar="NAME",
-    help="One subject; repeatable.",
+    help="Measure only this subject. Repeatable.",
 )
-@click.option("--instructions", is_flag=True, help="Instructions per call instead of time, counted by valgrind.")
+@click.option("--instructions", is_flag=True, help="Count instructions with valgrind instead of measuring time.")
 @tiny_option
 @json_option
 def command(only: tuple[str, ...], instructions: bool, is_tiny: bool, as_json: bool) -> int:
-    """Measure the parts, the receive path, and some real processes.
+    """Measure individual components of a node.
 
-    The exit code is 0 whatever the figures are, for a target is no test; 1 where instructions cannot be counted though
-    valgrind is there.
+    A missed target does not change the exit code. Exits with 1 if valgrind is installed but fails to count.
     """
     only = tuple(RENAMED.get(name, name) for name in only)
     machine = this_machine()
@@ -68,7 +67,7 @@ def _count(only: Collection[str], *, is_tiny: bool) -> Iterator[tuple[str, list[
     without = set(only) - {kernel.subject for kernel in kernels}
     progress = Progress("instructions")
     if without:
-        progress.report(f"no kernel whose instructions are counted: {', '.join(sorted(without))}")
+        progress.report(f"cannot count instructions for: {', '.join(sorted(without))}")
     if not kernels:
         return
     progress.report(f"{len(kernels)} kernels under valgrind, up to a minute")

@@ -41,12 +41,12 @@ def _listed(sizes: Sizes) -> str:
 
 @click.command("scale")
 @click.option("--nodes", type=NodeCounts(LEAST, REAL_MOST, may_be_none=True), metavar="N,N,...",
-              help=f"Real processes on this machine, or {NONE} ({_listed(REAL_SIZES)}).")  # fmt: skip
+              help=f"Sizes of real clusters, or {NONE} (default: {_listed(REAL_SIZES)}).")  # fmt: skip
 @click.option("--simulated", type=NodeCounts(LEAST, SIMULATED_MOST, may_be_none=True), metavar="N,N,...",
-              help=f"Members in the simulator, or {NONE} ({_listed(SIMULATED_SIZES)}).")  # fmt: skip
+              help=f"Sizes of simulated clusters, or {NONE} (default: {_listed(SIMULATED_SIZES)}).")  # fmt: skip
 @click.option("--settle-s", type=Seconds(SETTLE_MAX_S), metavar="SECONDS",
-              help=f"Time that real processes have to come to rest ({Extent.full().settle_s:g}).")  # fmt: skip
-@click.option("--html", "page", type=click.Path(path_type=Path), metavar="FILE", help="Write a page with plots.")
+              help=f"Wait before measuring a real cluster (default: {Extent.full().settle_s:g}).")  # fmt: skip
+@click.option("--html", "page", type=click.Path(path_type=Path), metavar="FILE", help="Write an HTML report.")
 @tiny_option
 @json_option
 def command(
@@ -57,9 +57,9 @@ def command(
     is_tiny: bool,
     as_json: bool,
 ) -> int:
-    """Measure CPU, memory, bytes, detection and convergence as a cluster grows, beside the formulas.
+    """Measure CPU, memory, traffic, detection and convergence by cluster size, and compare them with theory.
 
-    The exit code is 0 whatever the figures are, 1 where a size gave none, 130 if interrupted.
+    Exits with 1 if a size could not be measured, and with 130 if interrupted.
     """
     extent = Extent.tiny() if is_tiny else Extent.full()
     if settle_s is not None:
@@ -88,7 +88,7 @@ def command(
     if as_json:
         _print_json(growth, machine, load, is_tiny=is_tiny)
     elif growth.points:
-        print(f"\n{format_growth(growth)}\n\nload average of a minute: {load}")
+        print(f"\n{format_growth(growth)}\n\none-minute load average: {load}")
     if page is not None and growth.points:
         _write_page(page, growth, machine, load)
     return code
@@ -108,7 +108,7 @@ def _measure(source: Source, nodes: int, extent: Extent) -> Generator[Point, Non
         for key, figure in found:
             yield Point(BY_KEY[key], source, nodes, figure)
     except (ExpectationFailed, ClientError, RuntimeError, OSError) as error:
-        progress.report(f"broken off: {error}")
+        progress.report(f"aborted: {error}")
     finally:
         found.close()
 

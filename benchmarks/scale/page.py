@@ -10,7 +10,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.simulations.report.document import render_document, write_document
 from shoal.simulations.report.drawing import open_drawing
 
-TITLE = "What a node costs and does as its cluster grows"
+TITLE = "Cost and detection time by cluster size"
 
 
 def write_page(path: Path, growth: Growth, about: Mapping[str, str]) -> str:

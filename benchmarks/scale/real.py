@@ -75,7 +75,7 @@ class RealCluster:
         self.witness.wait_listening()
         others = len(agents) - 1
         took_s = self._wait_all("aware of each other", lambda agent: _joined_count(agent) >= others, KNOWN_MAX_S, nodes)
-        self._progress.report(f"all list all, {took_s:.1f} s after the last was up")
+        self._progress.report(f"converged {took_s:.1f} s after the last start")
 
     def _wait_all(self, what: str, is_ready: Callable[[AgentProcess], bool], least_s: float, nodes: int) -> float:
         """Wait until all agents are ready, `least_s` and half a second per node at most; return the seconds it took."""
@@ -199,7 +199,7 @@ def _changes(cluster: RealCluster, count: int, progress: Progress) -> Founds:
         longest_s = PATIENCE * dissemination_s(nodes, SETTINGS) + PATIENCE_S
         times = cluster.wait_logged("member-update", "n1", since, longest_s)
         if len(times) < nodes - 1:
-            progress.report(f"only {len(times)} of {nodes - 1} knew it after {longest_s:.0f} s: left out")
+            progress.report(f"only {len(times)} of {nodes - 1} saw it within {longest_s:.0f} s; sample discarded")
             continue
         took.append(max(times))
         time.sleep(QUIET_S)
@@ -218,7 +218,9 @@ def _kills(cluster: RealCluster, count: int, progress: Progress) -> Founds:
         longest_s = PATIENCE * last_verdict_s(observers + 1, SETTINGS) + PATIENCE_S
         times = cluster.wait_logged("member-failed", victim.name, since, longest_s)
         if len(times) < observers:
-            progress.report(f"only {len(times)} of {observers} declared it failed after {longest_s:.0f} s: left out")
+            progress.report(
+                f"only {len(times)} of {observers} declared it failed in {longest_s:.0f} s; sample discarded"
+            )
             continue
         suspicions = [_first_logged(agent, "member-suspect", victim.name, since) for agent in cluster.running]
         suspected.append(min((at - since for at in suspicions if at is not None), default=math.nan))

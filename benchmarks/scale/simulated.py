@@ -147,7 +147,7 @@ def measure(nodes: int, extent: Extent, progress: Progress) -> Founds:
     yield from _changes(cluster, notices, extent.changes, progress)
     yield from _kills(cluster, notices, extent.kills_of(nodes), progress)
     if notices.false_suspicions:
-        progress.report(f"{notices.false_suspicions} suspicions of members that ran")
+        progress.report(f"{notices.false_suspicions} false suspicions")
 
 
 def _cpu(cluster: SimulatedCluster, for_s: float) -> Found:
@@ -181,7 +181,7 @@ def _changes(cluster: SimulatedCluster, notices: Notices, count: int, progress: 
         if len(times) == others:
             took.append(max(times) - since)
         else:
-            progress.report(f"only {len(times)} of {others} knew it after {longest_s:.0f} s: left out")
+            progress.report(f"only {len(times)} of {others} saw it within {longest_s:.0f} s; sample discarded")
         cluster.run(QUIET_S, "falling quiet")
     if took:
         yield "change", figure("change", "s", took)
@@ -203,7 +203,9 @@ def _kills(cluster: SimulatedCluster, notices: Notices, count: int, progress: Pr
             first.append(min(times) - since)
             last.append(max(times) - since)
         else:
-            progress.report(f"only {len(times)} of {observers} held it failed after {longest_s:.0f} s: left out")
+            progress.report(
+                f"only {len(times)} of {observers} declared it failed in {longest_s:.0f} s; sample discarded"
+            )
         cluster.run(QUIET_S, "falling quiet")
     if last:
         for key, times in (("suspicion", suspected), ("first", first), ("last", last)):

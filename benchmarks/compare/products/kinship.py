@@ -26,7 +26,7 @@ class Kinship(Product):
     def why_not(self) -> str:
         if (FOLDER / "kinship").is_dir() or find_spec("kinship") is not None:
             return ""
-        return "kinship is not here: `make peers` fetches it, or `pip install kinship` for this interpreter."
+        return "kinship is not installed: run `make peers` or `pip install kinship`."
 
     def version(self) -> str:
         """Return the version of the package that the nodes import."""

@@ -29,7 +29,7 @@ class Serf(Product):
     def why_not(self) -> str:
         if self._program():
             return ""
-        return "serf is not here: `make peers` fetches Debian's package, or install `serf` so that it is on the PATH."
+        return "serf is not installed: run `make peers`, or put `serf` on the PATH."
 
     def version(self) -> str:
         """Return the package's version, else the program's, which is 0.8.2-dev in Debian's 0.9.4."""

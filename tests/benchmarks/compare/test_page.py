@@ -44,7 +44,7 @@ def test_page_without_matplotlib_has_tables_alone(comparison: Comparison, monkey
     monkeypatch.setitem(sys.modules, "matplotlib", None)
     page = compose_page(comparison)
     assert "<svg" not in page
-    assert "matplotlib, which is not installed" in page
+    assert "Plots need matplotlib" in page
     assert "0.123" in page
 
 

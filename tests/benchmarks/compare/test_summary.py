@@ -77,6 +77,6 @@ def test_table_has_a_column_for_each_product_and_marks_what_is_missing() -> None
     summary.add("shoal", 20, {"kill_first": 10.0, "start": 0.2})
     summary.add("serf", 20, {"kill_first": 10.0})
     lines = format_table(20, summary.lines(20), PRODUCTS).splitlines()
-    assert lines[0].split() == ["N", "=", "20", "shoal", "serf", "ratio,", "aim"]
+    assert lines[0].split() == ["N", "=", "20", "shoal", "serf", "ratio,", "target"]
     assert lines[1].split()[-3:] == ["0.2", "-", "-"]
     assert lines[2].endswith("1 <= 0.8: MISSED")
