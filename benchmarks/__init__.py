@@ -1,12 +1,13 @@
-"""Measured figures: what a node costs, with the machine, the Python and the commit they were measured on.
+"""Benchmarks. Every result records the machine, the Python version and the commit that it was measured on.
 
-    python -m benchmarks micro     the parts, the receive path, and some real processes
-    python -m benchmarks compare   beside Serf and kinship, in one run
-    python -m benchmarks check     what the parts cost against baseline.json
-    python -m benchmarks http      requests per second, and the failure detector under them
-    python -m benchmarks scale     CPU, memory, bytes, detection and convergence as a cluster grows, beside the formulas
+    python -m benchmarks report    run the benchmarks behind docs/performance.md and regenerate its tables
+    python -m benchmarks compare   Shoal, Serf and kinship in the same run
+    python -m benchmarks scale     CPU, memory, traffic and detection time by cluster size
+    python -m benchmarks http      HTTP throughput, and failure detection under HTTP load
+    python -m benchmarks micro     individual components
+    python -m benchmarks check     regressions against baseline.json
 
-Reading order: `command` (the kinds of measurement), `figure` (what is printed), then the package of a kind.
-Real agents are started by `simulations.processes`; `server_process` starts other programs, `process_cost` reads the
-kernel's counters, `http_load` loads a route, and `lateness` records how late timers were.
+Reading order: `command` (the subcommands), `figure` (one printed result), then the package of a subcommand.
+`simulations.processes` starts real agents and `server_process` starts other programs. `process_cost` reads the kernel's
+counters, `http_load` generates HTTP load, and `lateness` records how late timers fire.
 """

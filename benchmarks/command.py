@@ -10,26 +10,12 @@ INTERRUPTED = 130
 """128 + SIGINT, as shells report it."""
 
 COMMANDS = {
-    "micro": (
-        "shoal.benchmarks.micro.command:command",
-        "The parts, the receive path, and some real processes.",
-    ),
-    "check": (
-        "shoal.benchmarks.check.command:command",
-        "What has become dearer: parts and clusters against a baseline.",
-    ),
-    "compare": (
-        "shoal.benchmarks.compare.command:command",
-        "Shoal beside Serf and kinship, in clusters of real processes.",
-    ),
-    "http": (
-        "shoal.benchmarks.http.command:command",
-        "Requests per second, and the failure detector under load.",
-    ),
-    "scale": (
-        "shoal.benchmarks.scale.command:command",
-        "CPU, memory, bytes, detection and convergence as a cluster grows.",
-    ),
+    "report": ("shoal.benchmarks.report.command:command", "Measure the published figures and regenerate their pages."),
+    "compare": ("shoal.benchmarks.compare.command:command", "Compare Shoal with Serf and kinship in real clusters."),
+    "scale": ("shoal.benchmarks.scale.command:command", "Measure how cost and detection time grow with cluster size."),
+    "http": ("shoal.benchmarks.http.command:command", "Measure HTTP throughput and failure detection under load."),
+    "micro": ("shoal.benchmarks.micro.command:command", "Measure individual components of a node."),
+    "check": ("shoal.benchmarks.check.command:command", "Check for performance regressions against a baseline."),
 }
 """Name, where the command is, and its line in `--help`; each command returns the exit code."""
 
@@ -42,7 +28,7 @@ class BenchmarkCommands(LazyGroup):
 
 @click.group(cls=BenchmarkCommands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110})
 def benchmarks() -> None:
-    """Measure what a node costs."""
+    """Measure Shoal's performance. See docs/performance.md for the current results."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -3,6 +3,7 @@
 import os
 import platform
 import subprocess
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -34,14 +35,14 @@ class Machine:
         return asdict(self)
 
 
-def this_machine() -> Machine:
-    """Describe where this process runs."""
+def this_machine(ignoring: Iterable[str] = ()) -> Machine:
+    """Describe where this process runs. Changes to the files in `ignoring` do not mark the commit as modified."""
     return Machine(
         cpu=_cpu_model(),
         core_count=core_count(),
         system=f"{platform.system()} {platform.release()}",
         python=f"{platform.python_implementation()} {platform.python_version()}",
-        commit=_commit(),
+        commit=_commit(ignoring),
     )
 
 
@@ -64,11 +65,12 @@ def _cpu_model() -> str:
     return platform.processor() or platform.machine()
 
 
-def _commit() -> str:
+def _commit(ignoring: Iterable[str]) -> str:
     """Name the commit, with a plus where the tree differs from it; `unknown` outside a repository."""
     try:
         name = _git("rev-parse", "--short", "HEAD")
-        return name + ("+" if _git("status", "--porcelain") else "")
+        changes = _git("status", "--porcelain", "--", *(f":(exclude){file}" for file in ignoring))
+        return name + ("+" if changes else "")
     except (OSError, subprocess.SubprocessError):
         return "unknown"
 

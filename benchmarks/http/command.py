@@ -1,6 +1,7 @@
-"""`python -m benchmarks http [--only routes|turns|alarm] [--alarm-s SECONDS] [--tiny] [--json]`."""
+"""`python -m benchmarks http [--only routes|turns|alarm] [--rounds N] [--alarm-s SECONDS] [--tiny] [--json]`."""
 
 import json
+from dataclasses import replace
 
 import click
 
@@ -17,30 +18,38 @@ TINY_ALARM_S = 3.0
 
 
 @click.command("http")
+@click.option("--only", type=click.Choice(["routes", "turns", "alarm"]), help="Run only this part.")
+@click.option("--rounds", type=click.IntRange(1, 1_000), metavar="N",
+              help=f"How many times to load each route (default: {RouteScale.full().rounds}).")  # fmt: skip
 @click.option("--alarm-s", type=Seconds(), metavar="SECONDS",
-              help=f"How long one node of a cluster is loaded, and then all ({ALARM_S:g}).")  # fmt: skip
-@click.option("--only", type=click.Choice(["routes", "turns", "alarm"]), help="Measure one of the three parts.")
+              help=f"Duration of each load in the alarm part (default: {ALARM_S:g}).")  # fmt: skip
 @tiny_option
 @json_option
-def command(alarm_s: float | None, only: str | None, is_tiny: bool, as_json: bool) -> int:
-    """Measure requests per second beside a bare route, the turns of large answers, and the detector under load.
+def command(only: str | None, rounds: int | None, alarm_s: float | None, is_tiny: bool, as_json: bool) -> int:
+    """Measure HTTP throughput and failure detection under load.
 
-    Loads with wrk where it is installed (Debian: apt-get install wrk), else with a client of the project's own.
+    \b
+    routes  requests per second, compared with a bare ASGI application
+    turns   the longest time that a large response blocks the event loop
+    alarm   false suspicions in a cluster under HTTP load
+
+    Load comes from wrk if it is installed (Debian: apt-get install wrk), and otherwise from a slower built-in client.
     """
     machine = this_machine()
     if not as_json:
         print(machine.as_line(), flush=True)
     client, comparisons = best_client()[0], list[RouteComparison]()
     if only in (None, "routes"):
-        client, comparisons = compare_routes(RouteScale.tiny() if is_tiny else RouteScale.full())
+        routes = RouteScale.tiny() if is_tiny else RouteScale.full()
+        client, comparisons = compare_routes(replace(routes, rounds=rounds or routes.rounds))
         if not as_json:
             print(f"\nroutes, loaded by {client}\n{format_comparisons(comparisons)}", flush=True)
     turns: list[Figure] = []
     if only in (None, "turns"):
-        member_count, rounds = (20, 1) if is_tiny else (MEMBER_COUNT, 3)
-        turns = measure_turns(member_count, rounds)
+        member_count, turn_rounds = (20, 1) if is_tiny else (MEMBER_COUNT, 3)
+        turns = measure_turns(member_count, turn_rounds)
         if not as_json:
-            print(f"\nlongest turn of an answer, {member_count:,} members\n{format_figures(turns)}", flush=True)
+            print(f"\nlongest event loop stall, {member_count:,} members\n{format_figures(turns)}", flush=True)
     alarms: list[Alarm] = []
     if only in (None, "alarm"):
         scale = AlarmScale.tiny(alarm_s or TINY_ALARM_S) if is_tiny else AlarmScale.full(alarm_s or ALARM_S)

@@ -1,0 +1,7 @@
+"""The published figures: one command measures them and regenerates the pages that show them.
+
+    python -m benchmarks report
+
+Reading order: `results` (the file of saved results), `parts` (which benchmarks run), `tables` and `chart` (how the
+results are shown), `pages` (where they go), `command`.
+"""

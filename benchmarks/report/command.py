@@ -1,0 +1,95 @@
+"""`python -m benchmarks report [--only PART]... [--render] [--tiny]`."""
+
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+from tempfile import mkdtemp
+from time import monotonic
+
+import click
+
+from shoal.benchmarks.compare.command import USUAL_PEERS, read_peers
+from shoal.benchmarks.progress import Progress
+from shoal.benchmarks.report.pages import CHART_FILE, PAGES, write_pages
+from shoal.benchmarks.report.parts import PARTS, PartFailed
+from shoal.benchmarks.report.results import RESULTS_FILE, Results, read_results, write_results
+from shoal.protocol.error import InvalidRequest
+from shoal.simulations.machine import ROOT, this_machine
+from shoal.simulations.processes.child import signals_interrupt
+from shoal.simulations.processes.private_network import why_no_network
+from shoal.simulations.report.wording import duration
+
+OUTPUTS = (RESULTS_FILE, CHART_FILE, *PAGES)
+
+
+@click.command("report")
+@click.option("--only", multiple=True, type=click.Choice(list(PARTS)),
+              help="Measure this part and keep the saved results of the others. Repeatable.")  # fmt: skip
+@click.option("--render", is_flag=True, help="Measure nothing; regenerate the pages from the saved results.")
+@click.option("--tiny", "is_tiny", is_flag=True, help="Run a smoke test that writes to a temporary copy of the pages.")
+def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
+    """Measure the published figures and regenerate their tables and chart.
+
+    Updates docs/performance.md, its chart and the table in README.md. A full run takes about 15 minutes. Run it as root
+    on an otherwise idle Linux machine, after `make peers`.
+
+    Each part is saved to docs/performance.json as soon as it finishes. If a part fails, the others still run and the
+    exit code is 1; repeat the failed part with --only.
+    """
+    if render and only:
+        raise click.UsageError("--render measures nothing, so it cannot be combined with --only")
+    names = [] if render else list(dict.fromkeys(only or PARTS))
+    try:
+        results = read_results(ROOT)
+        if any(PARTS[name].needs_peers for name in names):
+            _check_peers()
+        root = _copy_outputs() if is_tiny else ROOT
+        with signals_interrupt():
+            failed = _measure(root, results, names, is_tiny=is_tiny)
+        if missing := [name for name in PARTS if name not in results]:
+            raise InvalidRequest(f"{RESULTS_FILE} is incomplete; run again with {_only(missing)}")
+        write_pages(root, results)
+    except (InvalidRequest, OSError) as error:
+        raise click.ClickException(str(error)) from None
+    click.echo(f"Updated {', '.join((*PAGES, CHART_FILE))} in {root}.")
+    if failed:
+        raise click.ClickException(f"failed parts keep their previous results; run again with {_only(failed)}")
+    return 0
+
+
+def _only(names: Sequence[str]) -> str:
+    return " ".join(f"--only {name}" for name in names)
+
+
+def _check_peers() -> None:
+    """Fail before anything is measured if the comparison would have gaps."""
+    for product in read_peers(USUAL_PEERS):
+        if reason := product.why_not():
+            raise InvalidRequest(reason)
+    if reason := why_no_network():
+        raise InvalidRequest(f"cannot count packets: {reason}")
+
+
+def _copy_outputs() -> Path:
+    root = Path(mkdtemp(prefix="shoal-report-"))
+    for name in OUTPUTS:
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, root / name)
+    return root
+
+
+def _measure(root: Path, results: Results, names: Sequence[str], *, is_tiny: bool) -> list[str]:
+    """Measure each part and save it in `results` and on disk. Return the names of the parts that failed."""
+    machine, failed = this_machine(ignoring=OUTPUTS), []
+    for number, name in enumerate(names, 1):
+        progress, began = Progress(f"part {number} of {len(names)}, {name}"), monotonic()
+        progress.report("started")
+        try:
+            results[name] = PARTS[name].measure(machine, is_tiny=is_tiny)
+        except PartFailed as error:
+            progress.report(f"failed: {error}")
+            failed.append(name)
+        else:
+            write_results(root, results)
+            progress.report(f"saved after {duration(monotonic() - began)}")
+    return failed

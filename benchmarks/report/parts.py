@@ -1,0 +1,126 @@
+"""The benchmark commands behind the report, and the readings kept from the JSON output of each."""
+
+import json
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from shoal.benchmarks.report.results import PartResult, Reading
+from shoal.simulations.machine import Machine
+from shoal.simulations.processes.child import start_child
+
+Output = Mapping[str, Any]
+Readings = dict[str, Reading]
+PRODUCTS = {"shoal": "Shoal", "serf": "Serf", "kinship": "kinship"}
+NODE_COUNT = 20
+
+
+class PartFailed(Exception):
+    """A benchmark did not produce a complete result."""
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """One benchmark command."""
+
+    arguments: str
+    sizes: str
+    """Further arguments, which `--tiny` replaces."""
+    read: Callable[[Output], Readings]
+    needs_peers: bool = False
+
+    def measure(self, machine: Machine, *, is_tiny: bool) -> PartResult:
+        """Run the benchmark in a process of its own. Its progress goes to stderr.
+
+        Raises:
+            PartFailed: it exited with an error, or some of its measurements are missing.
+        """
+        arguments = f"{self.arguments} {'--tiny' if is_tiny else self.sizes}".split()
+        output = _run([sys.executable, "-m", "shoal.benchmarks", *arguments, "--json"])
+        versions = output.get("versions", {}).items()  # what follows a tilde is Debian's revision
+        tools = {PRODUCTS[name]: version.partition("~")[0] for name, version in versions if name != "shoal"}
+        if "client" in output:
+            tools["wrk" if output["client"] == "wrk" else "the built-in HTTP client"] = ""
+        command = f"python -m benchmarks {' '.join(arguments)}"
+        return PartResult(command, f"{machine.hardware}, {machine.python}", machine.commit, tools, self.read(output))
+
+
+def _run(command: list[str]) -> Any:
+    with start_child(command, subprocess.PIPE) as process:
+        try:
+            output = process.communicate()[0]
+        except KeyboardInterrupt:
+            process.send_signal(signal.SIGINT)  # so that it stops its clusters and removes its network namespaces
+            process.communicate()
+            raise
+    if process.returncode:
+        raise PartFailed(f"the benchmark exited with code {process.returncode}")
+    return json.loads(output)
+
+
+def _rounded(value: float) -> float:
+    return float(f"{value:.5g}")
+
+
+def _reading(figure: Output) -> Reading:
+    low, high = (_rounded(figure[end]) if figure["low"] != figure["high"] else None for end in ("low", "high"))
+    return Reading(_rounded(figure["median"]), low, high, figure["at_most"])
+
+
+def _read_comparison(output: Output) -> Readings:
+    if len(output["turns"]) < len(PRODUCTS) * output["wish"]["repetitions"]:
+        raise PartFailed(" ".join(output["notes"]))
+    return {
+        f"{product}: {line['our_key']}": _reading(figure)
+        for line in output["lines"]
+        for product, figure in line["figures"].items()
+    }
+
+
+def _read_scale(output: Output) -> Readings:
+    readings = {
+        f"{point['nodes']:,} {point['source']}: {key}": _reading(point)
+        for key, curve in output["curves"].items()
+        for point in curve["points"]
+    }
+    for size in {key.partition(": ")[0] for key in readings}:
+        if f"{size}: last" not in readings:
+            raise PartFailed(f"the cluster of {size} nodes did not get as far as detecting a crash")
+    return readings
+
+
+def _read_routes(output: Output) -> Readings:
+    return {
+        f"{route['route']}, {route['connections']}: {side} {key}": Reading(_rounded(route[side][key]))
+        for route in output["routes"]
+        for side, key in (("node", "requests_per_s"), ("node", "p99_ms"), ("bare", "requests_per_s"))
+    }
+
+
+def _read_alarms(output: Output) -> Readings:
+    loads = zip(("none", "one", "all", "readers"), output["alarm"], strict=True)
+    return {f"{load}: {figure['name']}": _reading(figure) for load, alarm in loads for figure in alarm["figures"]}
+
+
+def _read_micro(output: Output) -> Readings:
+    subjects = output["subjects"].items()
+    return {f"{subject}: {figure['name']}": _reading(figure) for subject, figures in subjects for figure in figures}
+
+
+PARTS = {
+    "events": Part(
+        "compare --only start --only kill --only restart --only leave",
+        f"--nodes {NODE_COUNT}",
+        _read_comparison,
+        needs_peers=True,
+    ),
+    "idle": Part("compare --only idle --repetitions 1", f"--nodes {NODE_COUNT}", _read_comparison, needs_peers=True),
+    "scale": Part("scale", "--nodes 200 --simulated 1000", _read_scale),
+    "routes": Part("http --only routes", "--rounds 1", _read_routes),
+    "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
+    "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
+}
+"""Sized so that all of them together take about 15 minutes on two cores."""

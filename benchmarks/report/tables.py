@@ -1,0 +1,209 @@
+"""The saved results as Markdown tables, each reading checked against its target."""
+
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from textwrap import fill
+
+from shoal.benchmarks.compare.row import ROWS
+from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS
+from shoal.benchmarks.report.results import PartResult, Reading, Results
+from shoal.simulations.report.wording import figure
+
+LINE_WIDTH = 120
+ABSENT = "-"
+
+# Each row is the key of a reading, its label and its unit.
+EVENTS = (
+    ("start", "Simultaneous start, until every node lists every other", "s"),
+    ("start_exec", "Launching the processes, until the last one listens", "s"),
+    ("kill_suspect", "Crash, until the first node suspects it", "s"),
+    ("kill_last", "Crash, until every node has declared it failed", "s"),
+    ("restart", "Restart, until every node lists it as alive", "s"),
+    ("leave_last", "Graceful leave, until every node has seen it", "s"),
+    ("false_failed", "Healthy nodes declared failed", ""),
+)
+IDLE = (
+    ("cpu", "Idle CPU", "ms/s"),
+    ("switches", "Context switches", "/s"),
+    ("pss_off", "Memory (PSS), HTTP off", "MiB"),
+    ("pss_http", "Memory (PSS), HTTP on", "MiB"),
+    ("rss_off", "Memory (RSS), HTTP off", "MiB"),
+    ("rss_http", "Memory (RSS), HTTP on", "MiB"),
+    ("packets", "Packets sent", "/s"),
+    ("bytes", "Bytes sent", "B/s"),
+)
+SCALE = (
+    ("cpu", "Idle CPU per node", "ms/s"),
+    ("pss", "Memory per node (PSS), HTTP off", "MiB"),
+    ("bytes", "Bytes sent per idle node", "B/s"),
+    ("change", "Tag change, until every node has seen it", "s"),
+    ("first", "Crash, until the first node declares it failed", "s"),
+    ("last", "Crash, until every node has declared it failed", "s"),
+)
+LOAD = (
+    ("requests meanwhile, each node", "Requests served per loaded node", "/s"),
+    ("timer lateness, 99th percentile", "Timer lateness, p99", "ms"),
+    ("probes that failed, all nodes", "Failed probes", ""),
+    ("members held for suspect", "Members suspected", ""),
+    ("members held for failed", "Members declared failed", ""),
+)
+MICRO = (  # the keys are patterns, because the names of these figures contain their sizes
+    ("receive: a ping, answered by a sealed ack", "Receive a ping and send the ack", "µs"),
+    ("receive: six known records", "Receive gossip with six known records", "µs"),
+    ("handshake: handshake, both sides", "Stream handshake, both sides", "µs"),
+    (r"sync: (\S+) members, equal views: bytes", r"Sync \1 members, identical lists", "B"),
+    (r"sync: (\S+) members, (\d+) differences: bytes", r"Sync \1 members, \2 differences", "B"),
+    ("merge: memory of a member, .*", "Memory per known member", "B"),
+)
+HEADLINES = (
+    ("events", "kill_last", "Time until all nodes detect a `kill -9`", "s"),
+    ("events", "leave_last", "Time until all nodes see a graceful leave", "s"),
+    ("idle", "cpu", "Idle CPU per node", "ms/s"),
+    ("idle", "pss_off", "Memory per node (PSS), HTTP off", "MiB"),
+    ("idle", "pss_http", "Memory per node (PSS), HTTP on", "MiB"),
+)
+LOADS = {"none": "No load", "one": "One node loaded", "all": "All nodes loaded", "readers": "Event streams"}
+TARGETS = {"shoal: kill_last": 4.0, "200 real: cpu": 0.7, "200 real: bytes": 300.0, "1,000 simulated: last": 11.0}
+"""Upper bounds for readings whose benchmark has no absolute target of its own."""
+RATIO_TARGETS = {row.our_key: row.at_most for row in ROWS}
+
+Rows = Sequence[tuple[str, str, str]]
+
+
+@dataclass(slots=True)
+class Table:
+    """The readings of one part, and the targets that they miss."""
+
+    part: PartResult
+    head: Sequence[str]
+    rows: list[Sequence[str]] = field(default_factory=list)
+    misses: list[str] = field(default_factory=list)
+
+    def cell(self, key: str, label: str, unit: str, *, with_range: bool = False) -> str:
+        """Format a reading, and record a miss if it exceeds its target."""
+        reading = self.part.readings.get(key)
+        text = format_reading(reading, unit)
+        if reading is None:
+            return text
+        target = TARGETS.get(key, reading.at_most)
+        if target is not None and reading.median > target:
+            self.misses.append(f"{label}: the target is {_with_unit(f'{target:,g}', unit)}.")
+            text = f"**{text}**"
+        if with_range and reading.low is not None and reading.high is not None:
+            text += f" ({figure(reading.low)} to {figure(reading.high)})"
+        return text
+
+    def render(self, name: str) -> str:
+        """Return the table, followed by the name of its part and the command that measured it."""
+        return f"{_markdown(self.head, self.rows)}\nPart `{name}`: `{self.part.command}`\n"
+
+
+def format_reading(reading: Reading | None, unit: str) -> str:
+    """Format a median with three significant digits, or as a whole number if it counts events or bytes."""
+    if reading is None:
+        return ABSENT
+    return _with_unit(f"{reading.median:,.0f}" if unit in ("", "B") else figure(reading.median), unit)
+
+
+def _with_unit(number: str, unit: str) -> str:
+    return f"{number}{unit}" if unit[:1] in ("", "/") else f"{number} {unit}"
+
+
+def _markdown(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    lines = [f"| {' | '.join(cells)} |\n" for cells in (head, *rows)]
+    return "".join([lines[0], f"{'|---' * len(head)}|\n", *lines[1:]])
+
+
+def _comparison(part: PartResult, rows: Rows) -> Table:
+    table = Table(part, ["", *PRODUCTS.values()])
+    for key, label, unit in rows:
+        cells = {name: table.cell(f"{name}: {key}", label, unit, with_range=True) for name in PRODUCTS}
+        for peer, target in RATIO_TARGETS[key].items():
+            ours, theirs = part.readings.get(f"shoal: {key}"), part.readings.get(f"{peer}: {key}")
+            if ours and theirs and ours.median > target * theirs.median > 0:
+                ratio = figure(ours.median / theirs.median)
+                table.misses.append(f"{label}: {ratio} times {PRODUCTS[peer]}'s; the target ratio is {target:g}.")
+                cells["shoal"] = re.sub(r"^[^*(]*[^*( ]", r"**\g<0>**", cells["shoal"])
+        table.rows.append([label, *cells.values()])
+    return table
+
+
+def _by_group(part: PartResult, columns: dict[str, str], rows: Rows) -> Table:
+    """Make a table with one column per group, leaving out the rows that were not measured."""
+    table = Table(part, ["", *columns.values()])
+    for key, label, unit in rows:
+        cells = [table.cell(f"{group}: {key}", f"{label} ({title.lower()})", unit) for group, title in columns.items()]
+        if set(cells) != {ABSENT}:
+            table.rows.append([label, *cells])
+    return table
+
+
+def _scale(part: PartResult) -> Table:
+    return _by_group(part, {size: f"{size} nodes" for size in part.groups()}, SCALE)
+
+
+def _routes(part: PartResult) -> Table:
+    table = Table(part, ["Route", "Connections", "Requests", "p99 latency", "Requests, bare Hypercorn"])
+    columns = (("node requests_per_s", "/s"), ("node p99_ms", "ms"), ("bare requests_per_s", "/s"))
+    for group in part.groups():
+        route, _, connections = group.rpartition(", ")
+        if connections != "1":  # a single connection measures the client's round trip rather than the server
+            cells = [table.cell(f"{group}: {key}", route, unit) for key, unit in columns]
+            table.rows.append([re.sub(r"^[^,]+", r"`\g<0>`", route), connections, *cells])
+    return table
+
+
+def _micro(part: PartResult) -> Table:
+    table = Table(part, ["Operation", "Cost"])
+    for pattern, template, unit in MICRO:
+        for key in part.readings:
+            if found := re.fullmatch(pattern, key):
+                label = found.expand(template)
+                table.rows.append([label, table.cell(key, label, unit)])
+    return table
+
+
+def _headlines(results: Results) -> str:
+    versions = results["idle"].tools
+    products = [f"{title} {versions.get(title, '')}".strip() for title in PRODUCTS.values()]
+    rows = [
+        [label, *(format_reading(results[part].readings.get(f"{name}: {key}"), unit) for name in PRODUCTS)]
+        for part, key, label, unit in HEADLINES
+    ]
+    return _markdown([f"{NODE_COUNT} nodes, encrypted, `lan` profile", *products], rows)
+
+
+def _environment(results: Results) -> str:
+    """Name the machine and the commit: once if all parts share them, and otherwise for each part."""
+    places: dict[str, list[str]] = {}
+    for name, part in results.items():
+        places.setdefault(f"at commit {part.commit} on {part.machine}", []).append(f"`{name}`")
+    tools = dict.fromkeys(" ".join(tool).strip() for part in results.values() for tool in part.tools.items())
+    if len(places) == 1:
+        lines = [f"All tables were measured {next(iter(places))}."]
+    else:
+        lines = [f"{', '.join(names)}: measured {place}." for place, names in places.items()]
+    return _bullets([*lines, f"Other programs: {', '.join(tools)}."])
+
+
+def _bullets(lines: Iterable[str]) -> str:
+    return "".join(f"{fill(line, LINE_WIDTH, initial_indent='* ', subsequent_indent='  ')}\n" for line in lines)
+
+
+def render_blocks(results: Results) -> dict[str, str]:
+    """Return the text of every generated block, by the name in its marker."""
+    tables = {
+        "events": _comparison(results["events"], EVENTS),
+        "idle": _comparison(results["idle"], IDLE),
+        "scale": _scale(results["scale"]),
+        "routes": _routes(results["routes"]),
+        "load": _by_group(results["load"], {key: LOADS[key] for key in results["load"].groups()}, LOAD),
+        "micro": _micro(results["micro"]),
+    }
+    misses = [miss for table in tables.values() for miss in table.misses]
+    return {name: table.render(name) for name, table in tables.items()} | {
+        "headlines": _headlines(results),
+        "environment": _environment(results),
+        "misses": _bullets(misses or ["Every target in the tables above is met."]),
+    }

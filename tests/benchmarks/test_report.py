@@ -1,0 +1,69 @@
+"""`python -m benchmarks report` keeps the pages in step with the saved results."""
+
+import shutil
+from html import escape
+
+import pytest
+
+from shoal.benchmarks.command import main
+from shoal.benchmarks.report import command, parts
+from shoal.benchmarks.report.chart import describe_chart
+from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_page
+from shoal.benchmarks.report.results import RESULTS_FILE, Reading, read_results
+from shoal.benchmarks.report.tables import render_blocks
+from shoal.simulations.machine import ROOT
+
+PING = "a ping, answered by a sealed ack"
+
+
+@pytest.fixture
+def checkout(tmp_path, monkeypatch):
+    """A copy of the files that the command writes."""
+    for name in command.OUTPUTS:
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, tmp_path / name)
+    monkeypatch.setattr(command, "ROOT", tmp_path)
+    return tmp_path
+
+
+def test_pages_show_the_saved_results():
+    """If this fails, run `python -m benchmarks report --render`."""
+    results = read_results(ROOT)
+    pages = [(ROOT / name).read_text() for name in PAGES]
+    assert [render_page(page, results) for page in pages] == pages
+    assert {name for page in pages for _, name in BLOCK.findall(page)} == set(render_blocks(results))
+    assert escape(describe_chart(results)) in (ROOT / CHART_FILE).read_text()
+    assert not any("--tiny" in part.command for part in results.values())
+
+
+@pytest.mark.parametrize(("cpu", "is_missed"), [(1.5, False), (1.6, True)])
+def test_ratio_above_its_target_is_listed_as_missed(cpu, is_missed):
+    results = read_results(ROOT)
+    results["idle"].readings.update({"shoal: cpu": Reading(cpu), "serf: cpu": Reading(9), "kinship: cpu": Reading(1)})
+    blocks = render_blocks(results)
+    assert (f"**{cpu:.2f} ms/s**" in blocks["idle"]) == is_missed
+    assert (f"{cpu:.2f} times kinship" in blocks["misses"]) == is_missed
+
+
+def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monkeypatch, capsys):
+    def run(words):
+        if "scale" in words:  # it ended before the crash was detected
+            point = {"nodes": 200, "source": "real", "median": 1, "low": 1, "high": 1, "at_most": None}
+            return {"curves": {"cpu": {"points": [point]}}}
+        return {"subjects": {"receive": [{"name": PING, "median": 77.7, "low": 70, "high": 80, "at_most": 45}]}}
+
+    monkeypatch.setattr(parts, "_run", run)
+    before = read_results(checkout)
+    assert main(["report", "--only", "scale", "--only", "micro"]) == 1
+    assert "--only scale" in capsys.readouterr().err
+    after = read_results(checkout)
+    assert after.pop("micro").readings == {f"receive: {PING}": Reading(77.7, 70, 80, 45)}
+    assert after == {name: part for name, part in before.items() if name != "micro"}
+    assert "**77.7 µs**" in (checkout / PAGES[0]).read_text()
+
+
+def test_damaged_results_are_reported_and_left_alone(checkout, capsys):
+    (checkout / RESULTS_FILE).write_text("{")
+    assert main(["report", "--only", "micro"]) == 1
+    assert RESULTS_FILE in capsys.readouterr().err
+    assert (checkout / RESULTS_FILE).read_text() == "{"
