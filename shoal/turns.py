@@ -97,12 +97,12 @@ async def hand_over(data: bytes) -> bytes:
 class TurnTakingStream(trio.abc.Stream):
     """TCP below TLS: what was received is decrypted, or a handshake computed, in its turn."""
 
-    def __init__(self, stream: trio.SocketStream) -> None:
+    def __init__(self, stream: trio.abc.Stream) -> None:
         self._stream = stream
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Receive bytes, and return them in this task's turn."""
-        return await hand_over(await self._stream.receive_some(max_bytes))
+        return await hand_over(bytes(await self._stream.receive_some(max_bytes)))
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         """Send without a turn: the bytes are computed already."""

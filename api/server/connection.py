@@ -19,7 +19,7 @@ from shoal.api.server.malformed import VERSION, describe
 from shoal.api.server.places import Places
 from shoal.api.server.replay import Replays
 from shoal.api.server.transport import Gone, Transport
-from shoal.api.server.wire import answer_bytes, make_scope
+from shoal.api.server.wire import answer_bytes, escape_target, make_scope
 from shoal.http_parser import make_server_parser
 from shoal.turns import take_next_turn, take_turn
 
@@ -145,17 +145,17 @@ class Connection:
 
     async def _parse(self, data: bytes) -> bool:
         """Serve what h11 finds in received bytes, and read on until it needs no more; return whether to go on."""
-        parser = self._parser
         if data and not (data := data.lstrip(b"\r\n")):  # RFC 9112, 2.2: empty lines before a request are ignored
             return True
         head, begin, line_count = data, data[:SHOWN_SIZE_MAX], 0
         while True:
             line_count += data.partition(b"\r\n\r\n")[0].count(b"\n")
-            if line_count > LINES_MAX and parser.their_state is h11.IDLE:
+            if line_count > LINES_MAX and self._parser.their_state is h11.IDLE:
                 await self._refuse(h11.RemoteProtocolError("too many headers", error_status_hint=431), begin)
                 return False
-            parser.receive_data(data)
+            self._parser.receive_data(data)
             while True:
+                parser = self._prepare_parser()
                 try:
                     event = parser.next_event()
                 except h11.RemoteProtocolError as error:
@@ -174,6 +174,20 @@ class Connection:
                 return True
             data = await self._transport.receive()
             head, begin = b"", (begin + data)[:SHOWN_SIZE_MAX]  # a head ends with an empty line
+
+    def _prepare_parser(self) -> h11.Connection:
+        """Return the parser for the next request, with any raw non-ASCII bytes in its target percent-encoded.
+
+        Go accepts such bytes and curl sends them, but h11 rejects them. Its buffer cannot be edited, so a new parser
+        takes over; between requests it has no other state.
+        """
+        buffered, is_closed = self._parser.trailing_data
+        if not buffered.isascii() and (escaped := escape_target(buffered)) != buffered:
+            self._parser = make_server_parser(HEAD_SIZE_MAX)
+            self._parser.receive_data(escaped)
+            if is_closed:
+                self._parser.receive_data(b"")
+        return self._parser
 
     async def _answer(self, request: h11.Request, head: bytes) -> bool:
         """Serve one request; return whether the connection can be used again.

@@ -12,12 +12,11 @@ from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 
 NOT_HTTP: Final = "this is not an HTTP request: it begins with METHOD TARGET HTTP/1.1 on one line"
 TLS: Final = "this is TLS, and this port speaks HTTP without it: use http://"
-NOT_ASCII: Final = "the request target has letters beyond ASCII: percent-encode them"
 TOO_LARGE: Final = "the request line and headers are too large: at most {bound} bytes"
 TOO_MANY: Final = "the request has too many headers: at most 256"
 VERSION: Final = "HTTP/{version} is not spoken here: use HTTP/1.1"
 
-_REQUEST_LINE: Final = re.compile(rb"\A[!#$%&'*+.^_`|~0-9A-Za-z-]+ (?P<target>[^ ]+) HTTP/(?P<version>[0-9.]+)\r?\n")
+_REQUEST_LINE: Final = re.compile(rb"\A[!#$%&'*+.^_`|~0-9A-Za-z-]+ [^ ]+ HTTP/(?P<version>[0-9.]+)\r?\n")
 _TLS_RECORD: Final = re.compile(rb"\A\x16\x03[\x00-\x04]")
 _SENTENCES: Final = (
     ("Missing mandatory Host", "HTTP/1.1 asks for one Host header, and there is none"),
@@ -54,6 +53,4 @@ def _describe_line(begin: bytes) -> str:
         return NOT_HTTP
     if not line["version"].startswith(b"1."):
         return VERSION.format(version=line["version"][:QUOTED_LENGTH_MAX].decode("ascii"))
-    if not line["target"].isascii():
-        return NOT_ASCII
     return "a header of the request cannot be read"

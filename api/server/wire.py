@@ -4,12 +4,13 @@ Programs compare these bytes: monitoring plugins search for `200 OK`, a module o
 status line has its reason phrase, and each part of a header's name begins with a capital.
 """
 
+import re
 import time
 from collections.abc import Iterable, Sequence
 from email.utils import formatdate
 from http import HTTPStatus
 from typing import Any, Final
-from urllib.parse import unquote
+from urllib.parse import quote_from_bytes, unquote
 
 import h11
 
@@ -19,6 +20,8 @@ NAMES_MAX: Final = 256
 """Header names whose spelling is cached; the app sends a few dozen."""
 
 _REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus}
+_TARGET: Final = re.compile(rb"[^ \n]+ ([^ \n]+)")
+_ASCII: Final = bytes(range(128))
 
 _names: dict[bytes, bytes] = {}
 
@@ -71,6 +74,14 @@ def answer_bytes(status: int, headers: Headers, body: bytes) -> bytes:
     """Return a whole answer: the bytes that h11 writes for it on a connection that stays open."""
     lines = b"".join(b"%b: %b\r\n" % header for header in header_list(headers))
     return b"HTTP/1.1 %d %b\r\n%b\r\n%b" % (status, reason_of(status), lines, body)
+
+
+def escape_target(data: bytes) -> bytes:
+    """Percent-encode the non-ASCII bytes in the target of the request that `data` starts with, complete or not."""
+    found = _TARGET.match(data)
+    if found is None:
+        return data
+    return data[: found.start(1)] + quote_from_bytes(found[1], _ASCII).encode() + data[found.end(1) :]
 
 
 def make_scope(

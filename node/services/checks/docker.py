@@ -8,7 +8,8 @@ from urllib.parse import quote
 import msgspec
 import trio
 
-from shoal.node.services.checks.exchange import Ask, HttpExchange, NoHttp
+from shoal.node.services.checks.exchange import Ask, HttpExchange
+from shoal.node.services.checks.response_head import NoHttp
 from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, reason_of, show_duration
 from shoal.node.services.checks.script import program_timeout_s
 from shoal.protocol.catalog.definition import CheckDefinition

@@ -1,23 +1,31 @@
-"""One HTTP request and its answer over a stream that is closed afterwards: h11's state machine over Trio."""
+"""One HTTP request and its response, over a stream that is closed afterward.
+
+h11 encodes the request and decodes the body. `response_head` parses the head, because h11 is stricter than Go.
+"""
 
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 import h11
 import trio
 
 from shoal.http_parser import make_client_parser
+from shoal.node.services.checks.response_head import NoHttp, ResponseHead
 from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, Pace
 from shoal.turns import take_turn
+
+HEAD_READ_SIZE = 64 << 10
+"""At the throttled rate, the largest head takes about three seconds to read."""
+HEAD_SLICE_SIZE = 4 << 10
+"""Bytes parsed in one turn: up to 2,000 lines."""
+INFORMATIONAL_MAX = 5
+"""1xx responses before the final one, as in Go."""
 
 _CONTROL = re.compile(rb"[\x00-\x1f\x7f]")
 
 Headers = Sequence[tuple[str, str]]
-
-
-class NoHttp(Exception):
-    """The answer is not HTTP, or too long before its status. The text is the reason."""
 
 
 @dataclass(slots=True)
@@ -25,16 +33,8 @@ class Reply:
     """An answer as far as it was received: `status` is 0 until its head is complete."""
 
     status: int = 0
-    reason: str = ""
+    status_text: str = ""
     location: str = ""
-
-    def set_head(self, response: h11.Response) -> None:
-        """Set status and headers."""
-        self.status = response.status_code
-        self.reason = response.reason.decode("latin-1")
-        for name, value in response.headers:
-            if name == b"location":
-                self.location = value.decode("latin-1")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,8 +47,8 @@ class Ask:
     headers: Headers
     body: bytes = b""
 
-    def encode(self, connection: h11.Connection) -> bytes:
-        """Return the bytes of the request's head.
+    def encode(self) -> bytes:
+        """Return the bytes of the request.
 
         Raises:
             NoHttp: the method, target or a header is not valid in HTTP.
@@ -56,6 +56,7 @@ class Ask:
         if _CONTROL.search(self.target):
             raise NoHttp("net/http: can't write control character in Request.URL")
         headers = [(name.encode(), value.strip().encode()) for name, value in self.headers]
+        connection = h11.Connection(h11.CLIENT)
         try:
             # h11 refuses a space in a target, so its first line is replaced
             request = h11.Request(method=self.method.encode(), target=b"/", headers=headers)
@@ -88,32 +89,45 @@ class HttpExchange:
             NoHttp: the answer is not HTTP.
             trio.BrokenResourceError: the connection broke before the answer's head was complete.
         """
-        connection = make_client_parser()
-        await stream.send_all(self.ask.encode(connection))
-        received, pace = 0, Pace()
-        while True:
-            await take_turn()  # one read may hold thousands of events, and 128 checks may read at once
-            try:
-                event = connection.next_event()
+        await stream.send_all(self.ask.encode())
+        pace = Pace()
+        head, rest = await _read_head(stream, pace)
+        framing = head.framing()
+        self.reply.status, self.reply.status_text, self.reply.location = head.status, head.status_text, head.location
+        has_body = self.ask.method != "HEAD" and head.status not in (101, 204, 304)
+        if not has_body or not wants_body(head.status):
+            return
+        parser, received = make_client_parser(), len(rest)
+        parser.send(h11.Request(method="GET", target="/", headers=[("Host", "-")]))
+        parser.receive_data(b"HTTP/1.1 200 OK\r\n%b\r\n%b" % (framing, rest))
+        with suppress(h11.RemoteProtocolError, trio.BrokenResourceError):  # the status counts even if the body breaks
+            while True:
+                await take_turn()  # one read may hold thousands of events, and 128 checks may read at once
+                event = parser.next_event()
                 if event is h11.NEED_DATA:
                     data = await stream.receive_some(READ_SIZE)
                     await pace.throttle()
                     received += len(data)
                     if received > received_max:
-                        raise NoHttp(f"over {received_max} bytes")
-                    connection.receive_data(bytes(data))
-            except (h11.RemoteProtocolError, NoHttp, trio.BrokenResourceError) as error:
-                if self.reply.status:
-                    return
-                raise NoHttp(str(error)) if isinstance(error, h11.RemoteProtocolError) else error from None
-            match event:
-                case h11.Response():
-                    self.reply.set_head(event)
-                    if not wants_body(self.reply.status):
                         return
-                case h11.Data(data=data):
-                    take_body(bytes(data))
-                case h11.EndOfMessage() | h11.ConnectionClosed():
+                    parser.receive_data(bytes(data))
+                elif isinstance(event, h11.Data):
+                    take_body(bytes(event.data))
+                elif not isinstance(event, h11.Response):
                     return
-                case _:
-                    pass  # more data was read, or a 1xx was received
+
+
+async def _read_head(stream: trio.abc.Stream, pace: Pace) -> tuple[ResponseHead, bytes]:
+    """Return the head of the final response, and the bytes received after it."""
+    data = b""
+    for _ in range(INFORMATIONAL_MAX + 1):
+        head = ResponseHead()
+        while not head.is_complete:
+            if not data:
+                data = bytes(await stream.receive_some(HEAD_READ_SIZE))
+                await pace.throttle()
+            await take_turn()
+            data = head.feed(data[:HEAD_SLICE_SIZE]) + data[HEAD_SLICE_SIZE:]
+        if not 100 <= head.status < 200 or head.status == 101:
+            return head, data
+    raise NoHttp("net/http: HTTP/1.x transport connection broken: net/http: too many 1xx informational responses")

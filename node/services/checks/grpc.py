@@ -6,15 +6,20 @@
 Two messages of one field each are encoded and decoded here by hand. The messages of failures are those of Consul 1.8.7.
 """
 
+from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 from urllib.parse import unquote
 
+import h2.config
 import h2.connection
+import h2.errors
 import h2.events
 import h2.exceptions
 import trio
 
 from shoal.node.services.checks.dial import DialError, dial, split_address
+from shoal.node.services.checks.proxy import find_proxy
 from shoal.node.services.checks.result import CheckResult, critical, reason_of
 from shoal.node.services.checks.tcp import network_timeout_s
 from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, Pace
@@ -27,6 +32,11 @@ SLICE_SIZE: Final = 256
 """Bytes that h2 reads in one turn: a frame of nine may cost it a millisecond, after many settings."""
 EVENTS_MAX: Final = 256
 """Of one call; an answer has some eight."""
+
+FRAME_HEAD_SIZE: Final = 9
+"""The payload size (3 bytes), type, flags and stream ID (4 bytes) of an HTTP/2 frame."""
+GOAWAY: Final = 7
+"""A frame type. The payload starts with the ID of the last stream that the server will process."""
 
 METHOD_PATH: Final = "/grpc.health.v1.Health/Check"
 CONTENT_TYPE: Final = "application/grpc"
@@ -56,20 +66,20 @@ class CallFailed(Exception):
         super().__init__(f"rpc error: code = {code} desc = {reason}")
 
 
+class _Unprocessed(CallFailed):
+    """The server turned the call away before processing it, so it is safe to retry."""
+
+
 async def check_grpc(definition: CheckDefinition) -> CheckResult:
     """Ask a server for its status, or for that of the service named after a slash."""
     target = definition.grpc
     address, _, service = target.partition("/")
     try:
         with trio.fail_after(network_timeout_s(definition)):
-            stream = await _connect(definition, address)
             try:
-                scheme, authority = "http", address
-                if definition.grpc_use_tls:
-                    scheme, authority = "https", definition.tls_server_name or address
-                status = await _Call(scheme, authority, service).run(stream)
-            finally:
-                await trio.aclose_forcefully(stream)
+                status = await _call(definition, address, service)
+            except _Unprocessed:  # gRPC clients retry this once, on a new connection
+                status = await _call(definition, address, service)
     except trio.TooSlowError:
         return critical(str(CallFailed("DeadlineExceeded", "context deadline exceeded")))
     except CallFailed as error:
@@ -77,6 +87,17 @@ async def check_grpc(definition: CheckDefinition) -> CheckResult:
     if status != SERVING:
         return critical(UNHEALTHY)
     return CheckResult(CheckStatus.PASSING, f"gRPC check {target}: success")
+
+
+async def _call(definition: CheckDefinition, address: str, service: str) -> int:
+    scheme, authority = "http", address
+    if definition.grpc_use_tls:
+        scheme, authority = "https", definition.tls_server_name or address
+    stream = await _connect(definition, address)
+    try:
+        return await _Call(scheme, authority, service).run(stream)
+    finally:
+        await trio.aclose_forcefully(stream)
 
 
 async def _connect(definition: CheckDefinition, address: str) -> trio.abc.Stream:
@@ -87,7 +108,8 @@ async def _connect(definition: CheckDefinition, address: str) -> trio.abc.Stream
     """
     reason = "Error while dialing"
     try:
-        tcp = await dial(address)
+        proxy = find_proxy("https", address)
+        tcp = await (dial(address) if proxy is None else proxy.open_tunnel(address, definition))
         if not definition.grpc_use_tls:
             return tcp
         reason = "authentication handshake failed:"
@@ -102,7 +124,8 @@ class _Call:
     """One request and its answer."""
 
     def __init__(self, scheme: str, authority: str, service: str) -> None:
-        self._connection = h2.connection.H2Connection()
+        self._connection = h2.connection.H2Connection(h2.config.H2Configuration(validate_inbound_headers=False))
+        self._connection.decoder.max_header_list_size = RECEIVED_MAX
         self._connection.initiate_connection()
         self._id = self._connection.get_next_available_stream_id()
         headers = (
@@ -120,6 +143,8 @@ class _Call:
         """Headers and trailers."""
         self._body = b""
         self._event_count = 0
+        self._unparsed = bytearray()
+        """The start of a frame whose end has not arrived."""
 
     async def run(self, stream: trio.abc.Stream) -> int:
         """Send the request and return the status in the answer.
@@ -130,7 +155,8 @@ class _Call:
         received, pace, is_complete = 0, Pace(), False
         try:
             while not is_complete:
-                await stream.send_all(self._connection.data_to_send())
+                with suppress(trio.BrokenResourceError):  # the server may have responded and closed already
+                    await stream.send_all(self._connection.data_to_send())
                 data = await stream.receive_some(READ_SIZE)
                 await pace.throttle()
                 received += len(data)
@@ -143,15 +169,39 @@ class _Call:
 
     async def _take(self, data: bytes) -> bool:
         """Pass received bytes to h2, a slice a turn; return whether the answer is complete."""
-        is_complete = False
         for begin in range(0, len(data), SLICE_SIZE):
             await take_turn()
-            for event in self._connection.receive_data(data[begin : begin + SLICE_SIZE]):
-                self._event_count += 1
-                is_complete |= self._handle_event(event)
+            for frame in self._split_frames(data[begin : begin + SLICE_SIZE]):
+                if frame[3] == GOAWAY:
+                    self._handle_goaway(frame[FRAME_HEAD_SIZE:])
+                    continue
+                for event in self._connection.receive_data(frame):
+                    self._event_count += 1
+                    if self._handle_event(event):
+                        return True
             if self._event_count > EVENTS_MAX:
                 raise CallFailed("Unavailable", "the answer does not end")
-        return is_complete
+        return False
+
+    def _split_frames(self, data: bytes) -> Iterator[bytes]:
+        """Yield the frames that these bytes complete."""
+        self._unparsed += data
+        while len(self._unparsed) >= FRAME_HEAD_SIZE:
+            size = int.from_bytes(self._unparsed[:3], "big")
+            if size > self._connection.max_inbound_frame_size:
+                raise CallFailed("Unavailable", "connection closed")
+            if len(self._unparsed) < FRAME_HEAD_SIZE + size:
+                return
+            yield bytes(self._unparsed[: FRAME_HEAD_SIZE + size])
+            del self._unparsed[: FRAME_HEAD_SIZE + size]
+
+    def _handle_goaway(self, payload: bytes) -> None:
+        """Keep waiting if the server will still finish this call (RFC 9113, section 6.8).
+
+        h2 never sees the frame: it would treat the connection as closed, and reject the rest of the response.
+        """
+        if int.from_bytes(payload[:4], "big") & 0x7FFF_FFFF < self._id:
+            raise _Unprocessed("Unavailable", "the connection is draining")
 
     def _handle_event(self, event: h2.events.Event) -> bool:
         """Handle an event of HTTP/2; return whether the answer is complete."""
@@ -164,7 +214,9 @@ class _Call:
             case h2.events.DataReceived(data=data, flow_controlled_length=size):
                 self._body += data
                 self._connection.acknowledge_received_data(size, self._id)
-            case h2.events.StreamReset() | h2.events.ConnectionTerminated():
+            case h2.events.StreamReset(error_code=h2.errors.ErrorCodes.REFUSED_STREAM):
+                raise _Unprocessed("Unavailable", "stream terminated by RST_STREAM with error code: REFUSED_STREAM")
+            case h2.events.StreamReset():
                 raise CallFailed("Unavailable", "transport is closing")
             case h2.events.StreamEnded():
                 return True
@@ -192,16 +244,42 @@ def encode_request(service: str) -> bytes:
 def decode_response(body: bytes) -> int:
     """Decode the status of a HealthCheckResponse with its prefix; a missing one is 0.
 
+    Unknown fields are skipped, as protobuf requires.
+
     Raises:
         CallFailed: it is anything else.
     """
     message = body[PREFIX_SIZE:]
     if body[:PREFIX_SIZE] == b"\0" + len(message).to_bytes(PREFIX_SIZE - 1, "big"):
-        if not message:
-            return 0
-        if len(message) == 2 and message[0] == STATUS_TAG and message[1] < 0x80:
-            return message[1]
+        with suppress(StopIteration, ValueError):
+            return _find_status(iter(message))
     raise CallFailed("Internal", "the answer is no HealthCheckResponse")
+
+
+def _find_status(message: Iterator[int]) -> int:
+    """Return the status field; raises StopIteration or ValueError if the message is malformed."""
+    status = 0
+    for first in message:
+        tag = _read_varint(first, message)
+        wire_type = tag & 7
+        if wire_type not in (0, 1, 2, 5):  # a number, 8 bytes, a length and as many bytes, 4 bytes
+            raise ValueError("unknown wire type")
+        number = {1: 8, 5: 4}.get(wire_type) or _read_varint(next(message), message)
+        if tag == STATUS_TAG:
+            status = number if number < 0x80 else 0  # no such status is defined
+        for _ in range(number if wire_type else 0):
+            next(message)
+    return status
+
+
+def _read_varint(byte: int, rest: Iterator[int]) -> int:
+    number = 0
+    for shift in range(0, 64, 7):
+        number |= (byte & 0x7F) << shift
+        if byte < 0x80:
+            return number
+        byte = next(rest)
+    raise ValueError("the number is too long")
 
 
 def _varint(number: int) -> bytes:

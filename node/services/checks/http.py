@@ -12,7 +12,9 @@ from dataclasses import dataclass, replace
 import trio
 
 from shoal.node.services.checks.dial import DialError, dial, encode_host, join_address, split_address
-from shoal.node.services.checks.exchange import Ask, HttpExchange, NoHttp, Reply
+from shoal.node.services.checks.exchange import Ask, HttpExchange, Reply
+from shoal.node.services.checks.proxy import Proxy, find_proxy
+from shoal.node.services.checks.response_head import NoHttp
 from shoal.node.services.checks.result import CheckResult, Tail, critical, reason_of
 from shoal.node.services.checks.tcp import network_timeout_s
 from shoal.node.services.checks.tls import wrap_tls
@@ -96,9 +98,9 @@ async def check_http(definition: CheckDefinition) -> CheckResult:
     except (NoHttp, DialError, OSError, ValueError, trio.BrokenResourceError) as error:
         reason = reason_of(error)
     reply = visit.reply
-    if not reply.status or (reason and visit.is_redirected):
+    if not reply.status_text or (reason and visit.is_redirected):
         return critical(f"{method[:1]}{method[1:].lower()} {quote_go(visit.url.show())}: {reason}")
-    status, body = f"{reply.status} {reply.reason}", visit.body.last()
+    status, body = reply.status_text, visit.body.last()
     output = f"HTTP {method} {hide_password(definition.http)}: {status} Output: {body}"
     if 200 <= reply.status < 300:
         return CheckResult(CheckStatus.PASSING, output)
@@ -156,10 +158,14 @@ class _Visit:
             await take_turn()
             place = _Place.find(self.url)
             first = first or place
-            headers = self._headers(place, place.shares_secrets_of(first))
-            exchange = HttpExchange(Ask(self._method, self.url.target, headers, self._body))
+            proxy = find_proxy(place.url.scheme, place.address)
+            target, headers = self.url.target, self._headers(place, place.shares_secrets_of(first))
+            if proxy is not None and _is_forwarded(place, proxy):
+                target = f"http://{dict(headers)['Host']}".encode() + target
+                headers += proxy.headers
+            exchange = HttpExchange(Ask(self._method, target, headers, self._body))
             self.reply = exchange.reply
-            stream = await _open(place, self._definition)
+            stream = await _open(place, proxy, self._definition)
             try:
                 await exchange.run(stream, self.body.add, lambda _: not self.is_redirected)
             finally:
@@ -240,6 +246,13 @@ def _without_zone(text: str) -> str:
     return _ZONE.sub("", head + bracket) + tail
 
 
-async def _open(place: _Place, definition: CheckDefinition) -> trio.abc.Stream:
-    tcp = await dial(place.address)
-    return await wrap_tls(tcp, place.host, definition) if place.is_tls else tcp
+def _is_forwarded(place: _Place, proxy: Proxy) -> bool:
+    """Return whether the request goes to the proxy itself, with an absolute URL, instead of through a tunnel."""
+    return proxy.speaks_http and not place.is_tls
+
+
+async def _open(place: _Place, proxy: Proxy | None, definition: CheckDefinition) -> trio.abc.Stream:
+    if proxy is not None and _is_forwarded(place, proxy):
+        return await proxy.connect(definition)
+    stream = await (dial(place.address) if proxy is None else proxy.open_tunnel(place.address, definition))
+    return await wrap_tls(stream, place.host, definition) if place.is_tls else stream

@@ -4,7 +4,7 @@ import trio
 
 READ_SIZE = 16_384
 RECEIVED_MAX = 128 * 1024
-"""Bytes of an answer, head included, that are read so that the service need not see a reset; few send as much."""
+"""Bytes of a response body that are read so that the service need not see a reset; few send as much."""
 FREE_READS_MAX = 16
 """Most answers are complete after two."""
 PAUSE_S = 0.02

@@ -14,7 +14,7 @@ _contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
 
 
 async def wrap_tls(
-    tcp: trio.SocketStream, host: str, definition: CheckDefinition, protocols: tuple[str, ...] = ()
+    tcp: trio.abc.Stream, host: str, definition: CheckDefinition, protocols: tuple[str, ...] = ()
 ) -> trio.SSLStream[TurnTakingStream]:
     """Complete a TLS handshake with a host, offering protocols (ALPN); the connection is closed if it fails.
 
@@ -38,7 +38,7 @@ async def wrap_tls(
     return tls
 
 
-def _open(tcp: trio.SocketStream, context: ssl.SSLContext, name: str) -> trio.SSLStream[TurnTakingStream]:
+def _open(tcp: trio.abc.Stream, context: ssl.SSLContext, name: str) -> trio.SSLStream[TurnTakingStream]:
     """Return the stream before its handshake; OSError if no server can have that name."""
     encoded = encode_host(name)  # ssl would encode a name of any length, in quadratic time
     if encoded.isascii() and len(encoded.removesuffix(".")) <= NAME_LENGTH_MAX:

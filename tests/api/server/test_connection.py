@@ -1,5 +1,7 @@
 """One connection: when it is closed, and what it refuses."""
 
+from urllib.parse import quote
+
 import pytest
 import trio
 import trio.testing
@@ -68,6 +70,33 @@ async def test_connection_pipelined_requests() -> None:
         assert [(await client.read_answer()).status for _ in range(3)] == [200, 200, 200]
 
 
+@pytest.mark.parametrize("piece_size", [1, 1_000])
+async def test_connection_accepts_raw_utf8_in_the_target(piece_size: int) -> None:
+    """Raw UTF-8 means the same as its percent-encoding, also in pipelined requests; a body is left as it is."""
+    seen = []
+
+    async def app(scope, receive, send) -> None:
+        if scope["type"] == "http":
+            body = b""
+            while (message := await receive())["more_body"]:
+                body += message["body"]
+            seen.append((scope["path"], scope["query_string"].decode(), body.decode()))
+            await send({"type": "http.response.start", "status": 204})
+            await send({"type": "http.response.body"})
+
+    quart = make_app(FakeView())
+    data = "PUT /ü%20x?note=größer HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\n\r\na ß".encode() * 2
+    async with serving(quart) as address:
+        original, quart.asgi_app = quart.asgi_app, app
+        client = await RawClient.connect(address)
+        for start in range(0, len(data), piece_size):
+            await client.send(data[start : start + piece_size])
+            await trio.testing.wait_all_tasks_blocked()
+        assert [(await client.read_until(b"\r\n\r\n")).split()[1] for _ in range(2)] == [b"204", b"204"]
+        quart.asgi_app = original
+    assert seen == [("/ü x", f"note={quote('größer')}", "a ß")] * 2
+
+
 async def test_connection_half_closed_is_answered() -> None:
     """A client that closes its sending half, as `nc -N` does, still gets the answers to all its requests."""
     async with serving(make_app(FakeView())) as address:
@@ -127,7 +156,6 @@ async def test_connection_client_gone_does_not_stop_leave(monkeypatch: pytest.Mo
 @pytest.mark.parametrize(
     ("request_bytes", "status", "words"),
     [
-        (b"GET /v1/agent/members?near=\xc3\xbc HTTP/1.1\r\nHost: localhost\r\n\r\n", 400, "beyond ASCII"),
         (b"GET /livez HTTP/1.1\r\n\r\n", 400, "one Host header, and there is none"),
         (
             b"GET /livez HTTP/1.1\r\nHost: localhost\r\nHost: other\r\n\r\n",

@@ -118,6 +118,53 @@ async def test_grpc_answers(server: Server, status: CheckStatus, output: str) ->
     assert server.message == b"\0\0\0\0\5\x0a\3web"
 
 
+def _goaway(last_stream_id: int) -> bytes:
+    return b"\0\0\x08\x07\0\0\0\0\0" + last_stream_id.to_bytes(4, "big") + bytes(4)
+
+
+class _Inserting:
+    """A server's stream that sends extra bytes before each DATA frame and each HEADERS frame."""
+
+    def __init__(self, stream: trio.SocketStream, extra: bytes) -> None:
+        self.receive_some, self._stream, self._extra = stream.receive_some, stream, extra
+
+    async def send_all(self, data: bytes) -> None:
+        while data:
+            size = 9 + int.from_bytes(data[:3], "big")
+            await self._stream.send_all((self._extra if data[3] in (0, 1) else b"") + data[:size])
+            data = data[size:]
+
+
+@pytest.mark.parametrize("last_stream_id", [1, 2**31 - 1])
+async def test_grpc_call_outlasts_a_graceful_goaway(last_stream_id: int) -> None:
+    """A server that drains its connection still finishes the call."""
+    server = Server(HEAD, SERVING, OK)
+    async with serving(lambda stream: server.serve(_Inserting(stream, _goaway(last_stream_id)))) as port:
+        assert (await check_grpc(definition(grpc=f"127.0.0.1:{port}"))).status is CheckStatus.PASSING
+
+
+@pytest.mark.parametrize("rejection", [_goaway(0), b"\0\0\4\3\0\0\0\0\1\0\0\0\7"], ids=["goaway", "refused"])
+@pytest.mark.parametrize(("rejection_count", "status"), [(1, CheckStatus.PASSING), (2, CheckStatus.CRITICAL)])
+async def test_grpc_unprocessed_call_is_retried_once(
+    rejection: bytes, rejection_count: int, status: CheckStatus
+) -> None:
+    """A call that the server did not process is repeated on a new connection, as by Consul 1.8.7."""
+    server, extras = Server(HEAD, SERVING, OK), [b"", *[rejection] * rejection_count]
+    async with serving(lambda stream: server.serve(_Inserting(stream, extras.pop()))) as port:
+        assert (await check_grpc(definition(grpc=f"127.0.0.1:{port}"))).status is status
+
+
+@pytest.mark.parametrize(
+    "server",
+    [Server([*HEAD, ("large", "a" * 70_000)], SERVING, OK), Server(HEAD, b"\0\0\0\0\6\x12\2hi\x08\1", OK)],
+    ids=["large header", "unknown field"],
+)
+async def test_grpc_extras_in_the_response_are_ignored(server: Server) -> None:
+    """Consul 1.8.7 passes these too."""
+    async with serving(server.serve) as port:
+        assert (await check_grpc(definition(grpc=f"127.0.0.1:{port}"))).status is CheckStatus.PASSING
+
+
 async def test_grpc_of_no_server() -> None:
     """A port where nothing listens, and a malformed address, are critical."""
     words = 'rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing {}"'
