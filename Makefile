@@ -98,8 +98,9 @@ test: lint python-clients
 	$(PYTEST) $(PROCESS_TESTS) --durations 10 -m "end_to_end and not long"
 
 test-long: export SHOAL_PACKAGES = 1
+test-long: export SHOAL_EXAMPLES ?= 3
 test-long: python-clients
-	$(PYTEST) -n $(WORKERS) --dist loadfile --durations 10 -m long
+	$(PYTEST) -n $(WORKERS) --dist loadfile --durations 10 -m "long or hypothesis"
 
 test-packages: export SHOAL_PACKAGES = 1
 test-packages: setup

@@ -10,8 +10,8 @@ FACTOR: Final = int(os.environ.get("SHOAL_EXAMPLES", "1"))
 
 
 def examples(count: int) -> int:
-    """Return how many examples a property test tries, given the count that is enough for every run."""
-    return count * FACTOR
+    """Return how many examples a property test tries: a third of `count`, or all of it in `make test-long`."""
+    return max(1, count * FACTOR // 3)
 
 
 def long_cases(*cases):

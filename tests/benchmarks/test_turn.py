@@ -32,8 +32,8 @@ ENDS_FACTS = {
     "a sync that revokes many owners of facts": FACTS_TOTAL_MAX,
 }
 """How many at the most."""
-EXPENSIVE = (*list(ENDS_FACTS)[1:], "a sync that lacks the last of all facts")
-"""These fill the fact store first, which takes seconds. One such case stays in `make test`."""
+EXPENSIVE = (*ENDS_FACTS, "a sync that lacks the last of all facts")
+"""These fill the fact store first, which takes seconds."""
 LINES_MAX = 100_000
 """Some 5 ms, without signatures."""
 LINES_EACH_MAX = 20

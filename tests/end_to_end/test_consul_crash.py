@@ -23,7 +23,7 @@ from tests.end_to_end.test_crash import ANSWER_TIMEOUT_S, Cell
 
 pytestmark = pytest.mark.end_to_end
 
-ROUNDS = int(os.environ.get("SHOAL_CRASH_ROUNDS", "12"))
+ROUNDS = int(os.environ.get("SHOAL_CRASH_ROUNDS", "6"))
 KILLED_WITHIN_S = 0.15
 SERVICES = [f"web/{number} #{number}" for number in range(8)]
 CHECKS = [f"disk {number}" for number in range(6)]

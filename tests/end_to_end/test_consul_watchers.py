@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from tests.clients.client_process import find_program
 from tests.end_to_end.agent_process import AgentProcess, wait_until
 from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.consul_cluster import consul_port, get, print_figure, put, running_consul_cluster
-from tests.end_to_end.test_consul_discovery import find_program
 
 pytestmark = pytest.mark.end_to_end
 
@@ -168,7 +168,7 @@ def _answer_count(agent: AgentProcess) -> int:
 )
 def test_consul_watch_makes_few_requests(cluster: Cluster, watched: list[str]) -> None:
     """`consul watch` makes few requests for each type of watch that it has."""
-    program = find_program("consul", "consul")
+    program = find_program("consul")
     agent = cluster.agent("n1")
     before = _answer_count(agent)
     command = [program, "watch", f"-http-addr=127.0.0.1:{consul_port(agent)}", *watched, "cat"]
@@ -194,7 +194,7 @@ def test_round_trip_is_estimated(cluster: Cluster) -> None:
     wait_until("both have a place", lambda: placed(lambda: get(agent, "coordinate/nodes")), MEASURED_TIMEOUT_S)
     assert placed(lambda: get(agent, "coordinate/datacenters")[0]["Coordinates"])
     assert get(agent, "coordinate/node/N2")[0]["Node"] == "n2"
-    program = find_program("consul", "consul")
+    program = find_program("consul")
     for names in (["n1", "n2"], ["n2"], ["-wan", "n1.dc1", "n2.dc1"]):
         command = [program, "rtt", f"-http-addr=127.0.0.1:{consul_port(agent)}", *names]
         result = subprocess.run(command, capture_output=True, text=True, timeout=10, check=False)

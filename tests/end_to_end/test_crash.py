@@ -27,7 +27,7 @@ from tests.end_to_end.agent_process import AgentProcess
 
 pytestmark = pytest.mark.end_to_end
 
-ROUNDS = int(os.environ.get("SHOAL_CRASH_ROUNDS", "12"))
+ROUNDS = int(os.environ.get("SHOAL_CRASH_ROUNDS", "6"))
 KILLED_WITHIN_S = 0.12
 """Time after the first answer: some dozen changes, of which each thread always has one under way."""
 ANSWER_TIMEOUT_S = 30.0

@@ -117,6 +117,7 @@ def test_each_command_line_runs_as_a_module(installed: Path, module: str) -> Non
     assert "Usage:" in shown.stdout or "usage:" in shown.stdout
 
 
+@pytest.mark.long
 def test_foreign_program_sees_types(installed: Path) -> None:
     """A type checker reports an unknown setting in a program that uses the installed package."""
     (installed / "program.py").write_text(TYPED)

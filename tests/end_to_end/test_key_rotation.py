@@ -17,9 +17,9 @@ pytestmark = pytest.mark.end_to_end
 
 
 @pytest.fixture
-def three(tmp_path: Path) -> Iterator[Cluster]:
-    """Run three members."""
-    with running_cluster(tmp_path, 3) as cluster:
+def three(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """Run three members, with the `local` profile unless the test names another."""
+    with running_cluster(tmp_path, 3, "--profile", getattr(request, "param", "local")) as cluster:
         yield cluster
 
 
@@ -54,6 +54,7 @@ def test_key_is_rotated_on_a_live_cluster(three: Cluster) -> None:
     three.wait_seen("n4", "alive")
 
 
+@pytest.mark.parametrize("three", ["wan"], indirect=True)  # so that the paused member is not declared failed
 def test_key_is_not_used_before_all_have_shown_it(three: Cluster) -> None:
     """While a live member lacks the new key, `use` is refused with its name; --force uses the key all the same."""
     first, deaf = three.agents[0], three.agents[2]

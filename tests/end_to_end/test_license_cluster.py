@@ -3,7 +3,7 @@
 import signal
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -12,6 +12,7 @@ from shoal.node.client.http import Answer
 from shoal.node.clock import unix_ms
 from shoal.protocol.license.license import issue_license
 from shoal.protocol.license.signing_key import SigningKey
+from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.end_to_end.agent_process import SEEN_TIMEOUT_S, AgentProcess, hold_for, wait_until
 from tests.end_to_end.cluster import Cluster
 
@@ -196,13 +197,21 @@ def _check_race(cluster: Cluster, rivals: list[AgentProcess]) -> None:
 
     def views() -> list[list[str]]:
         return [
-            sorted(name for name, status in agent.statuses().items() if status == "alive") for agent in cluster.agents
+            sorted(name for name, status in agent.statuses().items() if status in ("alive", "suspect"))
+            for agent in cluster.agents
         ]
 
-    outcomes = [sorted(["n1", "n2", rival.name]) for rival in rivals]
-    wait_until("one has won", lambda: any(views() == [outcome, outcome] for outcome in outcomes))
-    (won,) = {tuple(view) for view in views()}
-    hold_for(SETTLED_FOR_S, f"{won} are the members", lambda: views() == [list(won), list(won)])
+    def is_settled() -> bool:
+        """A rival may be listed alone for a moment while the other's join is still in progress."""
+        nonlocal won
+        won = views()[0]
+        with suppress(ExpectationFailed):
+            hold_for(SETTLED_FOR_S, "the members stay the same", lambda: won in outcomes and views() == [won, won])
+            return True
+        return False
+
+    outcomes, won = [sorted(["n1", "n2", rival.name]) for rival in rivals], []
+    wait_until("one has won", is_settled)
     winner, loser = sorted(rivals, key=lambda rival: rival.name not in won)
     assert [seats_taken(agent) for agent in (*cluster.agents, winner)] == [3, 3, 3]
     smaller = min(rivals, key=lambda rival: rival.id)  # as text, ids sort in the order of their bytes

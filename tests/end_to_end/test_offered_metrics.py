@@ -15,10 +15,11 @@ from urllib.parse import quote
 import pytest
 
 from shoal.simulations.processes.port_block import free_port
+from tests.clients.client_process import find_program
 from tests.end_to_end.agent_process import wait_until
 from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.consul_cluster import consul, running_consul_cluster
-from tests.end_to_end.test_consul_discovery import find_program, running
+from tests.end_to_end.test_consul_discovery import running
 
 pytestmark = pytest.mark.end_to_end
 
@@ -57,7 +58,7 @@ def test_prometheus_finds_all_nodes_and_alerts(cluster: Cluster, tmp_path: Path)
     (tmp_path / "config.yml").write_text(config)
     port = free_port()
     command = [
-        find_program("prometheus", "prometheus"), "--config.file=config.yml", "--storage.tsdb.path=data",
+        find_program("prometheus"), "--config.file=config.yml", "--storage.tsdb.path=data",
         f"--web.listen-address=127.0.0.1:{port}",
     ]  # fmt: skip
 

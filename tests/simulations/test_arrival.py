@@ -36,6 +36,7 @@ def test_all_know_all_once_the_last_is_in(size: int, gap_s: float) -> None:
         assert world.run_until(lambda nodes=nodes: all_alive(nodes), 5 * LONGEST_TRIP_S, 0.001) is not None  # type: ignore[misc]
 
 
+@pytest.mark.long
 def test_newcomer_of_a_large_cluster_announces_itself_to_some() -> None:
     """A newcomer sends its record to some members only, and gossip brings it to the others."""
     world, nodes = arrivals(1, 2 * ANNOUNCE_FANOUT, 0.02)

@@ -165,6 +165,7 @@ def test_renewed_license_lets_in_and_an_expired_one_does_not() -> None:
         ("revocation", 3, 16),
     ],
 )
+@pytest.mark.long
 def test_plan_that_once_went_wrong_goes_well(scenario: str, seed: int, nodes: int) -> None:
     """Plans that once failed: losers of a race were not found, or had to step down too early."""
     one = SCENARIOS[scenario]

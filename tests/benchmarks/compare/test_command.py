@@ -126,6 +126,7 @@ def test_compare_counts_alarms_under_load_and_starts(capsys: pytest.CaptureFixtu
 
 @pytest.mark.end_to_end
 @LINUX
+@pytest.mark.long
 def test_compare_interrupted_leaves_nothing_and_shows_what_it_has() -> None:
     """SIGTERM in the middle ends every node, and the report says that it is not complete."""
     command = [sys.executable, "-m", "benchmarks", "compare", "--peers", "", "--nodes", "3", "--json"]

@@ -23,6 +23,7 @@ def forgeries_held(harness: AttackHarness) -> int:
     return sum(fact.raw in harness.impact.forged for node in harness.healthy for fact in node.engine.membership.facts)
 
 
+@pytest.mark.long
 def test_fact_flooder_harms_nobody() -> None:
     """No forged fact is held, a member that relays one is muted, and an honest member's fact reaches all meanwhile."""
     harness = AttackHarness("boaster")

@@ -92,6 +92,7 @@ def updates(harness: AttackHarness) -> int:
     return sum(change.kind is ChangeKind.UPDATE for node in harness.healthy for change in node.changes)
 
 
+@pytest.mark.long
 def test_flooder_is_held_to_a_pace_by_budgets_alone(monkeypatch: pytest.MonkeyPatch) -> None:
     """With budgets a flooder's records cost less than it sends; without, all of them are gossiped."""
     guarded = AttackHarness("flooder")
@@ -120,6 +121,7 @@ def test_slow_stream_fills_what_may_be_held_and_no_more(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("kind", sorted(ATTACKERS.keys() - {"crowd"}))
+@pytest.mark.long
 def test_attack_sealed_sends_as_much_as_in_objects(kind: str) -> None:
     """A sealed attack sends as much as one with objects, to a newcomer too, whose address is not proven yet."""
     counts = []

@@ -30,6 +30,7 @@ def test_liar_harms_nobody(seed: int) -> None:
 
 
 @pytest.mark.parametrize("kind", sorted(PACES))
+@pytest.mark.long
 def test_forger_and_its_kin_harm_nobody(kind: str) -> None:
     """Each kind for some seconds, while one restarts and one leaves."""
     result = carry_out("forger", 5, 7, kind=kind, for_s="6")

@@ -46,6 +46,7 @@ def test_campaign_has_the_same_results_with_two_jobs(alone: tuple[list[Result], 
     assert len(alone[0]) == len(NAMES) * len(SEEDS)
 
 
+@pytest.mark.long
 def test_campaign_has_the_same_results_on_a_dask_cluster(alone: tuple[list[Result], str]) -> None:
     """The workers of a Dask cluster return the same results as this machine."""
     distributed = pytest.importorskip("distributed", reason="dask.distributed is an optional extra")
@@ -117,6 +118,7 @@ def test_run_whose_process_is_killed_once_is_done_again() -> None:
     assert results[0] == replace(run_trial(Trial("steady", 1, 5)), wall_s=0.0)
 
 
+@pytest.mark.long
 def test_run_submitted_after_a_worker_died_is_done_with_new_ones() -> None:
     """A trial that is submitted to workers of which one has just died gets its result all the same."""
     with ProcessPool(1) as pool:

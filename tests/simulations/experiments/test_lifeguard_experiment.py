@@ -61,6 +61,7 @@ def test_ladder_is_the_papers_grid() -> None:
     assert len(set(thin_ladder(3))) == 3 * len(thin_ladder(1))
 
 
+@pytest.mark.long
 def test_experiment_counts_alarms_about_the_healthy_apart() -> None:
     """SWIM alone has those who are held up accuse the healthy; with Lifeguard that is rare or never."""
     swim, lifeguard = outcome("SWIM"), outcome("Lifeguard")

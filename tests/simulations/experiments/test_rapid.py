@@ -7,7 +7,6 @@ from click.testing import CliRunner
 
 from shoal.simulations.experiments import rapid_command as cli
 from shoal.simulations.experiments.rapid_experiment import SETUPS, run_setup
-from tests.effort import long_cases
 
 
 def test_bootstrap_is_complete() -> None:
@@ -28,7 +27,8 @@ def test_crash_is_found_by_all() -> None:
     assert (found.healthy_removed, found.faulty_removed) == (0, 99)
 
 
-@pytest.mark.parametrize("name", ["flip_flop", *long_cases("loss")])
+@pytest.mark.parametrize("name", ["flip_flop", "loss"])
+@pytest.mark.long
 def test_partly_reachable_members_remove_nobody_healthy(name: str) -> None:
     """Members that lose much of their traffic, in one direction, cause no failure of a healthy one."""
     found = run_setup(SETUPS[name], 100, 1, 60.0)

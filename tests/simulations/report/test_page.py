@@ -13,7 +13,6 @@ from shoal.protocol.error import InvalidRequest
 from shoal.simulations.report import write_report
 from shoal.simulations.report.page import PER_RUN_MAX
 from shoal.simulations.result import Moment, Result, Violation
-from tests.effort import long_cases
 from tests.simulations.report.invented import invent_campaign, invent_long_partition, invent_result
 
 pytest.importorskip("matplotlib", reason="the plots are an extra: shoal[simulations]")
@@ -121,6 +120,7 @@ def test_page_draws_plots_in_the_colours_of_its_style(broken: str) -> None:
     assert re.findall(r"#[0-9a-f]{6}\b", plots) == []
 
 
+@pytest.mark.long
 def test_page_holds_every_command(tmp_path: Path) -> None:
     """Every run with a violation is there with the command that replays it, also beyond those shown in full."""
     results = invent_campaign(400, broken_every=2)
@@ -175,12 +175,14 @@ def test_page_escapes_all_text_from_results(tmp_path: Path) -> None:
     assert not set("\x00\u202e") & set(page)
 
 
+@pytest.mark.long
 def test_page_is_the_same_for_the_same_results(tmp_path: Path, broken: str) -> None:
     """The same results give the same bytes."""
     assert write(tmp_path, BROKEN) == broken
 
 
-@pytest.mark.parametrize("broken_every", [1, *long_cases(0)], ids=["all broken", "whole"])
+@pytest.mark.parametrize("broken_every", [0, 1], ids=["whole", "all broken"])
+@pytest.mark.long
 def test_page_of_two_thousand_runs_is_bounded(tmp_path: Path, broken_every: int) -> None:
     """The page's size hardly depends on the number of runs; all broken, their commands are the larger part."""
     few = invent_campaign(120, broken_every=broken_every, nodes=12)

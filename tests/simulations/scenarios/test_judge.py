@@ -18,7 +18,6 @@ from shoal.simulations.scenarios import SCENARIOS
 from shoal.simulations.scenarios.network.partition_heal import sides
 from shoal.simulations.scenarios.observations import faults_of
 from shoal.simulations.world import Node
-from tests.effort import long_cases
 from tests.protocol.security.sample import add_key
 from tests.simulations.scenarios.finished import (
     add_false_change,
@@ -294,7 +293,8 @@ def test_partition_heal_sees_a_list_that_is_never_shortened() -> None:
     assert "off its list" in verdict(run)
 
 
-@pytest.mark.parametrize("name", ["stalled_process", *long_cases("slow_member")])
+@pytest.mark.parametrize("name", ["slow_member", "stalled_process"])
+@pytest.mark.long
 def test_judge_sees_an_engine_that_ignores_its_lateness(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The judge reports an engine that ignores its own lateness: on waking it accuses healthy members."""
     settings = {"final_probe": False, "corroborate": False}

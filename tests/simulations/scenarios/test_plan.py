@@ -13,7 +13,7 @@ from shoal.simulations.faults import Lose
 from shoal.simulations.plan import decode_plan, encode_plan
 from shoal.simulations.run import Run, profile_settings
 from shoal.simulations.scenarios import SCENARIOS
-from tests.effort import long_cases, long_except
+from tests.effort import long_except
 
 ROOT = Path(__file__).resolve().parents[3]
 OWN = sorted(set(SCENARIOS) - {"liar", "forger"})
@@ -82,7 +82,8 @@ def test_same_plan_has_the_same_digest(name: str) -> None:
     assert (one.digest, one.events, one.counts) == (other.digest, other.events, other.counts)
 
 
-@pytest.mark.parametrize("encode", [True, *long_cases(False)])
+@pytest.mark.parametrize("encode", [False, True])
+@pytest.mark.long
 def test_digest_does_not_depend_on_the_hash_seed(encode: bool) -> None:
     """One run with everything in it, in processes that order their sets differently."""
     script = EVERYTHING.replace("{encode}", str(encode))
@@ -95,7 +96,7 @@ def test_digest_does_not_depend_on_the_hash_seed(encode: bool) -> None:
             text=True,
             check=True,
         ).stdout
-        for seed in ("1", "4242")
+        for seed in ("0", "1", "4242")
     }
     assert len(digests) == 1
     assert len(digests.pop().strip()) == 32

@@ -21,6 +21,7 @@ def violations(seed: int) -> tuple[Violation, ...]:
     return Run(replace(SCENARIO.plan(seed, 5), encode=True), SCENARIO).carry_out("").violations
 
 
+@pytest.mark.long
 def test_upgrade_fails_where_members_refuse_an_unknown_field(monkeypatch: pytest.MonkeyPatch) -> None:
     """Members that drop a packet for a longer record do not get the present record of an upgraded one."""
     open_statement = Verifier.open_statement

@@ -9,7 +9,6 @@ from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import World
 from shoal.simulations.world.lazy_probes import LazyProbes
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.effort import examples
 
 NODES = 20
 CALM_S, LONGEST_S = 10.0, 30.0
@@ -38,7 +37,7 @@ def run(seed: int, *, lazy: bool) -> tuple[float, float, float, float, float]:
 @pytest.mark.long
 def test_lazy_probes_find_out_the_same() -> None:
     """Over many seeds verdicts come as early, and as many probes and packets are sent, with lazy probes as without."""
-    seeds = range(examples(20))
+    seeds = range(20)
     lazy, eager = (
         [fmean(column) for column in zip(*(run(seed, lazy=how) for seed in seeds), strict=True)]
         for how in (True, False)

@@ -166,6 +166,7 @@ def test_sealed_stream_closed_before_it_is_open_ends_at_both_ends(after_s: float
     assert all_alive(nodes)
 
 
+@pytest.mark.long
 def test_sealed_streams_beyond_what_a_node_serves_end_early() -> None:
     """Of eighty joins in one moment those beyond 64 take the places of the eldest, or are refused as busy."""
     world, transport, nodes = sealed_cluster(1)
