@@ -21,7 +21,7 @@ from shoal.api.access import (
     nomad_token,
 )
 from shoal.api.consul import add_consul_routes
-from shoal.api.consul.refusals import ConsulRefusals, make_query_judge
+from shoal.api.consul.refusals import ConsulRefusals, make_dialect_check
 from shoal.api.consul.routes import GET_PUT
 from shoal.api.documentation.routes import add_documentation_routes
 from shoal.api.fast_path import FastPath
@@ -32,7 +32,7 @@ from shoal.api.peers import add_peer_routes
 from shoal.api.responses import Problem, refusal_bytes
 from shoal.api.target import PathCleaner
 from shoal.api.ui.routes import add_root_route, add_ui_routes
-from shoal.api.validator import Changes, QueryJudge, RequestValidator
+from shoal.api.validator import Changes, DialectCheck, RequestValidator
 from shoal.api.view.node import NodeView
 from shoal.protocol.error import InvalidRequest
 
@@ -100,7 +100,7 @@ def build_consul_app(
     add_documentation_routes(app, fast_path, "Shoal: Consul's dialect and the cluster", view.version)
     absence = _absence(app, ListenerKind.CONSUL)
     _add_refusals(app, absence, ConsulRefusals(app, view, absence))
-    _wrap(app, settings, counter, fast_path, make_query_judge(app))
+    _wrap(app, settings, counter, fast_path, make_dialect_check(app))
     return app
 
 
@@ -144,7 +144,7 @@ def _wrap(
     settings: HttpSettings,
     counter: RequestCounter,
     fast_path: FastPath,
-    judge_query: QueryJudge | None = None,
+    check_dialect: DialectCheck | None = None,
 ) -> None:
     """Wrap an app that has all its routes in the middleware."""
     rules = list(app.url_map.iter_rules())
@@ -156,7 +156,7 @@ def _wrap(
         if "/<" in rule.rule and set(GET_PUT) == (rule.methods or set()) - {"OPTIONS"}
     ]
     allowed_hosts = frozenset(name.lower() for name in settings.allowed_hosts)
-    validator = RequestValidator(allowed_hosts, PathCleaner(ids), Changes(changing), judge_query)
+    validator = RequestValidator(allowed_hosts, PathCleaner(ids), Changes(changing), check_dialect)
     app.asgi_app = Middleware(app.asgi_app, validator, counter, fast_path)  # type: ignore[assignment]
 
 

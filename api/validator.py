@@ -61,8 +61,8 @@ class Changes:
         return method not in _SAFE_METHODS or path.startswith(self._prefixes)
 
 
-QueryJudge = Callable[[str, bytes], RequestRefusal | None]
-"""Checks a query that is not empty, with the path that it belongs to."""
+DialectCheck = Callable[[Scope], RequestRefusal | None]
+"""A dialect's own check of a request's query and headers, once its path is clean."""
 
 
 class RequestValidator:
@@ -73,10 +73,10 @@ class RequestValidator:
         allowed_hosts: frozenset[str],
         cleaner: PathCleaner | None = None,
         changes: Changes | None = None,
-        judge_query: QueryJudge | None = None,
+        check_dialect: DialectCheck | None = None,
     ) -> None:
         """`allowed_hosts` are further names, in lower case, of this API; the others describe the routes."""
-        self._judge_query = judge_query
+        self._check_dialect = check_dialect
         self._policy = OriginPolicy(allowed_hosts)
         self._cleaner = cleaner or PathCleaner()
         self._changes = changes or Changes()
@@ -107,9 +107,7 @@ class RequestValidator:
         sentence = self._policy.refuse(sender, self._changes.does(method, scope["path"]))
         if sentence is not None:
             return RequestRefusal(403, "FORBIDDEN", sentence)
-        if self._judge_query is None or not scope["query_string"]:
-            return None
-        return self._judge_query(scope["path"], scope["query_string"])
+        return None if self._check_dialect is None else self._check_dialect(scope)
 
 
 def _read_headers(scope: Scope) -> tuple[Sender, bool]:

@@ -1,11 +1,11 @@
 """Consul's HTTP API: its agent API as the page of 0.7 has it, and the read side of catalog, health and status.
 
 Reading order. `routes` finds a handler by prefix, `messages` has the sentences, `refusals` answers where no route
-matches. `agent/`: `agent` (self, members, join, force-leave and the like), `service`, `check`, `maintenance`,
-`local_health`, `host` and `monitor`; `body` reads requests. `catalog/`: `query_options`
-reads the options of all its routes, `query` selects what they list, `listing` answers; `catalog`, `health`,
-`coordinate`, `mesh`, `intention` and `status` are the routes; `external` writes to the catalog. `vacancy` answers for
-what a Consul stores and Shoal does not, `acl` for its tokens. `serialize` makes Consul's JSON.
+matches, `tenancy` rejects namespaces and partitions. `agent/`: `agent` (self, members, join, force-leave and the like),
+`service`, `check`, `maintenance`, `local_health`, `host` and `monitor`; `body` reads requests. `catalog/`:
+`query_options` reads the options of all its routes, `query` selects what they list, `listing` answers; `catalog`,
+`health`, `coordinate`, `mesh`, `intention` and `status` are the routes; `external` writes to the catalog. `vacancy`
+answers for what a Consul stores and Shoal does not, `acl` for its tokens. `serialize` makes Consul's JSON.
 
 Requests are read as by 0.7 (GET where it says so, unknown keys ignored), answers are those of 1.x.
 """

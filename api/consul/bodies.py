@@ -1,12 +1,33 @@
 """The bodies that Consul's dialect reads, for the documentation; the tests compare them with what is read.
 
-Keys may be written in any case, with underscores or without; unknown ones are ignored, and null is a missing value.
+Keys may be written in any case, with underscores or without; unknown ones are logged and ignored, and null is a
+missing value.
 """
 
-from typing import TypedDict
+from typing import Any, TypedDict
 
 Duration = str
 """`10s`, `1m30s`, or a number of nanoseconds."""
+
+
+class ConsulTenancyBody(TypedDict, total=False):
+    """Fields of every body, service and check."""
+
+    Namespace: str
+    """Rejected unless empty or `default`."""
+    Partition: str
+    """Rejected unless empty or `default`."""
+    PeerName: str
+    """Rejected unless empty."""
+    SamenessGroup: str
+    """Rejected unless empty."""
+
+
+class ConsulConnectBody(TypedDict, total=False):
+    """Service mesh settings. Rejected unless all are empty or false."""
+
+    SidecarService: dict[str, Any]
+    """Rejected even if empty."""
 
 
 class ConsulWeightsBody(TypedDict, total=False):
@@ -23,7 +44,7 @@ class ConsulAddressBody(TypedDict, total=False):
     Port: int
 
 
-class ConsulServiceCheckBody(TypedDict, total=False):
+class ConsulServiceCheckBody(ConsulTenancyBody, total=False):
     """A check; the first of TTL, HTTP, TCP, GRPC, Docker and Args that is given counts."""
 
     ID: str
@@ -82,11 +103,9 @@ class ConsulCheckBody(ConsulServiceCheckBody, total=False):
 
     ServiceID: str
     """Empty: it is a check of the node."""
-    Namespace: str
-    """Empty: there is only one."""
 
 
-class ConsulInstanceBody(TypedDict, total=False):
+class ConsulInstanceBody(ConsulTenancyBody, total=False):
     """What services of this node and of external nodes have in common."""
 
     ID: str
@@ -99,8 +118,17 @@ class ConsulInstanceBody(TypedDict, total=False):
     Weights: ConsulWeightsBody
     TaggedAddresses: dict[str, ConsulAddressBody]
     EnableTagOverride: bool
-    Namespace: str
-    """Empty: there is only one."""
+    Kind: str
+    """Rejected unless empty or `typical`: there is no service mesh."""
+    Proxy: dict[str, Any]
+    """Rejected unless empty."""
+    ProxyDestination: str
+    """Rejected unless empty."""
+    Connect: ConsulConnectBody
+    SocketPath: str
+    """Rejected unless empty."""
+    Ports: list[dict[str, Any]]
+    """Rejected unless empty: register one service for each port."""
 
 
 class ConsulServiceBody(ConsulInstanceBody, total=False):
@@ -111,7 +139,7 @@ class ConsulServiceBody(ConsulInstanceBody, total=False):
     Checks: list[ConsulServiceCheckBody]
 
 
-class ConsulReportBody(TypedDict, total=False):
+class ConsulReportBody(ConsulTenancyBody, total=False):
     """A report of a check with a TTL."""
 
     Status: str
@@ -126,7 +154,38 @@ class ConsulExternalServiceBody(ConsulInstanceBody, total=False):
     """Its name."""
 
 
-class ConsulExternalCheckBody(TypedDict, total=False):
+class ConsulDefinitionBody(TypedDict, total=False):
+    """How an outside monitor should run a check. It is stored and returned, but no node runs it."""
+
+    Interval: Duration
+    Timeout: Duration
+    DeregisterCriticalServiceAfter: Duration
+    TTL: Duration
+    HTTP: str
+    Method: str
+    Header: dict[str, list[str]]
+    Body: str
+    DisableRedirects: bool
+    TLSServerName: str
+    TLSSkipVerify: bool
+    TCP: str
+    TCPUseTLS: bool
+    UDP: str
+    GRPC: str
+    GRPCUseTLS: bool
+    H2PING: str
+    H2PingUseTLS: bool
+    OSService: str
+    ScriptArgs: list[str]
+    Shell: str
+    DockerContainerID: str
+    AliasNode: str
+    AliasService: str
+    SessionName: str
+    OutputMaxSize: int
+
+
+class ConsulExternalCheckBody(ConsulTenancyBody, total=False):
     """A check of an external node: nobody runs it, so it stays as it is given."""
 
     Node: str
@@ -136,9 +195,12 @@ class ConsulExternalCheckBody(TypedDict, total=False):
     Notes: str
     Output: str
     ServiceID: str
+    Type: str
+    """By default, the type that the definition implies."""
+    Definition: ConsulDefinitionBody
 
 
-class ConsulRegistrationBody(TypedDict, total=False):
+class ConsulRegistrationBody(ConsulTenancyBody, total=False):
     """A node that runs no agent, with a service and checks."""
 
     Node: str
@@ -153,7 +215,7 @@ class ConsulRegistrationBody(TypedDict, total=False):
     Checks: list[ConsulExternalCheckBody]
 
 
-class ConsulDeregistrationBody(TypedDict, total=False):
+class ConsulDeregistrationBody(ConsulTenancyBody, total=False):
     """A node that runs no agent, or a service or check of it."""
 
     Node: str
@@ -171,8 +233,11 @@ class ConsulCoordinateBody(TypedDict, total=False):
     Height: float
 
 
-class ConsulPlaceBody(TypedDict, total=False):
+class ConsulPlaceBody(ConsulTenancyBody, total=False):
     """The coordinate of a node that runs no agent."""
 
     Node: str
+    Datacenter: str
+    Segment: str
+    """Rejected unless empty."""
     Coord: ConsulCoordinateBody

@@ -1,22 +1,44 @@
 """The bodies of requests to Consul's dialect: JSON of any bytes, as Go's decoder reads it."""
 
 import json
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any, Final
 
 import msgspec
+from quart import request
 
 from shoal.api.query import current_body
 from shoal.protocol.catalog.fields import Fields, Undecoded, kind_of
+from shoal.protocol.catalog.text import quote
+
+LOGGED_KEYS_MAX: Final = 16
+"""Ignored keys that one log line names."""
 
 _BLANKS: Final = " \t\r\n"
 
+_log = logging.getLogger("shoal.http")
 
-async def read_fields() -> Fields:
-    """Read the body of the current request, whatever its Content-Type says.
+
+@asynccontextmanager
+async def body_fields() -> AsyncIterator[Fields]:
+    """Provide the body of the current request, whatever its Content-Type says; then log the keys that were not read.
 
     Raises:
         InvalidRequest: the body is no JSON object; the text begins as Consul's does.
     """
+    fields = await _read_fields()
+    yield fields
+    if ignored := list(dict.fromkeys(map(str, fields.ignored()))):
+        names = ", ".join(map(quote, ignored[:LOGGED_KEYS_MAX]))
+        if len(ignored) > LOGGED_KEYS_MAX:
+            names += f" and {len(ignored) - LOGGED_KEYS_MAX} more"
+        route = str(request.url_rule).partition("<")[0]
+        _log.warning("ignored keys in the body of a request to %s: %s", route, names)
+
+
+async def _read_fields() -> Fields:
     body = await current_body()
     if not body.strip():
         raise Undecoded("EOF")

@@ -13,7 +13,6 @@ NODE_NAME_MISSING: Final = "Missing node name"
 STATE_MISSING: Final = "Missing check state"
 CONFLICTING: Final = "Cannot specify ?stale with ?consistent, conflicting semantics."
 NO_PATH: Final = "No path to datacenter"
-NO_NAMESPACES: Final = 'Bad request: Invalid query parameter: "ns" - there are no namespaces here, so leave it out'
 QUERY_BAD: Final = "Failed to decode query: invalid URL escape {}"
 
 

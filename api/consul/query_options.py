@@ -79,7 +79,21 @@ def read_datacenter(catalog: CatalogView, query: Query) -> str:
     Raises:
         Problem: 500, no node is in it.
     """
-    wanted = query.first("dc") or catalog.datacenter
+    return check_datacenter(catalog, named_datacenter(query))
+
+
+def named_datacenter(query: Query) -> str:
+    """Return the datacenter that a query names, in either spelling; empty: none."""
+    return query.first("dc") or query.first("datacenter") or ""
+
+
+def check_datacenter(catalog: CatalogView, name: str) -> str:
+    """Return the name of a datacenter, or this node's own for an empty name.
+
+    Raises:
+        Problem: 500, no node is in it.
+    """
+    wanted = name or catalog.datacenter
     if wanted != catalog.datacenter and wanted not in catalog.datacenters():
         raise failed(NO_PATH)
     return wanted

@@ -4,58 +4,47 @@ A Consul's 404 is empty. Here it says what there is instead, since the CLI shows
 """
 
 from http import HTTPStatus
-from typing import Final
 
 from quart import Response, request
 from quart_trio import QuartTrio
 from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
 
 from shoal.api.absence import Absence
-from shoal.api.consul.messages import NO_NAMESPACES, QUERY_BAD
-from shoal.api.query import Query, find_bad_escape
+from shoal.api.consul.messages import QUERY_BAD
+from shoal.api.consul.tenancy import tenancy_errors
+from shoal.api.query import find_bad_escape
 from shoal.api.responses import TEXT_TYPE, is_native
-from shoal.api.validator import METHOD, QueryJudge, RequestRefusal
+from shoal.api.validator import METHOD, DialectCheck, RequestRefusal, Scope
 from shoal.api.view.catalog import TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 
-_WITH_NAMESPACE: Final = (
-    *("/v1/agent/service", "/v1/agent/check", "/v1/agent/health/", "/v1/catalog/service", "/v1/catalog/node/"),
-    *("/v1/catalog/node-services/", "/v1/catalog/register", "/v1/catalog/deregister", "/v1/health/", "/v1/kv/"),
-    *("/v1/session/", "/v1/config"),
-)
-"""Prefixes of the paths whose namespace a Consul checks: services, checks and keys have one, nodes do not."""
 
+def make_dialect_check(app: QuartTrio) -> DialectCheck:
+    """Return a check that rejects a malformed query, or a request for another tenant, before any route of Consul's.
 
-def make_query_judge(app: QuartTrio) -> QueryJudge:
-    """Return a check that refuses a malformed escape, or a namespace, before any route of Consul's.
-
-    A path without a route is 404 or a redirection whatever its query, and our own routes ignore unknown parameters.
+    A path without a route is 404 or a redirection whatever its query, and our own routes check their own.
     """
     urls = app.url_map.bind("")
 
-    def judge(path: str, query: bytes) -> RequestRefusal | None:
-        bad = find_bad_escape(query)
-        if not bad and not _names_namespace(path, query):
+    def check(scope: Scope) -> RequestRefusal | None:
+        path, refusal = scope["path"], _find_refusal(scope)
+        if refusal is None or path == "/" or is_native(path) or not urls.allowed_methods(path):
             return None
-        if path == "/" or is_native(path) or not urls.allowed_methods(path):
-            return None
-        if bad:
-            return RequestRefusal(HTTPStatus.INTERNAL_SERVER_ERROR, "FAILED", QUERY_BAD.format(quote(bad)))
-        return RequestRefusal(HTTPStatus.BAD_REQUEST, "INVALID_REQUEST", NO_NAMESPACES)
+        return refusal
 
-    return judge
+    return check
 
 
-def _names_namespace(path: str, query: bytes) -> bool:
-    """Return whether a request names a namespace where one counts: ignored, the services of all would mix."""
-    if b"ns=" not in query or not path.startswith(_WITH_NAMESPACE):
-        return False
+def _find_refusal(scope: Scope) -> RequestRefusal | None:
+    if bad := find_bad_escape(scope["query_string"]):
+        return RequestRefusal(HTTPStatus.INTERNAL_SERVER_ERROR, "FAILED", QUERY_BAD.format(quote(bad)))
     try:
-        return Query.parse(query).text("ns") != ""
-    except InvalidRequest:  # its route refuses that
-        return False
+        error = next(tenancy_errors(scope["path"], scope["query_string"], scope["headers"]), None)
+    except InvalidRequest as invalid:
+        error = str(invalid)
+    return None if error is None else RequestRefusal(HTTPStatus.BAD_REQUEST, "INVALID_REQUEST", error)
 
 
 class ConsulRefusals:

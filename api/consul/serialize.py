@@ -56,7 +56,7 @@ def agent_check_shape(listed: ListedCheck) -> dict[str, Any]:
         "ServiceName": listed.service_name,
         "ServiceTags": () if service is None else service.tags,
         "Type": check.type_name,
-        "Definition": {},
+        "Definition": {} if check.external is None else check.external.values,
         "CreateIndex": 0,
         "ModifyIndex": 0,
     }

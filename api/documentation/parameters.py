@@ -44,7 +44,7 @@ NOMAD_READ: Final = (REGION, PRETTY)
 
 # --- Consul's dialect
 
-DC: Final = Parameter("dc", "A data centre that a node is in; left out, this node's.")
+DC: Final = Parameter("dc", "The datacenter; by default this node's. Also accepted as `datacenter`.")
 STALE: Final = Parameter("stale", "Without effect: every answer is of this node's memory.", bool)
 CONSISTENT: Final = Parameter("consistent", "Without effect, and refused beside `stale`.", bool)
 NEAR: Final = Parameter("near", "Sort by the round trip from this node; `_agent` is the one that answers.")

@@ -4,7 +4,8 @@ service       Service: a service of a member
 check         Check: a check of a member, with CheckStatus and CheckKind
 definition    CheckDefinition: how a check is run, as it was registered
 registration  both, read from JSON as Consul has it: `fields`, with `duration`, `meta` and `text`
-external      ExternalNode: a machine without an agent, and the entries that describe it
+unsupported   the fields of a registration that are rejected
+external      ExternalNode: a machine without an agent, and the entries that describe it; with `external_definition`
 listed        Indexed, ListedCheck: these values as catalog and API list them
 key           the keys of their facts
 bounds        how large each may be

@@ -19,6 +19,7 @@ from shoal.protocol.catalog.bounds import (
     read_id,
     read_text,
 )
+from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.wire.field import FIELDS_MAX, pack, take_fields, take_int, unpack
 
@@ -73,6 +74,8 @@ class Check:
     service_id: str = ""
     """Empty: it is a check of the whole node."""
     kind: CheckKind = CheckKind.NONE
+    external: ExternalDefinition | None = None
+    """The type and definition that an external node's check was registered with."""
 
     @property
     def is_maintenance(self) -> bool:
@@ -82,13 +85,16 @@ class Check:
     @property
     def type_name(self) -> str:
         """Its kind as HTTP answers name it, `maintenance` among them; empty for serfHealth."""
+        if self.external is not None and self.external.type_name:
+            return self.external.type_name
         return "maintenance" if self.kind is CheckKind.NONE and self.is_maintenance else self.kind.value
 
     def encode(self) -> bytes:
         """Return the value of its fact, output and notes clipped; the id is in the key."""
         output, notes = clip_output(self.output), _clip_notes(self.notes)
         status, kind = _STATUS_NUMBERS[self.status], _KIND_NUMBERS[self.kind]
-        return pack((self.name, status, notes, output, self.service_id, kind))
+        added = () if self.external is None else (self.external.to_wire(),)
+        return pack((self.name, status, notes, output, self.service_id, kind, *added))
 
     @classmethod
     def decode(cls, id: str, data: bytes) -> Self:
@@ -99,8 +105,9 @@ class Check:
         """
         read_id(id, "check id", CHECK_ID_LENGTH_MAX, CHECK_ID_SIZE_MAX)
         if (size := 1 + len(id.encode()) + len(data)) > FACT_SIZE_MAX:
-            raise MalformedMessage(f"a check of {size} bytes with its notes, at most {FACT_SIZE_MAX}")
-        name, status, notes, output, service_id, kind = take_fields(unpack(data, FIELDS_MAX), "check", _FIELD_COUNT)
+            raise MalformedMessage(f"a check of {size} bytes with its notes and definition, at most {FACT_SIZE_MAX}")
+        fields = unpack(data, FIELDS_MAX)
+        name, status, notes, output, service_id, kind = take_fields(fields, "check", _FIELD_COUNT)
         read_text(output, "output", OUTPUT_SIZE_MAX)
         if len(output.encode()) > OUTPUT_SIZE_MAX:
             raise MalformedMessage(f"output is not at most {OUTPUT_SIZE_MAX} bytes")
@@ -112,6 +119,7 @@ class Check:
             output,
             read_text(service_id, "service id", SERVICE_ID_LENGTH_MAX),
             _read_kind(kind),
+            ExternalDefinition.from_wire(fields[_FIELD_COUNT]) if len(fields) > _FIELD_COUNT else None,
         )
 
     @property

@@ -67,6 +67,22 @@ def read_duration(text: str) -> int:
         raise ValueError(f"time: {_find_wrong(text)}") from None
 
 
+def format_duration(nanoseconds: int) -> str:
+    """Return a duration as Go prints it: "500ms", "1.5s", "1m30s", "1h0m0s"."""
+    sign, rest = "-" * (nanoseconds < 0), abs(nanoseconds)
+    if 0 < rest < SECOND:
+        unit = next(unit for unit in ("ms", "\u00b5s", "ns") if rest >= _UNITS[unit])
+        return sign + _in_unit(rest, unit)
+    hours, rest = divmod(rest, _UNITS["h"])
+    minutes, rest = divmod(rest, _UNITS["m"])
+    return sign + (f"{hours}h" if hours else "") + (f"{minutes}m" if hours or minutes else "") + _in_unit(rest, "s")
+
+
+def _in_unit(nanoseconds: int, unit: str) -> str:
+    whole, fraction = divmod(nanoseconds, _UNITS[unit])
+    return f"{whole}.{fraction * SECOND // _UNITS[unit]:09}".rstrip("0").removesuffix(".") + unit
+
+
 def _find_wrong(text: str) -> str:
     """Return the first error that Go finds from left to right; any other is a value out of bounds."""
     position = 1 if text[:1] in ("+", "-") else 0

@@ -1,13 +1,15 @@
 """JSON objects as Consul's clients write them: keys in any case and spelling, null for a missing value.
 
 Keys are compared in lower case and without underscores, so `ServiceID`, `serviceid` and `service_id` are one; the last
-of them counts. Unknown keys are ignored, as by 0.7: later versions refuse them, which breaks clients.
+of them counts. Unknown keys are ignored, as by 0.7: later versions refuse them, which breaks clients. Once an object
+has been read, `Fields.ignored` lists them.
 
 Text may have any bytes, as in Go: what is not Unicode becomes U+FFFD, so that no report of a TTL check is lost for its
 output. Only names and ids are strict: two of them would become one.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from math import isfinite
 from typing import Any, Final
 
@@ -28,13 +30,57 @@ class Undecoded(InvalidRequest):
         self.reason = reason
 
 
+@dataclass(frozen=True, slots=True)
+class IgnoredKey:
+    """A key whose value had no effect."""
+
+    path: tuple[str, ...]
+    """The keys that lead to it, as they were written, and then the key itself. List positions are left out."""
+    known: frozenset[str]
+    """The keys that its object can have, in lower case and without underscores: the candidates for a suggestion.
+
+    The key itself is among them if it is valid, but another key overrode it.
+    """
+
+    def __str__(self) -> str:
+        return ".".join(self.path)
+
+
 class Fields:
     """One JSON object; a missing value is empty or zero. All methods that read raise InvalidRequest."""
 
-    __slots__ = ("_values",)
+    __slots__ = ("_discarded", "_keys", "_parts", "_read", "_values")
 
     def __init__(self, values: Mapping[str, Any]) -> None:
-        self._values = {key.lower().replace("_", ""): value for key, value in values.items() if value is not None}
+        self._keys = {key.lower().replace("_", ""): key for key, value in values.items() if value is not None}
+        self._values = {name: values[key] for name, key in self._keys.items()}
+        self._read: set[str] = set()
+        self._discarded: set[str] = set()
+        self._parts: dict[str, list[Fields]] = {}
+
+    def _get(self, name: str, default: object) -> Any:
+        self._read.add(name)
+        return self._values.get(name, default)
+
+    def discard(self, name: str) -> None:
+        """Count a key as ignored even though it was read."""
+        self._discarded.add(name)
+
+    def ignored(self) -> list[IgnoredKey]:
+        """Return the keys that nothing has read, here and in nested objects, unless their values are blank."""
+        return list(dict.fromkeys(self._ignored(())))
+
+    def _ignored(self, path: tuple[str, ...]) -> Iterator[IgnoredKey]:
+        known = frozenset(self._read)
+        for name, key in self._keys.items():
+            if (name not in known or name in self._discarded) and not _is_blank(self._values[name]):
+                yield IgnoredKey((*path, key), known)
+            for part in self._parts.get(name, ()):
+                yield from part._ignored((*path, key))
+
+    def is_set(self, name: str) -> bool:
+        """Return whether a key has a value of any type that is not blank."""
+        return not _is_blank(self._get(name, None))
 
     @property
     def is_empty(self) -> bool:
@@ -54,24 +100,24 @@ class Fields:
 
     def first_name(self, *names: str) -> str:
         """Return the first name or id that is not empty."""
-        return next((text for name in names if (text := self.name(name))), "")
+        return next(filter(None, [self.name(name) for name in names]), "")
 
     def _raw_text(self, name: str) -> str:
-        value = self._values.get(name, "")
+        value = self._get(name, "")
         if not isinstance(value, str):
             raise _wrong(name, "text", value)
         return value
 
     def flag(self, name: str) -> bool:
         """Return a boolean."""
-        value = self._values.get(name, False)
+        value = self._get(name, False)
         if not isinstance(value, bool):
             raise _wrong(name, "true or false", value)
         return value
 
     def integer(self, name: str, default: int = 0) -> int:
         """Return a whole number of 64 bits; 8000.0 is one."""
-        value = self._values.get(name, default)
+        value = self._get(name, default)
         if isinstance(value, float) and value.is_integer():
             value = int(value)
         if not isinstance(value, int) or isinstance(value, bool) or abs(value) > _INTEGER_MAX:
@@ -80,48 +126,55 @@ class Fields:
 
     def number(self, name: str) -> float:
         """Return a number."""
-        return _number(name, self._values.get(name, 0.0))
+        return _number(name, self._get(name, 0.0))
 
     def numbers(self, name: str) -> tuple[float, ...]:
         """Return a list of numbers."""
-        value = self._values.get(name, [])
+        value = self._get(name, [])
         if not isinstance(value, list):
             raise _wrong(name, "a list of numbers", value)
         return tuple(_number(name, item) for item in value)
 
     def duration_s(self, name: str) -> float:
         """Return a duration in seconds, written as in Go or as a number of nanoseconds."""
-        value = self._values.get(name, 0)
+        return self._duration(name) / SECOND
+
+    def duration_ns(self, name: str) -> int:
+        """Return such a duration in whole nanoseconds."""
+        return int(self._duration(name))
+
+    def _duration(self, name: str) -> float:
+        value = self._get(name, 0)
         if isinstance(value, str):
             if not value:
-                return 0.0
+                return 0
             try:
-                return read_duration(value) / SECOND
+                return read_duration(value)
             except ValueError as error:
                 raise Undecoded(str(error)) from None
         if isinstance(value, bool) or not isinstance(value, int | float):
             raise _wrong(name, "a duration", value)
-        if not isfinite(value) or abs(value) > DURATION_MAX:
+        if abs(value) > DURATION_MAX or not isfinite(value):
             raise Undecoded(f"{name} is longer than any duration")
-        return value / SECOND
+        return value
 
     def texts(self, name: str) -> tuple[str, ...]:
         """Return a list of texts; null in it is the empty text."""
-        value = self._values.get(name, [])
+        value = self._get(name, [])
         if not isinstance(value, list) or not all(item is None or isinstance(item, str) for item in value):
             raise _wrong(name, "a list of text", value)
         return tuple(replace_surrogates(item or "") for item in value)
 
     def text_map(self, name: str) -> dict[str, str]:
         """Return an object of texts; its keys stay as they are, and null in it is the empty text."""
-        value = self._values.get(name, {})
+        value = self._get(name, {})
         if not isinstance(value, dict) or not all(item is None or isinstance(item, str) for item in value.values()):
             raise _wrong(name, "an object of text", value)
         return {_key(name, key): replace_surrogates(item or "") for key, item in value.items()}
 
     def texts_map(self, name: str) -> dict[str, tuple[str, ...]]:
         """Return an object of lists of texts; its keys stay as they are, and null is the empty list or text."""
-        value = self._values.get(name, {})
+        value = self._get(name, {})
         if not isinstance(value, dict):
             raise _wrong(name, "an object of lists of text", value)
         lists = {_key(name, key): items or [] for key, items in value.items()}
@@ -132,26 +185,42 @@ class Fields:
 
     def part_map(self, name: str) -> "dict[str, Fields]":
         """Return an object of objects; its keys stay as they are, and null in it is an empty one."""
-        value = self._values.get(name, {})
+        value = self._get(name, {})
         if not isinstance(value, dict) or not all(item is None or isinstance(item, dict) for item in value.values()):
             raise _wrong(name, "an object of objects", value)
         _check_count(name, len(value))
-        return {_key(name, key): Fields(item or {}) for key, item in value.items()}
+        parts = {_key(name, key): Fields(item or {}) for key, item in value.items()}
+        self._parts[name] = list(parts.values())
+        return parts
 
     def part(self, name: str) -> "Fields | None":
         """Return an object inside this one; None: there is none."""
-        value = self._values.get(name)
-        if value is not None and not isinstance(value, dict):
+        value = self._get(name, None)
+        if value is None:
+            return None
+        if not isinstance(value, dict):
             raise _wrong(name, "an object", value)
-        return None if value is None else Fields(value)
+        return self._parts.setdefault(name, [Fields(value)])[0]
 
     def parts(self, name: str) -> "list[Fields]":
         """Return a list of objects; null in it is skipped."""
-        value = self._values.get(name, [])
+        value = self._get(name, [])
         if not isinstance(value, list) or not all(item is None or isinstance(item, dict) for item in value):
             raise _wrong(name, "a list of objects", value)
         _check_count(name, len(value))
-        return [Fields(item) for item in value if item is not None]
+        return list(self._parts.setdefault(name, [Fields(item) for item in value if item is not None]))
+
+
+def _is_blank(value: object) -> bool:
+    """Return whether a value is null, false, zero or empty, or a list or object that contains only such values."""
+    pending = [value]  # a body can be nested too deeply for recursion
+    while pending:
+        item = pending.pop()
+        if isinstance(item, dict | list):
+            pending.extend(item.values() if isinstance(item, dict) else item)
+        elif item:
+            return False
+    return True
 
 
 def _check_count(name: str, count: int) -> None:

@@ -10,10 +10,11 @@ from typing import Final
 from shoal.protocol.catalog.bounds import PORT_MAX, WEIGHT_MAX
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.protocol.catalog.fields import Fields, Undecoded
+from shoal.protocol.catalog.fields import Fields
 from shoal.protocol.catalog.meta import check_meta
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.catalog.text import quote
+from shoal.protocol.catalog.unsupported import OF_SERVICE, TENANCY, reject_unsupported
 from shoal.protocol.error import InvalidRequest
 
 ABSENT_KINDS: Final = {"udp": "UDP", "h2ping": "H2PING", "osservice": "OSService"}
@@ -61,9 +62,9 @@ def read_check(fields: Fields) -> CheckDefinition:
     """Read the body of /v1/agent/check/register.
 
     Raises:
-        InvalidRequest: a namespace; else, in Consul's order and words: no name, a bad status, no usable kind.
+        InvalidRequest: an unsupported field; else, in Consul's order and words: no name, a bad status, no usable kind.
     """
-    _refuse_namespace(fields)
+    reject_unsupported(fields, TENANCY)
     name = fields.name("name")
     if not name:
         raise InvalidRequest(NAME_MISSING)
@@ -96,9 +97,9 @@ def read_common_fields(fields: Fields, id: str, name: str) -> Service:
     """Read the fields that agent and catalog have in common: all but the weights.
 
     Raises:
-        InvalidRequest: a namespace, an address that nobody can connect to, or a port out of range.
+        InvalidRequest: an unsupported field, an address that nobody can connect to, or a port out of range.
     """
-    _refuse_namespace(fields)
+    reject_unsupported(fields, OF_SERVICE)
     address = fields.text("address")
     if address in _ANY_ADDRESSES:
         raise InvalidRequest(SERVICE_ADDRESS_BAD)
@@ -119,13 +120,8 @@ def read_common_fields(fields: Fields, id: str, name: str) -> Service:
     )
 
 
-def _refuse_namespace(fields: Fields) -> None:
-    """Refuse a namespace, as the service would land among all others. Go's client names it in the body alone."""
-    if fields.text("namespace"):
-        raise Undecoded("there are no namespaces here, so leave Namespace out")
-
-
 def _read_service_check(fields: Fields) -> CheckDefinition:
+    reject_unsupported(fields, TENANCY)
     check = _read_status_and_kind(fields, SERVICE_STATUS_BAD)
     return replace(check, id=fields.first_name("checkid", "id"), name=fields.name("name"))
 
@@ -152,7 +148,17 @@ def _read_status_and_kind(fields: Fields, bad_status: str) -> CheckDefinition:
         failures_before_warning=before_warning,
         output_max_size=output_max_size,
     )
-    return _with_kind(check, fields)
+    check = _with_kind(check, fields)
+    _discard_other_kinds(check, fields)
+    return check
+
+
+def _discard_other_kinds(check: CheckDefinition, fields: Fields) -> None:
+    """Count the kinds that another one overrode as ignored."""
+    kept = {"http": check.http, "tcp": check.tcp, "grpc": check.grpc, "dockercontainerid": check.docker_container}
+    for name, value in (kept | dict.fromkeys(("args", "scriptargs", "script"), check.args)).items():
+        if not value:
+            fields.discard(name)
 
 
 def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
@@ -168,6 +174,7 @@ def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
     headers = tuple(fields.texts_map("header").items())
     method = fields.text("method") or "GET"
     body, no_redirects, tcp_tls = fields.text("body"), fields.flag("disableredirects"), fields.flag("tcpusetls")
+    grpc_tls = fields.flag("grpcusetls")
     with_tls = replace(
         check, tls_skip_verify=fields.flag("tlsskipverify"), tls_server_name=fields.text("tlsservername")
     )
@@ -185,7 +192,7 @@ def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
         if tcp:
             return replace(with_tls if tcp_tls else check, interval_s=interval_s, tcp=tcp, tcp_use_tls=tcp_tls)
         if grpc:
-            return replace(with_tls, interval_s=interval_s, grpc=grpc, grpc_use_tls=fields.flag("grpcusetls"))
+            return replace(with_tls, interval_s=interval_s, grpc=grpc, grpc_use_tls=grpc_tls)
         if args:
             return replace(check, interval_s=interval_s, args=args, docker_container=docker)
     raise InvalidRequest(INTERVAL_MISSING if is_run else TTL_MISSING)

@@ -35,7 +35,7 @@ from shoal.api.responses import (
     write_response,
 )
 from shoal.api.steps import JsonList, Steps
-from shoal.api.telemetry import GoMetrics, Telemetry
+from shoal.api.telemetry import PROMETHEUS, GoMetrics, Telemetry
 from shoal.api.ui.routes import TO_PAGE, is_browser
 from shoal.api.view.catalog import TopicWatch
 from shoal.api.view.node import OWN_VERSION_KEY, NodeView
@@ -56,6 +56,8 @@ LEAVE_REFUSED: Final = (
     "Permission denied: what ends the agent takes a token with admin, without access control lists too; "
     "that of admin.token in its data directory is one, and consul sends what is in CONSUL_HTTP_TOKEN"
 )
+PROMETHEUS_TYPES: Final = ("application/openmetrics-text", "text/plain;version=0.4.0")
+"""Media types that select Prometheus' format in Consul, which spells the version this way."""
 SEGMENT_ALL: Final = "_all"
 NO_OWN_TOKEN: Final = (
     ": an agent here asks nobody, so it has no tokens of its own, and /v1/cluster/tokens lists the users'"
@@ -191,7 +193,8 @@ class AgentRoutes:
         """Return every measurement, as JSON or in Prometheus' text format."""
         self._access.require(Scope.AGENT_READ, request)
         query = request.query()
-        return self._telemetry.response(query.first("format"), is_pretty(query))
+        wanted = query.first("format")
+        return self._telemetry.response(PROMETHEUS if _accepts_prometheus(request) else wanted, is_pretty(query))
 
     @operation(Scope.AGENT_WRITE)
     async def reload(self) -> Response:
@@ -211,6 +214,12 @@ class AgentRoutes:
             raise Problem(401, "UNAUTHORIZED", "ACL support disabled")
         self._access.require(Scope.AGENT_WRITE)
         raise Problem(404, "NOT_FOUND", f"Token {quote(check_readable(kind))} is unknown{NO_OWN_TOKEN}")
+
+
+def _accepts_prometheus(request: RawRequest) -> bool:
+    """Return whether the Accept header asks for Prometheus' text format, as a scraper's does."""
+    accepted = request.headers().get("Accept", "").lower().replace(" ", "").split(",")
+    return any(media_type.startswith(PROMETHEUS_TYPES) for media_type in accepted)
 
 
 def _is_pruned(query: Query) -> bool:

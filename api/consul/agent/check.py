@@ -7,7 +7,7 @@ from quart_trio import QuartTrio
 from shoal.api.access import Access
 from shoal.api.consul.answers import LocalChecks
 from shoal.api.consul.bodies import ConsulCheckBody, ConsulReportBody
-from shoal.api.consul.body import read_fields
+from shoal.api.consul.body import body_fields
 from shoal.api.consul.filter.filter import read_late_filter
 from shoal.api.consul.filter.schema import CHECK
 from shoal.api.consul.messages import failed, one_line
@@ -27,6 +27,7 @@ from shoal.protocol.catalog.definition import NotTtl
 from shoal.protocol.catalog.registration import read_check, read_status
 from shoal.protocol.catalog.service import NoSuchService
 from shoal.protocol.catalog.text import quote
+from shoal.protocol.catalog.unsupported import TENANCY, reject_unsupported
 from shoal.protocol.error import InvalidRequest
 
 
@@ -67,7 +68,8 @@ class CheckRoutes:
     async def register(self) -> Response:
         """Register a check, or replace it."""
         token_id = self._access.require(Scope.SERVICE_WRITE)
-        check = read_check(await read_fields())
+        async with body_fields() as fields:
+            check = read_check(fields)
         with trio.CancelScope(shield=True):
             try:
                 await self._view.services.register_check(check, token_id=token_id)
@@ -104,12 +106,13 @@ class CheckRoutes:
     async def update(self, check_id: str) -> Response:
         """Set a TTL check to the status in the body."""
         self._access.require(Scope.SERVICE_WRITE)
-        fields = await read_fields()
-        wanted = fields.text("status")
+        async with body_fields() as fields:
+            reject_unsupported(fields, TENANCY)
+            wanted, output = fields.text("status"), fields.text("output")
         status = read_status(wanted)
         if status is None:
             raise InvalidRequest(f"Invalid check status: '{one_line(wanted[:80])}'")
-        return await self._set(check_id, status, fields.text("output"))
+        return await self._set(check_id, status, output)
 
     async def _set_by_note(self, check_id: str, status: CheckStatus) -> Response:
         self._access.require(Scope.SERVICE_WRITE)

@@ -8,7 +8,7 @@ from shoal.api.access import Access
 from shoal.api.blocking import index_of, require_change
 from shoal.api.consul.answers import ConsulHashedService, LocalServices
 from shoal.api.consul.bodies import ConsulServiceBody
-from shoal.api.consul.body import read_fields
+from shoal.api.consul.body import body_fields
 from shoal.api.consul.filter.filter import read_filter
 from shoal.api.consul.filter.schema import NODE_SERVICE
 from shoal.api.consul.messages import failed, one_line
@@ -26,6 +26,7 @@ from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.registration import OWN_SERVICE, read_service
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
+from shoal.protocol.catalog.unsupported import reject_connect
 from shoal.protocol.error import InvalidRequest
 
 
@@ -93,7 +94,9 @@ class ServiceRoutes:
     async def register(self) -> Response:
         """Register a service with its checks, or replace it."""
         token_id = self._access.require(Scope.SERVICE_WRITE)
-        service, checks = read_service(await read_fields(), single_first=True)
+        async with body_fields() as fields:
+            reject_connect(fields)
+            service, checks = read_service(fields, single_first=True)
         replaces = current_query().first("replace-existing-checks")
         try:
             replace_checks = replaces is not None and (not replaces or parse_bool(replaces))

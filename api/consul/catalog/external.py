@@ -12,9 +12,9 @@ from quart_trio import QuartTrio
 
 from shoal.api.access import Access
 from shoal.api.consul.bodies import ConsulDeregistrationBody, ConsulPlaceBody, ConsulRegistrationBody
-from shoal.api.consul.body import read_fields
-from shoal.api.consul.messages import NO_PATH, failed
-from shoal.api.consul.query_options import is_pretty, read_datacenter
+from shoal.api.consul.body import body_fields
+from shoal.api.consul.messages import failed
+from shoal.api.consul.query_options import check_datacenter, is_pretty, named_datacenter
 from shoal.api.consul.routes import PUT, add_routes
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import DC, PRETTY
@@ -26,10 +26,12 @@ from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalNode
+from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.catalog.fields import Fields
 from shoal.protocol.catalog.registration import STATUS_BAD, read_common_fields, read_status
 from shoal.protocol.catalog.service import NoSuchService, Service
 from shoal.protocol.catalog.text import quote
+from shoal.protocol.catalog.unsupported import OF_COORDINATE, TENANCY, reject_connect, reject_unsupported
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 
@@ -37,6 +39,10 @@ NODE_MISSING: Final = "Must provide node"
 ADDRESS_MISSING: Final = "Must provide address if SkipNodeUpdate is not set"
 NAME_WITH_ID_MISSING: Final = "Must provide service name with ID"
 NAME_MISSING: Final = 'Must provide service name: the catalog reads it from "Service", the agent from "Name"'
+NAME_TAKEN: Final = (
+    "the node {} is in another datacenter, and node names are unique across datacenters: "
+    "choose another name, or deregister that node first"
+)
 REGISTER_ELSEWHERE: Final = (
     "a member signs what the catalog says of it, so nobody registers in its place: "
     "use PUT /v1/agent/service/register or /v1/agent/check/register at that node's own agent"
@@ -67,14 +73,17 @@ class ExternalRoutes:
         self._view = view
         self._access = access
 
-    @operation(Scope.SERVICE_WRITE, PRETTY, body=ConsulRegistrationBody, answer=bool)
+    @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulRegistrationBody, answer=bool)
     async def register(self) -> Response:
         """Register an external node, with a service and checks if they are given."""
         self._access.require(Scope.SERVICE_WRITE)
-        fields = await read_fields()
-        datacenter = self._read_datacenter(fields)
-        node, replace_node = _read_external_node(fields, datacenter)
-        service, checks = _read_service_and_checks(fields, node.name)
+        async with body_fields() as fields:
+            reject_unsupported(fields, TENANCY)
+            datacenter = self._read_datacenter(fields)
+            node, replace_node = _read_external_node(fields, datacenter or self._view.catalog.datacenter)
+            service, checks = _read_service_and_checks(fields, node.name)
+        if self._is_elsewhere(node.name, datacenter):
+            raise InvalidRequest(NAME_TAKEN.format(quote(node.name)))
         try:
             await self._view.external.register(node, service, checks, replace_node=replace_node)
         except MemberNamed:
@@ -86,14 +95,16 @@ class ExternalRoutes:
             ) from None
         return _done()
 
-    @operation(Scope.SERVICE_WRITE, PRETTY, body=ConsulDeregistrationBody, answer=bool)
+    @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulDeregistrationBody, answer=bool)
     async def deregister(self) -> Response:
         """Remove an external node, or a service or check of it; a member that has failed is evicted."""
         self._access.require(Scope.SERVICE_WRITE)
-        fields = await read_fields()
-        node = _read_node(fields)
-        self._read_datacenter(fields)
-        service_id, check_id = fields.name("serviceid"), fields.name("checkid")
+        async with body_fields() as fields:
+            reject_unsupported(fields, TENANCY)
+            node, datacenter = _read_node(fields), self._read_datacenter(fields)
+            service_id, check_id = fields.name("serviceid"), fields.name("checkid")
+        if self._is_elsewhere(node, datacenter):
+            return _done()
         try:
             await self._view.external.deregister(node, service_id=service_id, check_id=check_id)
         except MemberNamed:
@@ -110,11 +121,12 @@ class ExternalRoutes:
         A member measures its own and would overwrite it at once, so nothing happens then, as for an unknown node.
         """
         self._access.require(Scope.SERVICE_WRITE)
-        fields = await read_fields()
-        read_datacenter(self._view.catalog, current_query())
-        node = _read_node(fields)
-        coordinate = _read_coordinate(fields.part("coord"))
-        await self._view.external.place(node, coordinate)
+        async with body_fields() as fields:
+            reject_unsupported(fields, OF_COORDINATE)
+            datacenter, node = self._read_datacenter(fields), _read_node(fields)
+            coordinate = _read_coordinate(fields.part("coord"))
+        if not self._is_elsewhere(node, datacenter):
+            await self._view.external.place(node, coordinate)
         return Response(b"", 200)
 
     def _has_failed(self, node: str) -> bool:
@@ -122,11 +134,15 @@ class ExternalRoutes:
         return member is not None and member.status is Status.FAILED
 
     def _read_datacenter(self, fields: Fields) -> str:
-        catalog = self._view.catalog
-        wanted = fields.text("datacenter") or catalog.datacenter
-        if wanted != catalog.datacenter and wanted not in catalog.datacenters():
-            raise failed(NO_PATH)
-        return wanted
+        """Return the datacenter that the body or else the query names; empty: neither does."""
+        in_query = named_datacenter(current_query())
+        named = fields.text("datacenter") or in_query
+        return named and check_datacenter(self._view.catalog, named)
+
+    def _is_elsewhere(self, node: str, datacenter: str) -> bool:
+        """Return whether a request names one datacenter and the node of that name is in another."""
+        found = self._view.catalog.node(node) if datacenter else None
+        return found is not None and found.datacenter != datacenter
 
 
 def _done() -> Response:
@@ -153,13 +169,11 @@ def _read_external_node(fields: Fields, datacenter: str) -> tuple[ExternalNode, 
             UUID(uuid)
         except ValueError:
             raise failed(f"Bad node ID: {quote(uuid)} is no UUID") from None
-    if fields.flag("skipnodeupdate"):
-        return ExternalNode(name, "", datacenter=datacenter), False
-    address = fields.text("address")
-    if not address:
+    skips_update, address = fields.flag("skipnodeupdate"), fields.text("address")
+    if not (address or skips_update):
         raise failed(ADDRESS_MISSING)
     tagged_addresses, meta = (tuple(sorted(fields.text_map(key).items())) for key in ("taggedaddresses", "nodemeta"))
-    return ExternalNode(name, address, uuid, datacenter, tagged_addresses, meta), True
+    return ExternalNode(name, address, uuid, datacenter, tagged_addresses, meta), not skips_update
 
 
 def _read_service_and_checks(fields: Fields, node: str) -> tuple[Service | None, list[Check]]:
@@ -170,6 +184,7 @@ def _read_service_and_checks(fields: Fields, node: str) -> tuple[Service | None,
 
 
 def _read_service(fields: Fields) -> Service:
+    reject_connect(fields)
     id, name = fields.name("id"), fields.name("service")
     if not name:
         raise failed(NAME_WITH_ID_MISSING if id else NAME_MISSING)
@@ -180,6 +195,7 @@ def _read_service(fields: Fields) -> Service:
 
 
 def _read_check(fields: Fields, node: str) -> Check:
+    reject_unsupported(fields, TENANCY)
     stated = fields.name("node")
     if stated not in ("", node):
         raise failed(f"check node {quote(stated)} does not match node {quote(node)}")
@@ -189,7 +205,8 @@ def _read_check(fields: Fields, node: str) -> Check:
         raise InvalidRequest(STATUS_BAD)
     id, name = fields.name("checkid"), fields.name("name")
     notes, output = fields.text("notes"), fields.text("output")
-    return Check(id or name, name or id, status, notes, output, fields.name("serviceid"))
+    external = ExternalDefinition.read(fields.text("type"), fields.part("definition"))
+    return Check(id or name, name or id, status, notes, output, fields.name("serviceid"), external=external)
 
 
 def _read_coordinate(fields: Fields | None) -> Coordinate:

@@ -29,7 +29,7 @@ SOURCES = {
 @pytest.mark.parametrize(("method", "path", "status", "why"), ROWS, ids=lambda value: value[:40])
 async def test_difference_of_the_page_is_so(method: str, path: str, status: str, why: str) -> None:
     """Each row's call is answered with its status, and has a reason."""
-    body = {"Name": "web", "Node": "n2", "Address": "a", "Kind": "connect-proxy", "Locality": {"Region": "r"}}
+    body = {"Name": "web", "Node": "n2", "Address": "a", "Locality": {"Region": "r"}}
     answer = await fetch_consul(FakeView(), method, path, body if path.endswith("register") else None)
     assert answer.status == int(status)
     if path in EMPTY:

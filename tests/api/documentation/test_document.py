@@ -27,8 +27,8 @@ ENDLESS = "/v1/agent/monitor"
 """A stream that only the client ends: its own tests read it."""
 CASES = [(name, path, method) for name, routes in ROUTES.items() for path, method in routes if path != ENDLESS]
 
-EVERYWHERE = frozenset({"ns", "token"})
-"""Parameters of every route of Consul's dialect: a namespace, which is refused, and the token."""
+EVERYWHERE = frozenset({"datacenter", "token"})
+"""Parameters of every route of Consul's dialect: the other spelling of `dc`, and the token."""
 NEEDED = {
     "/v1/kv/<rest:key>": "keys",
     "/v1/agent/servers": "address=127.0.0.1",
@@ -57,12 +57,14 @@ BODIES: dict[tuple[str, str], Any] = {
     ("/v1/cluster/maintenance", "PUT"): {"enabled": True, "reason": "disk"},
     ("/v1/peers", "POST"): {"address": "127.0.0.1:4649"},
     ("/v1/agent/service/register", "PUT"): {"Name": "web", "Checks": [CHECK, DOCKER_CHECK], "Weights": {"Passing": 1},
+                                            "Connect": {},
                                             "TaggedAddresses": {"lan": {"Address": "10.0.0.1", "Port": 80}}},
     ("/v1/agent/check/register", "PUT"): CHECK,
     ("/v1/agent/check/update/<rest:check_id>", "PUT"): {"Status": "passing"},
     ("/v1/catalog/register", "PUT"): EXTERNAL
     | {"Service": {"Service": "lp", "Weights": {"Passing": 1, "Warning": 1},
-                   "TaggedAddresses": {"lan": {"Address": "10.0.0.1", "Port": 80}}}, "Check": {"Name": "ink"}},
+                   "TaggedAddresses": {"lan": {"Address": "10.0.0.1", "Port": 80}}, "Connect": {}},
+       "Check": {"Name": "ink", "Definition": {}}},
     ("/v1/catalog/deregister", "PUT"): {"Node": "printer"},
     ("/v1/coordinate/update", "PUT"): {"Node": "printer", "Coord": {"Vec": [0.0] * 8}},
 }  # fmt: skip
@@ -80,9 +82,7 @@ class Recorder:
         self.types: list[Any] = []
         for method in ("first", "every", "text"):
             monkeypatch.setattr(Query, method, self._noting(getattr(Query, method), self.parameters))
-        readers = [name for name in vars(Fields) if not name.startswith("_") and name not in ("is_empty", "first_name")]
-        for method in readers:
-            monkeypatch.setattr(Fields, method, self._noting(getattr(Fields, method), self.fields))
+        monkeypatch.setattr(Fields, "_get", self._noting(Fields._get, self.fields))
         decode = msgspec.json.decode
         monkeypatch.setattr(msgspec.json, "decode", lambda data, **how: self._decode(decode, data, how))
 

@@ -17,6 +17,7 @@ from shoal.node.config.parse import ConfigError
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.registration import ABSENT_KINDS, CHECK_FIELDS, SERVICE_FIELDS
 from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.unsupported import OF_SERVICE
 from shoal.protocol.escape import escape
 
 TOML = """
@@ -79,9 +80,10 @@ def test_definitions_of_toml_and_of_consul_are_the_same(tmp_path: Path) -> None:
 
 
 def test_definitions_have_the_fields_of_the_routes() -> None:
-    """TOML accepts exactly the fields that the bodies of the routes have, but for those of kinds that are refused."""
+    """TOML accepts exactly the fields that the bodies of the routes have, except those that are rejected."""
+    rejected = {*ABSENT_KINDS, "connect", *(row.key.lower() for row in OF_SERVICE)} - {"namespace"}
     for names, body in ((SERVICE_FIELDS, ConsulServiceBody), (CHECK_FIELDS, ConsulCheckBody)):
-        accepted = {name.lower() for name in get_type_hints(body)} - ABSENT_KINDS.keys()
+        accepted = {name.lower() for name in get_type_hints(body)} - rejected
         assert {name.replace("_", "") for name in names} == accepted
 
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.protocol.catalog.duration import SECOND, parse_duration
+from shoal.protocol.catalog.duration import SECOND, format_duration, parse_duration
 
 
 @pytest.mark.parametrize(
@@ -53,3 +53,10 @@ def test_duration_any_text(text: str) -> None:
         assert isinstance(parse_duration(text), int)
     except ValueError:
         pass
+
+
+@pytest.mark.parametrize(
+    "text", ["0s", "7ns", "1.5\u00b5s", "500ms", "10s", "1.5s", "1m30s", "1h0m0s", "-2m0s", "2562047h47m16.854775807s"]
+)
+def test_duration_is_formatted_as_in_go(text: str) -> None:
+    assert format_duration(parse_duration(text)) == text
