@@ -4,7 +4,7 @@ Messages are datagrams of KEY=VALUE lines to the unix socket in $NOTIFY_SOCKET; 
 (Linux), its first byte being zero. Without that variable nothing is sent. See sd_notify(3) and sd_watchdog_enabled(3).
 """
 
-import contextlib
+import logging
 import os
 import socket
 import time
@@ -14,9 +14,11 @@ from typing import Self
 STATUS_LENGTH_MAX = 200
 """One line in `systemctl status`."""
 
+_log = logging.getLogger("shoal.agent")
+
 
 class Notifier:
-    """Notifies the service manager, if there is one. Errors are ignored."""
+    """Notifies the service manager, if there is one. Errors are logged, not raised."""
 
     def __init__(self, socket_name: str, watchdog_interval_s: float | None = None) -> None:
         """Send to the socket of this name; with an empty one nothing is sent."""
@@ -59,11 +61,14 @@ class Notifier:
         if status:
             line = " ".join(status.split())[:STATUS_LENGTH_MAX]
             lines = f"{lines}\nSTATUS={line}" if lines else f"STATUS={line}"
-        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
-            sender.setblocking(False)  # a manager that does not read must not hold up the node
-            sender.sendto(lines.encode(), self._path)
-            return True
-        return False
+        try:
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+                sender.setblocking(False)  # a manager that does not read must not hold up the node
+                sender.sendto(lines.encode(), self._path)
+        except OSError as error:
+            _log.warning("cannot notify the service manager at %s: %s", self._path.replace("\0", "@"), error)
+            return False
+        return True
 
 
 def _watchdog_interval_s(environ: Mapping[str, str]) -> float | None:

@@ -17,6 +17,7 @@ from shoal.node.cluster.contact_refusals import ContactRefusals
 from shoal.node.transport.connection import ConnectionEnded, StreamConnection
 from shoal.node.transport.driver import Driver, StreamEffect
 from shoal.node.transport.stream_places import StreamPlaces
+from shoal.node.transport.udp import describe_error
 from shoal.protocol.address import Address
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.purpose import Purpose
@@ -34,6 +35,9 @@ SYNC_BUCKETS = (1_000, 10_000, 100_000, 1_000_000, 10_000_000)
 """Bytes."""
 STREAM_LONGEST_S = 120.0
 """Longest life of a stream: a first sync of 16,000 members takes some seconds."""
+
+PEER_DOWN_ERRORS = (errno.ECONNREFUSED, errno.ECONNRESET, errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.EHOSTDOWN)
+"""Expected when a member has failed, which the failure detector reports. Other errors point to this machine."""
 
 _log = logging.getLogger("shoal.stream")
 
@@ -139,6 +143,8 @@ class StreamServer:
         except OSError as error:
             self.handshakes["unreachable"] += 1
             reason = f"{effect.address}: {_reason(error)}"
+            if error.errno not in PEER_DOWN_ERRORS:
+                _log.warning("cannot open a TCP connection to %s: %s", effect.address, describe_error(error))
             if error.errno == errno.ECONNREFUSED:
                 self._report_refused(effect.stream, reason)
             else:

@@ -5,7 +5,9 @@ timers and streams during a flood.
 """
 
 import errno
+import logging
 import math
+import os
 import socket
 import struct
 import sys
@@ -31,6 +33,8 @@ MEMINFO = struct.Struct("9I")
 READ_SIZE = PACKET_SIZE_MAX + 1
 """One byte more than is allowed, so that a longer datagram is noticed."""
 
+_log = logging.getLogger("shoal.driver")
+
 
 @dataclass(slots=True)
 class Traffic:
@@ -41,7 +45,7 @@ class Traffic:
     bytes_in: int = 0
     bytes_out: int = 0
     unsent: int = 0
-    """Dropped because the kernel's buffer was full, or it has no route."""
+    """Rejected by the kernel, for example because of a firewall, a missing route or a full buffer."""
 
 
 class DatagramSocket:
@@ -90,14 +94,15 @@ class DatagramSocket:
             self._other_sender.close()
 
     def send(self, datagram: bytes, to: Address) -> None:
-        """Send a datagram; errors are counted, as UDP may lose any datagram."""
+        """Send a datagram; a failure is counted and logged but not raised, because UDP may lose any datagram."""
         try:
             if (":" in to.host) is (self._versions[0] == 6):
                 self._socket.sendto(datagram, to)
             else:
                 self._send_other(datagram, to)
-        except OSError:
+        except OSError as error:
             self.traffic.unsent += 1
+            _log.warning("cannot send a UDP datagram to %s: %s", to, describe_error(error))
             return
         self.traffic.datagrams_out += 1
         self.traffic.bytes_out += len(datagram)
@@ -155,6 +160,13 @@ class DatagramSocket:
             return int(MEMINFO.unpack(counts)[-1])
         except (OSError, struct.error):
             return None
+
+
+def describe_error(error: OSError) -> str:
+    """Return the message and symbolic name of an error, as in `Operation not permitted (EPERM)`."""
+    if error.errno is not None and error.errno in errno.errorcode:
+        return f"{os.strerror(error.errno)} ({errno.errorcode[error.errno]})"
+    return error.strerror or str(error)
 
 
 def bind_pair(address: Address, attempts_max: int = 16) -> tuple[DatagramSocket, socket.socket]:

@@ -38,6 +38,12 @@ def test_notifier_sends_what_systemd_expects(manager: socket.socket) -> None:
     assert [manager.recv(4096), manager.recv(4096)] == [b"WATCHDOG=1", b"STOPPING=1"]
 
 
+def test_failed_notification_is_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """The manager restarts a node whose watchdog messages do not arrive, so the log must say why."""
+    assert not Notifier(str(tmp_path / "gone")).watchdog()
+    assert str(tmp_path / "gone") in caplog.text
+
+
 def test_notifier_reload_carries_the_time(manager: socket.socket) -> None:
     """RELOADING=1 is sent with MONOTONIC_USEC, without which systemd ignores it."""
     _notifier(manager).reloading()

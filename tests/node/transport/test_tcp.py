@@ -192,6 +192,20 @@ async def test_stream_has_its_place_until_its_peer_hangs_up(
         await trio.aclose_forcefully(stream)
 
 
+@pytest.mark.parametrize(("code", "is_logged"), [(errno.EPERM, True), (errno.EMFILE, True), (errno.ETIMEDOUT, False)])
+async def test_local_dial_error_is_logged(
+    served: Served, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, code: int, is_logged: bool
+) -> None:
+    """An error that points to this machine is a warning; a peer that is down is not."""
+
+    async def fail(address: Address, timeout_s: float) -> None:
+        raise OSError(code, os.strerror(code))
+
+    monkeypatch.setattr(tcp, "connect", fail)
+    await served.join(served.address)
+    assert (errno.errorcode[code] in caplog.text and str(served.address) in caplog.text) == is_logged
+
+
 async def test_dial_before_the_server_runs_is_refused() -> None:
     """A dial before the server runs fails at once."""
     served = Served(NodeHarness("b", 2))
