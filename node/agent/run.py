@@ -16,7 +16,7 @@ from shoal.node.agent.reload import Reloader
 from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
 from shoal.node.node import Node, NodeEnded
-from shoal.node.process import log
+from shoal.node.process import log, log_queue
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
 from shoal.node.process.systemd import Notifier
 from shoal.node.startup import bring_up
@@ -33,6 +33,8 @@ EXIT_DONE = 0
 EXIT_FAILED = 1
 ANSWER_GRACE_S = 0.3
 """After a leave by HTTP, so that its answer can still be sent."""
+LAST_FLUSH_S = 0.2
+"""How long an immediate exit waits for the log."""
 
 _log = logging.getLogger("shoal.agent")
 
@@ -57,7 +59,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
         return EXIT_DONE
     _log.error("%s", failure)
     if config.log_json:
-        sys.stderr.write(f"shoal: {escape(str(failure))}\n")
+        log.print_error(f"shoal: {escape(str(failure))}")
     return EXIT_FAILED
 
 
@@ -166,6 +168,7 @@ class _Agent:
                 nursery.start_soon(self._reload)  # a slow disk must not delay the next signal
             elif stopping:
                 _log.warning("a second signal: exiting at once")
+                log_queue.flush(LAST_FLUSH_S)
                 os._exit(EXIT_INTERRUPTED)  # loses no more than kill -9 does; SystemExit would wait for every task
             else:
                 stopping = True

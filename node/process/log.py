@@ -5,11 +5,24 @@ import logging
 import sys
 from datetime import UTC, datetime
 
+from shoal.node.process.log_queue import Handoff, StandardStreamHandler
 from shoal.protocol.escape import escape, escape_json, quote
 from shoal.protocol.swim.detector.evidence import LISTED_ACCUSED
 from shoal.protocol.swim.effects import Change, ChangeKind, Traced
 from shoal.protocol.ulid import format_ulid
 from shoal.protocol.wire.statement import Revocation
+
+LOGGERS = (
+    "shoal",  # Quart's, for a request that failed
+    *(
+        f"shoal.{name}"
+        for name in (
+            "address", "agent", "catalog", "check", "driver", "http", "join", "license", "member", "node", "service",
+            "state", "stream", "token", "trace",
+        )
+    ),
+)  # fmt: skip
+"""Every logger that Shoal uses. Each needs its own filters, because a logger's filters do not apply to its children."""
 
 FIELDS = "fields"
 """The attribute of a log record that holds its event's fields, in order."""
@@ -25,15 +38,23 @@ CHANGE_LEVELS = {
 _member_log = logging.getLogger("shoal.member")
 _trace_log = logging.getLogger("shoal.trace")
 
+for _logger in map(logging.getLogger, LOGGERS):
+    _logger.addFilter(Handoff(_logger))
+
 
 def configure(level: str, *, as_json: bool) -> None:
     """Send all of `shoal.*` to standard error, or as JSON lines to standard output."""
-    handler = logging.StreamHandler(sys.stdout if as_json else sys.stderr)
+    handler = StandardStreamHandler(sys.stdout if as_json else sys.stderr)
     handler.setFormatter(_JsonFormatter() if as_json else _TextFormatter())
     logger = logging.getLogger("shoal")
     logger.handlers[:] = [handler]
     logger.propagate = False
     set_level(level)
+
+
+def print_error(line: str) -> None:
+    """Write a plain line to standard error without blocking on it."""
+    StandardStreamHandler(sys.stderr).handle(logging.makeLogRecord({"msg": line}))
 
 
 def set_level(level: str) -> None:

@@ -19,19 +19,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from shoal.node.process.chores import sleep_until_due
-from shoal.node.process.log import FIELDS
-
-LOGGERS = (
-    "shoal",  # Quart's, for a request that failed
-    *(
-        f"shoal.{room}"
-        for room in (
-            "address", "agent", "catalog", "check", "driver", "http", "join", "license", "member", "node", "service",
-            "state", "stream", "token",
-        )
-    ),
-)  # fmt: skip
-"""All of this program's: the filter of a logger does not apply to those below it."""
+from shoal.node.process.log import FIELDS, LOGGERS
 
 PERIOD_S = 60.0
 """Between two lines of one sentence."""

@@ -1,0 +1,303 @@
+"""Keep log handlers from blocking the event loop.
+
+A write to a full pipe, a paused terminal or a hung disk can block indefinitely, and so can any handler of an embedding
+program. A node that is stuck in one stops answering probes and is declared failed. So each handler gets its own bounded
+queue and thread, and one blocked handler does not hold up the others:
+
+    logger -> Handoff -+-> queue -> thread -> handler
+                       +-> queue -> thread -> handler
+                       +--------------------> handler that cannot block
+
+`Handoff` is a filter on Shoal's own loggers, so the program's handlers, levels and propagation stay as it set them.
+
+While a handler keeps up, the caller waits for it briefly, so a record is normally written by the time the logging call
+returns, and survives a crash. When a queue is full, new records are dropped and counted, and the handler gets a warning
+with the count at the position of the gap.
+"""
+
+import atexit
+import logging
+import os
+import select
+import threading
+import time
+import weakref
+from contextlib import suppress
+from contextvars import Context, copy_context
+from copy import copy
+from io import BytesIO, StringIO
+from queue import SimpleQueue
+from typing import Final, TextIO
+
+RECORDS_MAX: Final = 4096
+"""Records waiting for one handler, besides the batch that its thread is writing."""
+WAIT_MAX_S: Final = 0.05
+"""The longest that callers wait for one handler in a burst of records."""
+WAIT_SHARE: Final = 0.05
+"""The fraction of their time that callers spend waiting for one handler in the long run."""
+FLUSH_S: Final = 1.5
+"""How long `flush` waits for all handlers together."""
+
+DROPPED: Final = "dropped %d log records: the log output was blocked, too slow or failing"
+
+_Entry = tuple[logging.LogRecord, Context]
+"""A record and the caller's context variables, which the program's filters and formatters may read."""
+
+
+class StandardStreamHandler(logging.StreamHandler[TextIO]):
+    """The agent's handler for standard output or error.
+
+    It writes to the file descriptor and holds no lock. Otherwise a blocked write would hang the interpreter's shutdown,
+    which takes the locks of both the handler and the stream's buffer.
+    """
+
+    never_blocks = True
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        """Queue a record."""
+        if _writes_to_memory(self):
+            self.emit(record)
+        else:
+            _queues.of(self).put(self, record)
+        return True
+
+    def flush(self) -> None:
+        """Do nothing: no output is buffered here."""
+
+    def write_all(self, records: list[logging.LogRecord]) -> int:
+        """Write records, blocking as long as it takes; return how many could not be written."""
+        descriptor = _descriptor_of(self)
+        if descriptor is None:
+            for record in records:
+                self.emit(record)
+            return 0
+        chunks = [bytearray()]
+        for record in records:
+            try:
+                line = f"{self.format(record)}\n".encode(self.stream.encoding, "backslashreplace")
+            except Exception:  # the arguments do not fit the message
+                self.handleError(record)
+                continue
+            if len(chunks[-1]) + len(line) > select.PIPE_BUF:  # larger writes may interleave with other processes'
+                chunks.append(bytearray())
+            chunks[-1] += line
+        for chunk in chunks:
+            while chunk:
+                try:
+                    del chunk[: os.write(descriptor, chunk)]
+                except BlockingIOError:  # another process made the descriptor non-blocking
+                    _wait_writable(descriptor)
+                except OSError:
+                    return min(len(records), sum(rest.count(b"\n") for rest in chunks))
+        return 0
+
+
+class _Queue:
+    """The records that wait for one handler, and the thread that delivers them."""
+
+    def __init__(self) -> None:
+        self.busy_handler: logging.Handler | None = None
+        """Set only while there are records, so that a handler that was removed can be garbage-collected."""
+        self._changed = threading.Condition()
+        self._waiting: list[_Entry] = []
+        self._unreported_count = 0
+        self._wakeups: SimpleQueue[bool] = SimpleQueue()
+        self._has_thread = False
+        self._wait_budget_s = WAIT_MAX_S
+        self._refilled_at = time.monotonic()
+
+    def put(self, handler: logging.Handler, record: logging.LogRecord) -> None:
+        """Queue or drop a record; if the handler was idle, give it a moment to write it."""
+        with self._changed:
+            if len(self._waiting) >= RECORDS_MAX:
+                self._count_dropped(1)
+                return
+            self._waiting.append((copy(record), copy_context()))  # formatters modify the record
+            was_idle, self.busy_handler = self.busy_handler is None, handler
+            if not self._has_thread:
+                with suppress(RuntimeError):  # the process is at its thread limit: the next record tries again
+                    threading.Thread(target=self._run, name="shoal-log", daemon=True).start()
+                    self._has_thread = True
+            if was_idle:
+                self._wakeups.put(True)
+                self._wait_within_budget()
+
+    def wait_idle(self, timeout_s: float) -> None:
+        """Wait until every record is written, or the timeout."""
+        with self._changed:
+            self._changed.wait_for(lambda: self.busy_handler is None, timeout_s)
+
+    def close(self) -> None:
+        """End the thread. Takes no lock, because the garbage collector calls it."""
+        self._wakeups.put(False)
+
+    def _wait_within_budget(self) -> None:
+        now = time.monotonic()
+        budget_s = min(WAIT_MAX_S, self._wait_budget_s + (now - self._refilled_at) * WAIT_SHARE)
+        if budget_s > 0:
+            self.wait_idle(budget_s)
+        self._wait_budget_s, self._refilled_at = budget_s - (time.monotonic() - now), now
+
+    def _count_dropped(self, count: int) -> None:
+        self._unreported_count += count
+        with _queues.lock:
+            _queues.dropped_count += count
+
+    def _run(self) -> None:
+        while self._wakeups.get():
+            while self._write_batch():
+                pass
+
+    def _write_batch(self) -> bool:
+        """Write the waiting records, then report those dropped after them; return False if none were waiting."""
+        with self._changed:
+            handler, batch = self.busy_handler, self._waiting
+            if handler is None or not batch:
+                self.busy_handler = None
+                self._changed.notify_all()
+                return False
+            gap_count, self._waiting, self._unreported_count = self._unreported_count, [], 0
+        failed_count = _write(handler, batch)
+        if gap_count:
+            level = max(logging.WARNING, handler.level)
+            report = logging.LogRecord("shoal", level, __file__, 0, DROPPED, (gap_count,), None)
+            if not _write(handler, [(report, batch[-1][1])]):
+                gap_count = 0
+        with self._changed:
+            self._unreported_count += gap_count
+            self._count_dropped(failed_count)
+        return True
+
+
+class _Queues:
+    """The queues of this process, one for each handler that has received a record."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Start empty. A forked child has none of the threads, and must not repeat its parent's records."""
+        self.lock = threading.Lock()
+        self.by_handler_id: dict[int, _Queue] = {}
+        self.dropped_count = 0
+
+    def of(self, handler: logging.Handler) -> _Queue:
+        """Return a handler's queue, which lasts as long as the handler."""
+        with self.lock:
+            if id(handler) not in self.by_handler_id:
+                self.by_handler_id[id(handler)] = _Queue()
+                weakref.finalize(handler, self._remove, id(handler)).atexit = False
+            return self.by_handler_id[id(handler)]
+
+    def _remove(self, handler_id: int) -> None:
+        if (queue := self.by_handler_id.pop(handler_id, None)) is not None:
+            queue.close()
+
+
+class _Dispatcher(logging.Handler):
+    """Passes a record to each handler that its logger would call, through a queue unless the handler cannot block."""
+
+    def __init__(self, logger: logging.Logger) -> None:
+        super().__init__()
+        self._logger = logger
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        """Dispatch a record without holding a lock."""
+        handlers: list[logging.Handler] = []
+        logger: logging.Logger | None = self._logger
+        while logger is not None:
+            handlers += logger.handlers
+            logger = logger.parent if logger.propagate else None
+        for handler in handlers or filter(None, [logging.lastResort]):
+            if record.levelno < handler.level:
+                continue
+            if _never_blocks(handler):
+                handler.handle(record)
+            else:
+                _queues.of(handler).put(handler, record)
+        return True
+
+
+class Handoff(logging.Filter):
+    """A logger's filter that takes over the delivery of its records."""
+
+    def __init__(self, logger: logging.Logger) -> None:
+        super().__init__()
+        self._logger = logger
+        self._relay = logging.Logger(logger.name)  # noqa: LOG001
+        """Outside the hierarchy. It runs the remaining filters and `callHandlers`, which error trackers hook."""
+        self._relay.addHandler(_Dispatcher(logger))
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        """Deliver a record, and return False so that the logger does not deliver it again."""
+        filters = self._logger.filters
+        self._relay.filters = filters[filters.index(self) + 1 :]
+        self._relay.handle(record)
+        return False
+
+
+def dropped_count() -> int:
+    """Return how many records this process has dropped, counting each once for every handler that missed it."""
+    return _queues.dropped_count
+
+
+def is_flushed() -> bool:
+    """Return whether every queued record has been written."""
+    return all(queue.busy_handler is None for queue in _queues.by_handler_id.copy().values())
+
+
+def flush(timeout_s: float = FLUSH_S) -> None:
+    """Wait until every queued record has been written, or the timeout."""
+    deadline = time.monotonic() + timeout_s
+    for queue in _queues.by_handler_id.copy().values():
+        queue.wait_idle(deadline - time.monotonic())
+
+
+def _flush_at_exit() -> None:
+    flush()
+    for queue in _queues.by_handler_id.copy().values():
+        if (stuck := queue.busy_handler) is not None:
+            stuck.createLock()  # `logging.shutdown` runs next, and would hang on the lock that our thread holds
+
+
+def _write(handler: logging.Handler, batch: list[_Entry]) -> int:
+    """Pass records to a handler; return how many of them failed."""
+    if isinstance(handler, StandardStreamHandler):
+        return handler.write_all([record for record, _ in batch])
+    failed_count = 0
+    for record, context in batch:
+        if (descriptor := _descriptor_of(handler)) is not None:
+            _wait_writable(descriptor)  # outside the stream's lock, which the program needs in order to exit
+        try:
+            context.run(handler.handle, record)
+        except Exception:  # a faulty handler must not end the thread
+            failed_count += 1
+    return failed_count
+
+
+def _never_blocks(handler: logging.Handler) -> bool:
+    """Return whether a handler can be called directly. Shoal's own declare it with a `never_blocks` attribute."""
+    return type(handler) is logging.NullHandler or hasattr(handler, "never_blocks") or _writes_to_memory(handler)
+
+
+def _writes_to_memory(handler: logging.Handler) -> bool:
+    stream = getattr(handler, "stream", None)
+    return type(getattr(stream, "buffer", stream)) in (StringIO, BytesIO)
+
+
+def _descriptor_of(handler: logging.Handler) -> int | None:
+    with suppress(AttributeError, OSError, ValueError):
+        if isinstance(handler, logging.StreamHandler) and (descriptor := handler.stream.fileno()) >= 0:
+            return int(descriptor)
+    return None
+
+
+def _wait_writable(descriptor: int) -> None:
+    poll = select.poll()
+    poll.register(descriptor, select.POLLOUT)
+    poll.poll()
+
+
+_queues: Final = _Queues()
+os.register_at_fork(after_in_child=_queues.reset)
+atexit.register(_flush_at_exit)
