@@ -26,13 +26,13 @@ def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
     return (
         Metric(
             "shoal_http_requests_total",
-            "HTTP requests answered, by code.",
+            "HTTP responses sent, by code.",
             "counter",
             tuple(Sample(float(count), {"code": str(status)}) for status, count in sorted(counter.by_status().items())),
         ),
         Metric(
             "shoal_http_request_seconds",
-            "Time in which HTTP requests were worked on, by route and code. Time in which they waited does not count.",
+            "Time spent handling HTTP requests, by route and code. Excludes the time that blocking queries wait.",
             "histogram",
             tuple(
                 Histogram.of(times, {"route": rule, "code": str(status)})
@@ -40,11 +40,11 @@ def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
             ),
         ),
         Metric(
-            "shoal_http_waiting_requests", "Blocking queries that wait for a change.", "gauge",
+            "shoal_http_waiting_requests", "Blocking queries waiting for a change.", "gauge",
             (Sample(float(counter.waiting)),),
         ),
         Metric(
-            "shoal_http_event_streams", "Clients that follow the events of the cluster.", "gauge",
+            "shoal_http_event_streams", "Open cluster event streams.", "gauge",
             (Sample(float(counter.streams)),),
         ),
     )  # fmt: skip

@@ -8,8 +8,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} members are failed"
-          runbook: "See who with `shoal members --status failed`, and why with `shoal explain NODE`. Start the node again, or remove it with `shoal force-leave NODE`."
+          summary: "Failed members: {{ $value }}"
+          runbook: "List them with `shoal members --status failed`, and see the evidence with `shoal explain NODE`. Restart the node, or remove it with `shoal force-leave NODE`."
       - alert: ShoalPartition
         expr: >
           min by (job, cluster) (shoal_members{status="alive"})
@@ -17,8 +17,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "a node holds only {{ $value }} members alive, though more are scraped"
-          runbook: "Compare `shoal members` on several nodes. Where two sides do not see each other, look for a firewall or a route between them; UDP and TCP on the gossip port must pass both ways. The sides join again without help."
+          summary: "A node sees only {{ $value }} members as alive, but Prometheus scrapes more"
+          runbook: "Compare `shoal members` on several nodes. If two groups cannot see each other, check the firewalls and routes between them: the gossip port needs UDP and TCP in both directions. A partition heals by itself once traffic flows. Groups that never met need `shoal join ADDRESS`."
       - alert: ShoalViewsDiffer
         expr: >
           min by (job, cluster) (
@@ -27,73 +27,86 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "nodes have held different member lists for ten minutes"
-          runbook: "Compare `shoal members` on several nodes. A node that always differs may receive no TCP: syncs go there."
+          summary: "Nodes have disagreed about the cluster's state for ten minutes"
+          runbook: "Compare `shoal members` on several nodes. If one node always differs, check that it can open and accept TCP connections, which state sync needs."
       - alert: ShoalAlone
         expr: shoal_members{status="alive"} == 1 and max_over_time(shoal_members{status="alive"}[1d]) > 1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} sees nobody but itself"
-          runbook: "Look at its network first. If the others left for good, restart it with the address of a live member in `--join`."
+          summary: "{{ $labels.instance }} sees no other member as alive"
+          runbook: "Check the node's network first. If its former peers are gone for good, run `shoal join ADDRESS` on it with the address of a live member."
       - alert: ShoalNodeDoubtsItself
         expr: shoal_awareness >= 3
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} misses answers that others get"
-          runbook: "Its CPU, its network or its socket buffers are short: see `shoal_timer_lateness_seconds` and `shoal_datagrams_lost_total`."
+          summary: "{{ $labels.instance }} has a poor local health score"
+          runbook: "The node is missing probe responses or being suspected by its peers. Check for CPU starvation (`shoal_timer_lateness_seconds`), a full receive buffer (`shoal_datagrams_lost_total`) and packet loss."
       - alert: ShoalTimersLate
         expr: histogram_quantile(0.99, rate(shoal_timer_lateness_seconds_bucket[5m])) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} serves its timers over 100 ms late"
-          runbook: "The machine is overloaded, or its CPU quota is too small: give the node more, or move other work away."
+          summary: "Timers on {{ $labels.instance }} fire more than 100 ms late (99th percentile)"
+          runbook: "The host is overloaded or the node's CPU quota is too low. Raise the quota, or move other work off the host."
       - alert: ShoalDatagramsDropped
         expr: sum by (job, cluster, instance, reason) (rate(shoal_datagrams_dropped_total[5m])) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} drops datagrams ({{ $labels.reason }})"
-          runbook: "Somebody sends to the gossip port who is no member, or has another cluster's key. `--log-level debug` names the senders."
+          summary: "{{ $labels.instance }} is rejecting datagrams ({{ $labels.reason }})"
+          runbook: "The usual cause is a sender that is not a member, or that has another cluster's key. The `reason` label says which check failed. Senders are not logged; find them with a packet capture on the gossip port."
       - alert: ShoalDatagramsLost
         expr: rate(shoal_datagrams_lost_total[5m]) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not keep up: datagrams find its socket's buffer full"
-          runbook: "Give the node more CPU, or raise `net.core.rmem_max`."
+          summary: "{{ $labels.instance }} is losing datagrams because its receive buffer is full"
+          runbook: "Give the node more CPU, or raise `net.core.rmem_max` and restart it."
+      - alert: ShoalDatagramSendErrors
+        expr: rate(shoal_datagram_send_errors_total[5m]) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot send some of its datagrams"
+          runbook: "The log names the address and the error. `EPERM` usually means an outbound firewall rule, and `ENETUNREACH` a missing route."
+      - alert: ShoalLogRecordsDropped
+        expr: increase(shoal_log_records_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is dropping log records"
+          runbook: "Check the program that reads the agent's output, or the disk that holds its log. The node itself keeps running."
       - alert: ShoalStateNotStored
         expr: shoal_state_stored == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot write its data directory"
-          runbook: "The disk is full or read-only; the log names the error. The node runs on, and would forget what it could not write."
+          summary: "{{ $labels.instance }} cannot write to its data directory"
+          runbook: "The disk is probably full or read-only; the log names the error. The node keeps gossiping, but a restart would lose the changes that it could not write."
       - alert: ShoalKeyChangeStuck
         expr: shoal_cluster_keys > 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has held {{ $value }} cluster keys for an hour"
-          runbook: "`shoal keys list` shows how many members have the new key. When all have it, remove the old one with `shoal keys retire`."
+          summary: "{{ $labels.instance }} has had more than one cluster key for an hour"
+          runbook: "A key rotation is unfinished. `shoal keys list` shows how many members have the new key. Once all do, activate it with `shoal keys use` and remove the old one with `shoal keys retire`."
       - alert: ShoalLicenseExpires
         expr: min by (job, cluster) (shoal_license_expires_seconds) < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "the license expires in {{ $value | humanizeDuration }}"
+          summary: "The license expires in {{ $value | humanizeDuration }}"
           runbook: "Run `shoal license apply FILE` with the renewed license on every node. Licenses are not gossiped."
       - alert: ShoalCertificateExpires
         expr: shoal_certificate_expires_seconds < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "the HTTP certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: "Replace the files of `http_tls_cert` and `http_tls_key`, and send the agent SIGHUP."
+          summary: "The HTTPS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: "Replace the files that `http_tls_cert` and `http_tls_key` name, then send the agent SIGHUP."
       - alert: ShoalReloadRefused
         expr: shoal_config_reloaded == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} runs with its earlier configuration: the last reload was refused"
-          runbook: "The log says what is wrong. Correct it and send the agent SIGHUP; a restart would fail in the same way."
+          summary: "{{ $labels.instance }} rejected a reload and is still using its previous configuration"
+          runbook: "The log names the error. Fix it and send the agent SIGHUP. Do not restart first: the agent may not start with this configuration."

@@ -22,10 +22,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: shoal, severity: warning}
             exp_annotations:
-              summary: 1 members are failed
+              summary: "Failed members: 1"
               runbook: >-
-                See who with `shoal members --status failed`, and why with `shoal explain NODE`. Start the node again,
-                or remove it with `shoal force-leave NODE`.
+                List them with `shoal members --status failed`, and see the evidence with `shoal explain NODE`. Restart
+                the node, or remove it with `shoal force-leave NODE`.
       - {eval_time: 10m, alertname: ShoalPartition, exp_alerts: []}
       - {eval_time: 10m, alertname: ShoalViewsDiffer, exp_alerts: []}
 
@@ -47,11 +47,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: shoal, cluster: east, severity: critical}
             exp_annotations:
-              summary: a node holds only 2 members alive, though more are scraped
+              summary: A node sees only 2 members as alive, but Prometheus scrapes more
               runbook: >-
-                Compare `shoal members` on several nodes. Where two sides do not see each other, look for a firewall or
-                a route between them; UDP and TCP on the gossip port must pass both ways. The sides join again without
-                help.
+                Compare `shoal members` on several nodes. If two groups cannot see each other, check the firewalls and
+                routes between them: the gossip port needs UDP and TCP in both directions. A partition heals by itself
+                once traffic flows. Groups that never met need `shoal join ADDRESS`.
 
   # Three nodes are upgraded one after the other, each away for half a minute
   - interval: 15s

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 from shoal.api.view.node import Histogram, Metric, Sample
 from shoal.node.node import Node
+from shoal.node.process import log_queue
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.status import Status
@@ -15,7 +16,7 @@ def measure(node: Node) -> tuple[Metric, ...]:
     """Measure everything once."""
     return (
         *_identity(node), *_membership(node), *_services(node), *_license(node), *_engine(node), *_storage(node),
-        *_traffic(node),
+        *_traffic(node), *_logging(),
     )  # fmt: skip
 
 
@@ -23,7 +24,7 @@ def measure_certificate(expires_at: float | None) -> tuple[Metric, ...]:
     """Measure the certificate of HTTP by its end, unix seconds; None: there is none."""
     if expires_at is None:
         return ()
-    help = "Time until the certificate of HTTP expires; negative after."
+    help = "Time until the HTTPS certificate expires; negative once it has expired."
     return (_gauge("shoal_certificate_expires_seconds", help, expires_at - time.time()),)
 
 
@@ -56,11 +57,11 @@ def _identity(node: Node) -> tuple[Metric, ...]:
     tags = dict(record.tags)
     return (
         _information(
-            "shoal_build_info", "Always 1; software and protocol version of this node.",
+            "shoal_build_info", "Always 1. The labels give this node's software and protocol versions.",
             {"version": record.version, "protocol": str(record.protocol_range.current)},
         ),
         _information(
-            "shoal_node_info", "Always 1; name, id and place of this node.",
+            "shoal_node_info", "Always 1. The labels give this node's name, ID, region and datacenter.",
             {
                 "name": record.name, "id": format_ulid(record.id),
                 "region": tags.get("region", ""), "datacenter": tags.get("dc", ""),
@@ -78,7 +79,7 @@ def _round_trips(node: Node) -> tuple[Metric, ...]:
         for member in node.membership
         if member.is_live and (rtt_s := node.engine.round_trip_s(member.id)) is not None
     )
-    return (Metric("shoal_member_rtt_seconds", "Smoothed round trip of a member's probes.", "gauge", samples),)
+    return (Metric("shoal_member_rtt_seconds", "Smoothed round-trip time to each live member.", "gauge", samples),)
 
 
 def _services(node: Node) -> tuple[Metric, ...]:
@@ -86,8 +87,8 @@ def _services(node: Node) -> tuple[Metric, ...]:
     for check in node.services.checks().values():
         checks[check.status.value] += 1
     return (
-        _gauge("shoal_services", "Services that this node offers.", len(node.services.services())),
-        _by_label("shoal_checks", "Checks of this node, by status.", "status", checks),
+        _gauge("shoal_services", "Services registered on this node.", len(node.services.services())),
+        _by_label("shoal_checks", "Health checks registered on this node, by status.", "status", checks),
     )
 
 
@@ -96,20 +97,24 @@ def _membership(node: Node) -> tuple[Metric, ...]:
     for member in node.membership:
         counts[member.status.value] += 1
     return (
-        _by_label("shoal_members", "Members on the list, by status.", "status", counts),
+        _by_label("shoal_members", "Members known to this node, by status.", "status", counts),
         _gauge(
             "shoal_members_agreeing",
-            "Live members that hold what this node holds, itself included.",
+            "Live members, including this node, whose view of the cluster is not known to differ from this node's.",
             node.engine.context.agreeing_count(),
         ),
         *_round_trips(node),
         _gauge(
             "shoal_revocations",
-            "Ids that are out of the cluster.",
+            "Node IDs that are currently revoked.",
             sum(1 for one in node.membership.revocations.listing() if one.revoked),
         ),
         *_member_times(node),
-        _gauge("shoal_awareness", "Local health score: 0 is healthy.", node.engine.context.awareness.score),
+        _gauge(
+            "shoal_awareness",
+            "Lifeguard local health score. 0 is healthy; higher values lengthen this node's probe timeouts.",
+            node.engine.context.awareness.score,
+        ),
     )
 
 
@@ -117,10 +122,16 @@ def _member_times(node: Node) -> tuple[Metric, ...]:
     times = node.event_log.times
     return (
         _histogram(
-            "shoal_suspicion_seconds", "How long members were suspect before they were held failed.", times.suspicions
+            "shoal_suspicion_seconds",
+            "How long members were suspect before they were declared failed.",
+            times.suspicions,
         ),
-        _histogram("shoal_outage_seconds", "How long members that came back had been held failed.", times.outages),
-        _counter("shoal_suspicions_refuted_total", "Suspects that turned out to be alive.", times.refuted_count),
+        _histogram("shoal_outage_seconds", "How long failed members were down before they recovered.", times.outages),
+        _counter(
+            "shoal_suspicions_refuted_total",
+            "Suspicions that ended because the member proved to be alive.",
+            times.refuted_count,
+        ),
     )
 
 
@@ -130,12 +141,18 @@ def _license(node: Node) -> tuple[Metric, ...]:
     if license is None:
         return ()
     figures = [
-        _gauge("shoal_license_max_nodes", "Members that the license allows.", license.max_nodes),
-        _gauge("shoal_license_seats_taken", "Members that count for it.", node.membership.seats_taken),
+        _gauge("shoal_license_max_nodes", "Maximum number of members that the license allows.", license.max_nodes),
+        _gauge(
+            "shoal_license_seats_taken", "Members that count toward the license's limit.", node.membership.seats_taken
+        ),
     ]
     if license.expires_at_ms is not None:
         left_s = license.expires_at_ms / 1000 - time.time()
-        figures.append(_gauge("shoal_license_expires_seconds", "Time until it expires; negative after.", left_s))
+        figures.append(
+            _gauge(
+                "shoal_license_expires_seconds", "Time until the license expires; negative once it has expired.", left_s
+            )
+        )
     return tuple(figures)
 
 
@@ -143,61 +160,88 @@ def _engine(node: Node) -> tuple[Metric, ...]:
     counters, lateness = node.engine.counters, node.driver.lateness
     return (
         _histogram(
-            "shoal_probe_rtt_seconds", "Round trips of this node's answered probes.", counters.round_trips
+            "shoal_probe_rtt_seconds",
+            "Round-trip time of this node's directly acknowledged probes.",
+            counters.round_trips,
         ),
-        _counter("shoal_gossip_rounds_total", "Rounds of gossip.", counters.gossip_rounds),
-        _counter("shoal_relayed_pings_total", "Pings sent for other members.", counters.relayed_pings),
-        _counter("shoal_corrections_total", "Outdated claims answered with newer ones.", counters.corrections),
+        _counter("shoal_gossip_rounds_total", "Gossip rounds run by this node.", counters.gossip_rounds),
         _counter(
-            "shoal_claims_refused_total", "Claims about revoked members, or beyond a bound.", counters.claims_refused
+            "shoal_relayed_pings_total", "Indirect pings sent on behalf of other members.", counters.relayed_pings
+        ),
+        _counter(
+            "shoal_corrections_total",
+            "Outdated gossip messages that this node answered with newer state.",
+            counters.corrections,
+        ),
+        _counter(
+            "shoal_claims_refused_total",
+            "Gossip messages rejected because they concern a revoked member or exceed a limit.",
+            counters.claims_refused,
         ),
         _labelled(
-            "shoal_claims_over_budget_total", "Claims that one member sent faster than it may, by kind.", "kind",
+            "shoal_claims_over_budget_total",
+            "Gossip messages that exceeded their author's rate limit, by kind.",
+            "kind",
             {"accusation": counters.accusations_over_budget, "record": counters.records_over_budget},
         ),
         _gauge(
-            "shoal_cluster_keys", "Cluster keys held: more than one while the key is changed.",
+            "shoal_cluster_keys",
+            "Keys in this node's keyring; more than one during a key rotation.",
             len(node.driver.keyring.key_ids),
         ),
-        _counter("shoal_probes_total", "Probes begun.", counters.probes),
-        _counter("shoal_probe_failures_total", "Probes that ended without an answer.", counters.probe_failures),
+        _counter("shoal_probes_total", "Probes started by this node.", counters.probes),
+        _counter("shoal_probe_failures_total", "Probes that ended without an acknowledgment.", counters.probe_failures),
         _labelled(
             "shoal_probes_answered_otherwise_total",
-            "Probes that their member did not answer in time itself: another did for it, or it did by TCP, by way.",
-            "way", {"relay": counters.answered_by_relay, "stream": counters.answered_by_stream},
+            "Probes first acknowledged through another member (relay) or over TCP (stream), by way.",
+            "way",
+            {"relay": counters.answered_by_relay, "stream": counters.answered_by_stream},
         ),
-        _histogram("shoal_sync_seconds", "How long syncs took that this node began.", counters.sync_times),
-        _counter("shoal_suspicions_total", "Members that became suspect here.", counters.suspicions),
-        _counter("shoal_refutations_total", "Times this node refuted an accusation.", counters.refutations),
-        _counter("shoal_failures_total", "Members that this node held failed.", counters.failures),
-        _counter("shoal_syncs_total", "Syncs started.", counters.syncs),
-        _counter("shoal_stalls_total", "Times this node itself did not run in time.", counters.stalls),
-        _counter("shoal_retries_total", "Attempts at members that are not live.", counters.retries),
+        _histogram(
+            "shoal_sync_seconds",
+            "Duration of the state syncs that this node started and completed.",
+            counters.sync_times,
+        ),
+        _counter("shoal_suspicions_total", "Times that this node marked a member as suspect.", counters.suspicions),
+        _counter(
+            "shoal_refutations_total",
+            "Times that this node refuted a report that it was suspect or failed.",
+            counters.refutations,
+        ),
+        _counter("shoal_failures_total", "Times that this node marked a member as failed.", counters.failures),
+        _counter("shoal_syncs_total", "State syncs started by this node.", counters.syncs),
+        _counter("shoal_stalls_total", "Times that this node detected a pause in its own execution.", counters.stalls),
+        _counter("shoal_retries_total", "Attempts to reconnect to members that are not live.", counters.retries),
         _counter(
             "shoal_datagrams_blocked_total",
-            "Checks that found a member which answers by TCP only.",
+            "Times that a member was found to be reachable over TCP but not UDP.",
             counters.datagrams_blocked,
         ),
         _gauge("shoal_broadcast_queue", "Broadcasts waiting to be sent.", len(node.engine.gossip.queue)),
         _gauge("shoal_rumor_queue", "Deprecated name for shoal_broadcast_queue.", len(node.engine.gossip.queue)),
-        _histogram(
-            "shoal_timer_lateness_seconds", "How late the engine's timers were served.", lateness
-        ),
-    )  # fmt: skip
+        _histogram("shoal_timer_lateness_seconds", "How late the gossip engine's timers fired.", lateness),
+    )
 
 
 def _storage(node: Node) -> tuple[Metric, ...]:
     return (
         _gauge(
-            "shoal_state_stored", "1 while the data directory takes what is written, else 0.", not node.storage_failure
+            "shoal_state_stored",
+            "1 if the node can write to its data directory, otherwise 0.",
+            not node.storage_failure,
         ),
-        _counter("shoal_state_failures_total", "Writes that it did not take.", node.storage_failure_count),
+        _counter("shoal_state_failures_total", "Failed writes to the data directory.", node.storage_failure_count),
         _gauge(
             "shoal_config_reloaded",
-            "1 while the last reload of the configuration was applied, else 0.",
+            "0 if the last configuration reload was rejected, otherwise 1.",
             node.is_reloaded,
         ),
     )
+
+
+def _logging() -> tuple[Metric, ...]:
+    help = "Log records dropped because the log output was blocked, too slow or failing."
+    return (_counter("shoal_log_records_dropped_total", help, log_queue.dropped_count()),)
 
 
 def _traffic(node: Node) -> tuple[Metric, ...]:
@@ -206,37 +250,51 @@ def _traffic(node: Node) -> tuple[Metric, ...]:
     return (
         _labelled(
             "shoal_datagrams_total",
-            "Datagrams, by direction.",
+            "UDP datagrams sent and received, by direction.",
             "direction",
             {"in": traffic.datagrams_in, "out": traffic.datagrams_out},
         ),
         _labelled(
             "shoal_bytes_total",
-            "Bytes in datagrams, by direction.",
+            "Bytes sent and received in UDP datagrams, by direction.",
             "direction",
             {"in": traffic.bytes_in, "out": traffic.bytes_out},
         ),
         _labelled(
             "shoal_unknown_messages_total",
-            "Messages and statements that only later versions know, by kind.",
+            "Messages and signed statements of a type that this version does not know, by kind.",
             "kind",
             {str(kind): float(count) for kind, count in node.engine.context.counters.unknown_messages.items()}
             | {"statement": float(node.driver.verifier.unknown_count)},
         ),
-        _labelled("shoal_datagrams_dropped_total", "Datagrams that were dropped, by reason.", "reason", drops),
+        _labelled(
+            "shoal_datagrams_dropped_total", "Received datagrams that this node rejected, by reason.", "reason", drops
+        ),
+        _counter(
+            "shoal_datagram_send_errors_total",
+            "Datagrams that could not be sent, for example because of a firewall or a missing route.",
+            traffic.unsent,
+        ),
         _counter(
             "shoal_datagrams_lost_total",
-            "Datagrams that found the socket's buffer full (Linux; 0 elsewhere).",
+            "Datagrams that the kernel dropped because the receive buffer was full. Always 0 outside Linux.",
             node.driver.datagrams.kernel_drops or 0,
         ),
         _labelled(
             "shoal_stream_bytes_total",
-            "Bytes in streams that ended, by direction.",
+            "Bytes transferred over gossip TCP connections that have closed, by direction.",
             "direction",
             {"in": node.streams.bytes_in, "out": node.streams.bytes_out},
         ),
         _histogram(
-            "shoal_sync_bytes", "Bytes of syncs that this node began, in both directions.", node.streams.sync_sizes
+            "shoal_sync_bytes",
+            "Bytes sent and received in each state sync that this node started.",
+            node.streams.sync_sizes,
         ),
-        _labelled("shoal_handshakes_total", "Handshakes, by result.", "result", node.streams.handshakes),
+        _labelled(
+            "shoal_handshakes_total",
+            "Handshakes on gossip TCP connections, by result.",
+            "result",
+            node.streams.handshakes,
+        ),
     )

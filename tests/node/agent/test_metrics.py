@@ -49,6 +49,17 @@ async def test_number_of_series_does_not_grow_with_the_cluster(tmp_path: Path) -
         assert _series_count(node) == alone
 
 
+async def test_failed_send_is_counted_and_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """Each failure counts, and one warning names the address and the error."""
+    async with bring_up(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
+        for _ in range(50):
+            node.driver.datagrams.send(bytes(70_000), node.address)
+        (metric,) = (one for one in measure(node) if one.name == "shoal_datagram_send_errors_total")
+        (warning,) = (message for message in caplog.messages if "EMSGSIZE" in message)
+    assert metric.samples == (Sample(50.0),)
+    assert str(node.address) in warning
+
+
 async def test_each_counter_of_the_engine_is_measured(tmp_path: Path) -> None:
     """Each number that the engine counts is the value of a series."""
     async with bring_up(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
