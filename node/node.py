@@ -135,10 +135,11 @@ class Node:
         external_store = ExternalStore(state.store)
         self.external = ExternalRegistry(external_store, self.catalog.external, self.publish, self._live_ids, own_id)
         self._changes = 1
-        self._first_incarnation = driver.engine.local.incarnation
+        self._members_changed = trio.Event()
         self._state = state
         self._leave_ended = trio.Event()
         driver.connect(streams.perform, self._perform)
+        driver.on_members_changed = self._handle_members_changed
         self.follow_log_level()
 
     def follow_log_level(self) -> None:
@@ -210,7 +211,11 @@ class Node:
     @property
     def generation(self) -> int:
         """A number that grows with each visible change, of others or of this node itself."""
-        return self._changes + self.engine.local.incarnation - self._first_incarnation
+        return self._changes + self.membership.generation
+
+    async def wait_members_changed(self) -> None:
+        """Wait for the next member event, or the next change of the member list that raises none."""
+        await self._members_changed.wait()
 
     def members(self, *statuses: Status) -> list[Member]:
         """Return all members, or those of some statuses, in order of id (of age)."""
@@ -413,9 +418,20 @@ class Node:
             case _:
                 pass
 
+    def _handle_members_changed(self, ids: list[MemberId] | None) -> None:
+        """Update what is derived from the member list, including after changes that raise no event."""
+        if ids is None:
+            self.catalog.rebuild()
+        for id in ids or ():
+            self.catalog.update_member(id)
+        self._wake_member_readers()
+
+    def _wake_member_readers(self) -> None:
+        self._members_changed.set()
+        self._members_changed = trio.Event()
+
     def _handle_presence(self, *, has_left: bool) -> None:
         """Update what follows from this node's own leave or return."""
-        self.catalog.update_member(self.membership.own_id)
         if has_left:  # it does not join its seeds by itself
             self.seeds.pause()
         else:
@@ -444,6 +460,7 @@ class Node:
             self.peer_names.forget(change.id)
         log_change(change)
         self.event_log.add(self.unix_time(change.at), change)
+        self._wake_member_readers()
         self.catalog.handle_change(change)
         self.external.handle_change()
 

@@ -42,8 +42,6 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import format_ulid, ulid_time_ms
 from shoal.protocol.version import common_version
 
-OVERVIEW_AGE_S = 1.0
-"""A member that had left before this node heard of it comes on the list without a new generation."""
 RETRY_INTERVAL_S = 30.0
 
 HOLDERS_SHOWN = 5
@@ -72,8 +70,8 @@ class AgentView:
         """Unix seconds; None: there is no TLS."""
         self._reason_not_ready = reason_not_ready
         self._reload = reload
-        self._overview: tuple[int, float, Overview] | None = None
-        """With its generation, and the time at which it was counted."""
+        self._overview: tuple[int, Overview] | None = None
+        """With the generation at which it was counted."""
 
     # --- the node -------------------------------------------------------------------------------
 
@@ -127,11 +125,10 @@ class AgentView:
         return None if member is None or self._node.membership.shown_name(member) != name else self._member(member)
 
     def overview(self) -> Overview:
-        """Return what is known of the list as a whole; counted again after a change, or when it is a second old."""
-        held, now = self._overview, self._node.driver.now
-        if held is None or held[0] != self.generation or now - held[1] > OVERVIEW_AGE_S:
-            held = self._overview = (self.generation, now, _overview(self._node.members()))
-        return held[2]
+        """Return what is known of the list as a whole; counted again after a change."""
+        if self._overview is None or self._overview[0] != self.generation:
+            self._overview = (self.generation, _overview(self._node.members()))
+        return self._overview[1]
 
     def _member(self, member: Member) -> MemberView:
         node, record = self._node, member.record

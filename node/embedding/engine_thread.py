@@ -154,8 +154,8 @@ class EngineThread:
 
     async def _follow(self, node: Node) -> None:
         while True:
-            await node.event_log.wait_above(self._index)
             self._catch_up(node)
+            await node.wait_members_changed()
 
     def _catch_up(self, node: Node) -> None:
         """Apply all changes so far: who gets an answer of the node sees what it shows."""

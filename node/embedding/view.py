@@ -21,8 +21,8 @@ class MembersView:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._members: dict[MemberId, Member] = {}
-        self._holders: dict[str, MemberId] = {}
-        """The members that are shown by the name in their record; others of that name have a suffix."""
+        self._generation = 0
+        """The generation of the member list that the copy reflects."""
         self._subscriptions: WeakSet[Subscription] = WeakSet()
         """A reader that nobody holds any more is gone with its subscription."""
         self._is_over = False
@@ -47,7 +47,7 @@ class MembersView:
         members = {member.id: read_member(node, member) for member in node.membership}
         with self._lock:
             self._members = members
-            self._holders = {member.name: id for id, member in members.items() if "~" not in member.name}
+        self._generation = node.membership.generation
 
     def apply(self, node: Node, batch: ChangeBatch) -> None:
         """Apply some changes, and pass them on."""
@@ -55,21 +55,23 @@ class MembersView:
             self.read(node)
             self._notify(lambda subscription: subscription.lose(1))
             return
-        for entry in batch.entries:
-            change = self._change(node, entry.change.kind, entry.change.id)
+        changes = [self._change(node, entry.change.kind, entry.change.id) for entry in batch.entries]
+        self.correct(node)  # first, so that a subscriber that wakes up reads a complete list
+        for change in changes:
             if change.old is not None or change.new is not None:  # else it came and went since the last batch
                 self._notify(partial(_add, change))
 
     def correct(self, node: Node) -> None:
-        """Read what changes without an event: this node's own leave and return, and who was gone when it came."""
-        own = read_member(node, node.local)
+        """Read every member that changed since the last call. Some changes raise no event."""
+        changed = node.membership.changed_since(self._generation)
+        if changed is None:
+            self.read(node)
+            return
+        self._generation = node.membership.generation
         with self._lock:
-            self._put(node, node.local.id, own)
-            if len(self._members) == len(node.membership):
-                return
-            for id in self._members.keys() ^ {member.id for member in node.membership}:
+            for id in changed:
                 member = node.membership.get(id)
-                self._put(node, id, None if member is None else read_member(node, member))
+                self._put(id, None if member is None else read_member(node, member))
 
     def _change(self, node: Node, kind: ChangeKind, id: MemberId) -> MemberChange:
         member = node.membership.get(id)
@@ -78,26 +80,14 @@ class MembersView:
             new = None if member is None else read_member(node, member)
             if member is None and old is not None and kind is not ChangeKind.REAP:  # it left, and went at once
                 new = replace(old, status=Status.LEFT)
-            self._put(node, id, new)
+            self._put(id, new)
         return MemberChange(kind, old, new)
 
-    def _put(self, node: Node, id: MemberId, new: Member | None) -> None:
-        """Set a member, and the shown names of its rivals: a disputed name changes hands without an event."""
-        old = self._members.pop(id, None)
-        if new is not None:
+    def _put(self, id: MemberId, new: Member | None) -> None:
+        if new is None:
+            self._members.pop(id, None)
+        else:
             self._members[id] = new
-        for name in {one.name.partition("~")[0] for one in (old, new) if one is not None}:
-            holder = node.membership.names.holder(name)
-            for rival in (self._holders.pop(name, None), holder):
-                if rival is not None:
-                    self._rename(node, rival)
-            if holder is not None:
-                self._holders[name] = holder
-
-    def _rename(self, node: Node, id: MemberId) -> None:
-        held, member = self._members.get(id), node.membership.get(id)
-        if held is not None and member is not None and held.name.partition("~")[0] == member.record.name:
-            self._members[id] = replace(held, name=node.membership.shown_name(member))
 
     def end(self) -> None:
         """End all subscriptions."""

@@ -30,7 +30,7 @@ from shoal.protocol.swim.effects import (
     StreamVerdict,
 )
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.ulid import format_ulid
+from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.codec import decode_packet, encode_packet
 
 LATE_S = 0.01
@@ -62,6 +62,10 @@ class Driver:
         self.keys = KeyIntake(engine, keyring, verifier)
         self._on_stream: Callable[[StreamEffect], None] = _ignore
         self._on_effect: Callable[[Effect], None] = _ignore
+        self.on_members_changed: Callable[[list[MemberId] | None], None] = _ignore
+        """Called after the effects of an input that changed the member list, with `Membership.changed_since`."""
+        self._membership = engine.membership
+        self._reported_generation = engine.membership.generation
         self._timer_scope: trio.CancelScope | None = None
         self.may_wake_tasks = False
         """Set by effects that may concern a task: all but datagrams sent."""
@@ -94,7 +98,15 @@ class Driver:
                     self._handle_key_change(effect)
                 case _:
                     self._on_effect(effect)
+        if self._membership.generation != self._reported_generation:
+            self._report_members()
         self._arm()
+
+    def _report_members(self) -> None:
+        changed = self._membership.changed_since(self._reported_generation)
+        self._reported_generation = self._membership.generation
+        self.may_wake_tasks = True
+        self.on_members_changed(changed)
 
     def _send(self, effect: Send) -> None:
         public_key = self.engine.public_key(effect.to)
@@ -181,5 +193,5 @@ class Driver:
         self.perform(self.engine.handle_timer(now))
 
 
-def _ignore(effect: Effect) -> None:
-    del effect
+def _ignore(value: object) -> None:
+    del value

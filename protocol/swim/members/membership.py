@@ -1,11 +1,15 @@
 """Membership: the member list, merged from claims, with derived statuses and the view hash over it.
 
 It decides whether a claim is news; what follows from news (timers, broadcasts, events) is the engine's.
+
+Not every change raises an event: a member may be first seen as left, refute a claim that never arrived here, or inherit
+a name. Caches and copies of the list therefore follow `generation` and `changed_since`, which cover every change.
 """
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator
 from enum import Enum, auto
+from itertools import islice
 from random import Random
 
 from shoal.protocol.refusal import Refusal
@@ -31,6 +35,8 @@ FORGOTTEN_MAX = 4_096
 """How many reaped or pruned members are remembered. Old gossip may list one that is not remembered once more."""
 LIST_FACTOR_MAX = 2
 """Failed and left members on the list, as a multiple of members_max: they never keep a live one out."""
+CHANGED_MAX = 4_096
+"""Changes that `changed_since` can report. A reader that is further behind reads the whole list again."""
 
 
 class MergeOutcome(Enum):
@@ -89,6 +95,10 @@ class Membership:
         self._evicted_suspects: set[MemberId] = set()
         """Suspects that were force-left: a newcomer would else count them until its own suspicion runs out."""
         self._forgotten: OrderedDict[MemberId, tuple[int, float]] = OrderedDict()
+        self.generation = 0
+        """Grows whenever a member is added or removed, or its record, status or shown name changes."""
+        self._changed: deque[MemberId] = deque(maxlen=CHANGED_MAX)
+        """The member that each of the latest generations changed."""
         self.revocations = Revocations(self.hash)
         self.facts = Facts(self.hash, own_id)
         self.admission = Admission(settings, self.revocations.is_revoked, lambda: self.seats_taken, self._holds_seat)
@@ -131,6 +141,13 @@ class Membership:
     def forgotten(self, id: MemberId) -> tuple[int, float] | None:
         """Return the incarnation at which an id was reaped or pruned, and since when it was gone."""
         return self._forgotten.get(id)
+
+    def changed_since(self, generation: int) -> list[MemberId] | None:
+        """Return the members that were added, changed or removed after a generation; None if it is too long ago."""
+        count = self.generation - generation
+        if count > len(self._changed):
+            return None
+        return list(dict.fromkeys(islice(reversed(self._changed), count)))
 
     def in_buckets(self, buckets: bytes) -> list[Member]:
         """Return the members whose id ends in one of the bytes, in order of id."""
@@ -213,7 +230,7 @@ class Membership:
         )
         self._members[record.id] = member
         self._forgotten.pop(record.id, None)
-        self.names.add(record.name, record.id, live=False)  # `_refresh` works it out
+        self._add_name(record.name, record.id, live=False)  # `_refresh` works it out
         self._refresh(member)
         if member.is_live:
             self.admission.note_newcomer(now, record.id)
@@ -252,8 +269,8 @@ class Membership:
         if entry.record.incarnation != record.incarnation:
             member.record_at = now
         if entry.record.name != record.name:
-            self.names.discard(record.name, member.id, live=member.claims_name)
-            self.names.add(entry.record.name, member.id, live=member.claims_name)
+            self._discard_name(record.name, member.id, live=member.claims_name)
+            self._add_name(entry.record.name, member.id, live=member.claims_name)
         accused = bool(entry.accusations) or entry.record.has_left
         if accused:
             began = now - age_s
@@ -294,11 +311,17 @@ class Membership:
         self._failed.discard(id)
         self._evicted_suspects.discard(id)
         self.hash.replace(id, member.mark, NO_MARK)
-        self.names.discard(member.record.name, id, live=member.claims_name)
+        self._discard_name(member.record.name, id, live=member.claims_name)
         del self._members[id]
+        self._record_change(id)
+
+    def _record_change(self, id: MemberId) -> None:
+        self.generation += 1
+        self._changed.append(id)
 
     def _refresh(self, member: Member) -> None:
         """Bring view hash and live list up to date with a changed row."""
+        self._record_change(member.id)
         mark = entry_mark(member.entry)
         self.hash.replace(member.id, member.mark, mark)
         member.mark = mark
@@ -333,9 +356,23 @@ class Membership:
         """Rank a member's claim to its name; one that came accused keeps no name from a member found alive."""
         claims = member.is_live and not member.listed_accused
         if claims != member.claims_name:
-            self.names.discard(member.record.name, member.id, live=member.claims_name)
-            self.names.add(member.record.name, member.id, live=claims)
+            self._discard_name(member.record.name, member.id, live=member.claims_name)
+            self._add_name(member.record.name, member.id, live=claims)
             member.claims_name = claims
+
+    def _add_name(self, name: str, id: MemberId, *, live: bool) -> None:
+        """Index a member under a name. The previous holder may lose the name to it."""
+        holder = self.names.holder(name)
+        self.names.add(name, id, live=live)
+        if holder is not None and self.names.holder(name) == id:
+            self._record_change(holder)
+
+    def _discard_name(self, name: str, id: MemberId, *, live: bool) -> None:
+        """Remove a member from the index. Another member may inherit the name."""
+        was_holder = self.names.holder(name) == id
+        self.names.discard(name, id, live=live)
+        if was_holder and (heir := self.names.holder(name)) is not None:
+            self._record_change(heir)
 
     def shown_name(self, member: Member) -> str:
         """Return the name people see: the record's, or `name~last4` where another has the better right."""

@@ -58,10 +58,9 @@ async def test_own_member_has_the_configured_values(node: Node) -> None:
     assert row.id == format_ulid(node.local.id)
 
 
-async def test_overview_is_cached_until_a_change(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_overview_is_cached_until_a_change(node: Node) -> None:
     """It tells what the list tells: failed members are counted, lead no region, and keep theirs known."""
     view = _view(node)
-    monkeypatch.setattr("shoal.node.agent.view.OVERVIEW_AGE_S", float("inf"))
     first = view.overview()
     assert view.overview() is first
     await node.set_tags({"role": "web"})
@@ -81,12 +80,11 @@ async def test_overview_is_cached_until_a_change(node: Node, monkeypatch: pytest
     assert [view.member(name) is None for name in ("m1", "m1.gone", "M1", members[0].id)] == [False, True, True, True]
 
 
-async def test_overview_counts_a_member_that_came_unannounced(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One that had left before this node heard of it raises no generation."""
+async def test_overview_counts_a_member_that_came_unannounced(node: Node) -> None:
+    """One that had left before this node heard of it raises no event."""
     view = _view(node)
     assert view.overview().counts[Status.LEFT] == 0
     node.membership.apply(node.driver.now, Claim(author(1).record(1, name="m1", has_left=True)))
-    monkeypatch.setattr("shoal.node.agent.view.OVERVIEW_AGE_S", -1.0)
     assert view.overview().counts[Status.LEFT] == 1
 
 
