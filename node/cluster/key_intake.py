@@ -93,6 +93,7 @@ class KeyIntake:
             self._verifier.operator_id,
             keyring.former_members,
             keyring.earlier,
+            keyring.newest_key_id,
         )
 
     def drop_keys_of(self, now: float, id: MemberId) -> bool:

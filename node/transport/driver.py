@@ -151,7 +151,7 @@ class Driver:
             sender = format_ulid(opened.sender)
             _log.warning("%s is muted for %d s: it sent a false statement: %s", sender, MUTE_S, error)
             return
-        effects = self.engine.handle_introduced(now, opened.sender, packet, opened.introduction)
+        effects = self.engine.handle_introduced(now, opened.sender, packet, opened.introduction, opened.newest_key_id)
         self.perform(note_seal(effects, sealing_key_id(datagram)) if packet.claims else effects)
 
     # --- time -----------------------------------------------------------------------------------

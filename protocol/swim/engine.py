@@ -27,6 +27,7 @@ from shoal.protocol.swim.facts.coordinate_tracker import CoordinateTracker
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.gossip.gossiper import Gossiper, Room, fixed_room
+from shoal.protocol.swim.key_repair import KeyRepair
 from shoal.protocol.swim.key_sharing import KeySharing
 from shoal.protocol.swim.leave import LeaveSequence
 from shoal.protocol.swim.member_events import MemberEvent, Reactions
@@ -77,6 +78,7 @@ class Engine:
         self.pinger = pinger = Pinger(context, gossip)
         self.facts = facts = FactPublisher(context, gossip, local, sign)
         self.keys = keys = KeySharing(context, gossip)
+        self.key_repair = KeyRepair(context, keys)
         self.coordinates = CoordinateTracker(context, gossip, facts)
         measure = self.coordinates.measure
         self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, sign)
@@ -387,11 +389,12 @@ class Engine:
         return self.context.drain()
 
     def handle_introduced(
-        self, now: float, sender: MemberId, packet: Packet, introduction: Record | None
+        self, now: float, sender: MemberId, packet: Packet, introduction: Record | None, newest_key_id: bytes = b""
     ) -> list[Effect]:
         """Handle a packet that came with the sender's own record, which is merged first.
 
         While another process may run with that identity the packet is ignored; the sender repeats it.
+        `newest_key_id` is the newest cluster key that the sender holds, as its datagram names it; empty if unknown.
         """
         if introduction is not None:
             if self.twins.is_held_back(introduction):
@@ -399,7 +402,11 @@ class Engine:
                 self.join_check.hold_back(now, introduction, packet.messages)
                 return self.context.drain()
             packet = Packet(packet.messages, (Claim(introduction), *packet.claims))
-        return self.handle_packet(now, sender, packet)
+        effects = self.handle_packet(now, sender, packet)
+        if newest_key_id:
+            self.key_repair.handle_packet(now, sender, packet.messages, newest_key_id)
+            effects += self.context.drain()
+        return effects
 
     # --- streams --------------------------------------------------------------------------------
 

@@ -2,7 +2,7 @@
 
 The statement that adds a key carries the key, so it is not gossiped. The node that adds one sends it to each live
 member until that has shown it (`send_to`); members that were away get it in a sync, behind the revocations of that
-sync.
+sync. Any member repairs what these two miss (`key_repair`).
 
 The key of a rotation goes only to those who were members before it began, and not to an id that came since. The node
 that rotates knows when that was. The others receive it later, and count only those that they had known for SETTLED_S by
@@ -86,6 +86,10 @@ class KeySharing:
         """Ids of the keys that this node holds, the one in use first."""
         self.digest = bytes(16)
         """What a sync compares: equal where the same keys are held and in use."""
+        self.newest_key_id = b""
+        """The held key that was added last. Every datagram names it."""
+        self.changed_at = -inf
+        """When the held keys or the key in use last changed; never, if not since the start."""
         self._members: dict[bytes, frozenset[MemberId]] = {}
         """Who may have the key of a rotation, by its id."""
         self._kept: dict[bytes, tuple[MemberId, float]] = {}
@@ -121,6 +125,7 @@ class KeySharing:
         operator: MemberId | None,
         former_members: frozenset[MemberId] = frozenset(),
         earlier: frozenset[bytes] = frozenset(),
+        newest_key_id: bytes = b"",
     ) -> None:
         """Go by the keys that this node holds now.
 
@@ -130,6 +135,9 @@ class KeySharing:
             earlier: ids of the keys that a rotation under way is going to end; they are sent to nobody.
         """
         is_start = not self.key_ids
+        if not is_start and digest != self.digest:
+            self.changed_at = now
+        self.newest_key_id = newest_key_id
         self._just_revoked.clear()
         self._changes, self.key_ids, self.digest, self._operator = changes, key_ids, digest, operator
         self._earlier = earlier
@@ -340,8 +348,16 @@ class KeySharing:
         """Send a member the changes that it lacks, with the latest revocations, and ask which keys it holds."""
         claims = [Claim(change) for change in self._unseen_by(peer)]
         claims += [Claim(revocation) for revocation in self._recent] if claims else []
+        self.ask(now, peer, claims)
+
+    def ask(self, now: float, peer: MemberId, claims: Sequence[Claim] = ()) -> None:
+        """Ask a member which keys it holds."""
         self._asked[peer] = now
         self._gossip.send(now, peer, (ShowKeys(),), claims, piggyback=False)
+
+    def is_behind(self, peer: MemberId) -> bool:
+        """Return whether a member, by its last answer, lacks a change that it may have."""
+        return bool(self._unseen_by(peer))
 
     def _unseen_by(self, peer: MemberId) -> list[KeyChange]:
         """Return the changes without which a peer holds other keys than this node, as far as it has shown them."""
@@ -394,7 +410,7 @@ class KeySharing:
         """Return the live members that have not shown that they follow all changes of keys."""
         own_id, left_out = self._context.own_id, frozenset(self.left_out(self.key_ids[0]))
         live = self._context.membership.live_ids()
-        return [id for id in live if id != own_id and id not in left_out and self._unseen_by(id)]
+        return [id for id in live if id != own_id and id not in left_out and self.is_behind(id)]
 
     def left_out(self, key_id: bytes) -> list[MemberId]:
         """Return the live members that are not sent a key, as they came after the rotation that made it."""

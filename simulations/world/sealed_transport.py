@@ -203,5 +203,5 @@ class SealedTransport:
             world.mute(target, sender)
             return
         claims = packet.claims if introduction is None else (Claim(introduction), *packet.claims)
-        effects = target.engine.handle_introduced(now, sender, packet, introduction)
+        effects = target.engine.handle_introduced(now, sender, packet, introduction, opened.newest_key_id)
         world.perform(target, "packet", note_seal(effects, sealing_key_id(datagram)), claims, packet)
