@@ -37,12 +37,13 @@ class _Rule(NamedTuple):
 
 
 _PARAMETERS: Final = {
-    **dict.fromkeys(("ns", "namespace"), _Rule(NAMESPACE, _NAMESPACED)),
+    "ns": _Rule(NAMESPACE._replace(default=""), _NAMESPACED),  # Consul rejects even ?ns=default
+    "namespace": _Rule(NAMESPACE, _NAMESPACED),
     **dict.fromkeys(("partition", "ap"), _Rule(PARTITION, _PARTITIONED)),
     **dict.fromkeys(("sameness-group", "sg"), _Rule(SAMENESS_GROUP, _PARTITIONED)),
     "peer": _Rule(PEER, _PARTITIONED, _PEERED),
 }
-_HEADERS: Final = {b"x-consul-namespace": _PARAMETERS["ns"], b"x-consul-partition": _PARAMETERS["partition"]}
+_HEADERS: Final = {b"x-consul-namespace": _PARAMETERS["namespace"], b"x-consul-partition": _PARAMETERS["partition"]}
 
 
 def tenancy_errors(path: str, raw_query: bytes, headers: Iterable[tuple[bytes, bytes]]) -> Iterator[str]:

@@ -25,7 +25,7 @@ PARTITIONED = [
     *(("PUT", path) for path in ("agent/force-leave/n2", "agent/join/a", "agent/maintenance", "coordinate/update")),
 ]
 GLOBAL = ("agent/self", "catalog/datacenters", "status/leader", "agent/metrics")
-NAMESPACES = ("ns=team", "ns=*", "stale&ns=a%20b&index=1", "%6Es=team", "ns=&ns=team", "namespace=team", "ns=%FF")
+NAMESPACES = ("ns=default", "ns=*", "stale&ns=a%20b&index=1", "%6Es=team", "ns=&ns=team", "namespace=team", "ns=%FF")
 OTHER_TENANTS = ("partition=team", "ap=team", "sameness-group=team", "sg=default", "peer=team")
 BODY = b'{"Name": "web", "Node": "n9", "Address": "a", "TTL": "1s"}'
 
@@ -51,7 +51,7 @@ async def test_other_tenant_is_rejected(method, path):
 async def test_default_tenant_is_accepted():
     app = make_consul_app(FakeView())
     plain = await fetch_app(app, "GET", "/v1/catalog/services")
-    for query in ("ns=", "ns", "ns=default&partition=Default", "partition=&peer=&sameness-group=", "tag=ns=x"):
+    for query in ("ns=", "ns", "partition=Default", "partition=&peer=&sameness-group=", "tag=ns=x"):
         assert (await fetch_app(app, "GET", f"/v1/catalog/services?{query}")).body == plain.body, query
     for value in ("", "default"):
         headers = {"X-Consul-Namespace": value, "X-Consul-Partition": value}
