@@ -101,8 +101,11 @@ def check_joined_since(link: AgentLink, id: str, without: Sequence[str], *, is_a
         return
     names = ", ".join(f"{row.get('name')} ({row.get('id')})" for row in later)
     print_text(f"joined after that peer, and get the new key: {escape(names)}", err=True)
-    print_text("to revoke another one as well, run the command again with `--without ID`", err=True)
-    if is_asked and _is_interactive() and not click.confirm("Go on?", err=True):
+    if not (is_asked and _is_interactive()):
+        print_text("to take the new key from one of them, run `shoal peers delete ID --rotate` for it next", err=True)
+        return
+    print_text("to keep the new key from one of them, answer no and add `--without ID`", err=True)
+    if not click.confirm("Go on?", err=True):
         raise Failure("nothing was done")
 
 

@@ -291,6 +291,7 @@ def test_peers_delete_lists_members_that_joined_later(agent: FakeAgent, run: Run
     assert result.exit_code == 0
     shown = result.stderr.splitlines()[0]
     assert "later (01HF7YAT04J5H9TKGZ2Q3W8X4J), same-start-younger-id (01HF7YAT06J5H9TKGZ2Q3W8X4M)" in shown
+    assert "--without" not in result.stderr  # too late for that: this run hands out the key
     assert not any(name in shown for name in ("older,", "gone", "unwanted", "same-start-older-id", "n1"))
     assert [(asked.method, asked.path) for asked in agent.asked[1:]] == [
         ("DELETE", f"{PEERS}/{ID_2}"), ("POST", REVOCATIONS), ("POST", ROTATE),
