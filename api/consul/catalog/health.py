@@ -22,6 +22,7 @@ from shoal.api.view.catalog import TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
 from shoal.protocol.error import InvalidRequest
 
@@ -110,7 +111,9 @@ class HealthRoutes:
             return JsonList(map(_entry_shape, instances), options.keep)
 
         key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_elsewhere)
-        listing = Listing(Scope.SERVICE_READ, service_watches(name), key, build, [], may_be_cached=True)
+        # every node offers `consul`, so any node's checks may show beside it
+        watches = (*service_watches(name), *((TopicWatch("checks"),) if name.lower() == OWN_SERVICE else ()))
+        listing = Listing(Scope.SERVICE_READ, watches, key, build, [], may_be_cached=True)
         return listing, options
 
 
