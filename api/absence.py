@@ -30,6 +30,7 @@ ELSEWHERE: Final[dict[ListenerKind, dict[str, str]]] = {
         "/v1/agent/health": NOMAD_API,
         "/v1/agent/join": NOMAD_API,  # with a parameter; Consul's have a segment in its place
         "/v1/agent/force-leave": NOMAD_API,
+        "/v1/event/stream": NOMAD_API,
         "/v1/regions": NOMAD_API,
         "/v1/metrics": NOMAD_API,
         "/v1/services": NOMAD_API,
@@ -42,7 +43,7 @@ ELSEWHERE: Final[dict[ListenerKind, dict[str, str]]] = {
             *("/v1/agent/connect/ca", "/v1/agent/connect/authorize", "/v1/connect/ca", "/v1/discovery-chain"),
             *("/v1/config", "/v1/connect/intentions", "/v1/event", "/v1/query", "/v1/session", "/v1/txn"),
             *("/v1/agent/services", "/v1/agent/service", "/v1/agent/checks", "/v1/agent/check"),
-            *("/v1/agent/maintenance", "/v1/agent/metrics", "/v1/agent/monitor", "/v1/agent/host"),
+            *("/v1/agent/maintenance", "/v1/agent/metrics", "/v1/agent/host"),
             *("/v1/agent/leave", "/v1/agent/reload", "/v1/agent/token"),
             *("/v1/agent/join", "/v1/agent/force-leave"),  # below: Nomad's have a parameter in place of a segment
         ),

@@ -15,6 +15,7 @@ import trio
 
 from shoal.api.fast_path import CLOSING, SLOT, MustWait, RawRequest
 from shoal.api.middleware import WAITING, ConcurrencySlot
+from shoal.api.responses import Problem, is_native
 from shoal.api.view.catalog import CatalogView, TopicWatch
 
 WAIT_DEFAULT_S: Final = 300.0
@@ -30,6 +31,37 @@ A Consul waits the whole time, for there one number counts everywhere. Here the 
 started at about the same time: what changed before its client switched would not be seen for minutes. An immediate
 answer would let a client spin that waits for one answer with the index of another.
 """
+
+SYNC_WAIT_S: Final = 3.0
+"""How long a cluster-wide read waits for the node's first sync; shorter than the 5 s timeout of common clients."""
+NO_LEADER: Final = "No cluster leader"
+"""The error of Consul and Nomad for a read that they cannot serve yet. Their clients retry it."""
+
+
+def require_sync(request: RawRequest, catalog: CatalogView) -> None:
+    """Return if a cluster-wide read may be served. Call it before any cache lookup or index comparison.
+
+    `?stale` is no exception: a Consul or Nomad client without servers fails those reads too, and an empty catalog is
+    not an old one.
+
+    Raises:
+        MustWait: the node has not synced its catalog, and the request has waited less than `SYNC_WAIT_S`.
+        Problem: it still has not, or is shutting down: 503 on the native routes, 500 in the dialects.
+    """
+    reason = catalog.sync.unreadable_reason
+    if not reason:
+        return
+    if request.waited_s < SYNC_WAIT_S:
+        raise MustWait(partial(_wait_for_sync, request, catalog))
+    if is_native(request.scope["path"]):
+        raise Problem(503, "CATALOG_UNAVAILABLE", reason, {"Retry-After": "1"})
+    raise Problem(500, "CATALOG_UNAVAILABLE", NO_LEADER)
+
+
+async def _wait_for_sync(request: RawRequest, catalog: CatalogView) -> None:
+    await _wait_aside(request, SYNC_WAIT_S - request.waited_s, catalog.sync.wait_readable)
+    if catalog.sync.unreadable_reason:
+        request.waited_s = inf
 
 
 def bound_wait_s(wanted_s: float) -> float:
@@ -88,7 +120,7 @@ async def _wait_for_change(
 ) -> None:
     """Wait until an answer changes, the time is up, or the server stops; note in the request which it was."""
     left_s += random.uniform(0, left_s / JITTER_SHARE)
-    if await _wait_aside(request, left_s, partial(_wait_for_any, catalog, watches, index)):
+    if await _wait_aside(request, left_s, partial(wait_for_any, catalog, watches, index)):
         request.waited_s = inf
 
 
@@ -116,7 +148,8 @@ async def _wait_aside(request: RawRequest, left_s: float, wait: Callable[[], Awa
     return scope.cancelled_caught
 
 
-async def _wait_for_any(catalog: CatalogView, watches: Sequence[TopicWatch], index: int) -> None:
+async def wait_for_any(catalog: CatalogView, watches: Sequence[TopicWatch], index: int) -> None:
+    """Return once the index of any of the watches is above `index`."""
     if not watches:
         await trio.sleep_forever()
     if len(watches) == 1:

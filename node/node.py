@@ -15,6 +15,7 @@ from functools import partial
 
 import trio
 
+from shoal.node.catalog_sync import CatalogSync
 from shoal.node.clock import unix_ms
 from shoal.node.cluster.attempt import Attempt, Dialler
 from shoal.node.cluster.caller import Caller
@@ -67,6 +68,7 @@ from shoal.protocol.swim.effects import (
     RevocationDropped,
     RevocationTaken,
     SteppedDown,
+    Synced,
     Traced,
     TwinFound,
 )
@@ -129,7 +131,10 @@ class Node:
         self.inviter = Inviter(driver, self.caller, self.dialler, self.resolve, self.revoker, self.event_log, flush)
         self.services = services
         services.publish = self.publish
-        self.catalog = Catalog(driver.engine.membership, int(self.started_at))
+        self.catalog = Catalog(driver.engine.membership, int(self.started_at * 1000))
+        self.catalog_sync = CatalogSync(driver.engine.context, self._handle_sync_change)
+        """Whether the catalog is complete enough to be read."""
+        self.seeds.on_first = self._handle_only_own_seeds
         services.mirror_from(CatalogChecks(self.catalog, driver.engine.membership))
         own_id = driver.engine.membership.own_id
         external_store = ExternalStore(state.store)
@@ -278,6 +283,25 @@ class Node:
         self.seeds.replace(self.choose_seeds())
         await self.seeds.run(is_interactive=is_interactive)
 
+    def start_catalog_sync(self) -> None:
+        """Hold back cluster-wide reads until the first sync, unless this node is alone by design."""
+        is_out = self.away_reason or self.seeds.is_paused
+        if not is_out and (self.choose_seeds() or self._seeks_former_members):
+            self.catalog_sync.expect_peers(self.engine.context.book.ids())
+
+    @property
+    def _seeks_former_members(self) -> bool:
+        return self.knows_anybody and not self.is_waiting
+
+    def _handle_only_own_seeds(self) -> None:
+        if not self._seeks_former_members:
+            self.catalog_sync.handle_alone()
+
+    def _handle_sync_change(self) -> None:
+        """Invalidate cached responses and wake blocking queries: the known-leader header may have changed."""
+        self._changes += 1
+        self.catalog.topics.touch_all()
+
     def _live_addresses(self) -> frozenset[Address]:
         """Return the addresses of the other live members."""
         return frozenset(member.address for member in self.membership if member.is_live and member.id != self.local.id)
@@ -300,6 +324,8 @@ class Node:
         if self._leave_ended.is_set():  # else one is under way, and who began it waits for the same event
             self._leave_ended = trio.Event()
         self.seeds.pause()
+        if not stay:
+            self.catalog_sync.stop()
         self.driver.perform(self.engine.leave(self.driver.now))
         await self._leave_ended.wait()
         try:
@@ -390,6 +416,8 @@ class Node:
                 self._log_about(effect, id)
             case FactTaken() | FactDropped():
                 self._note_fact(effect)
+            case Synced(peer):
+                self.catalog_sync.handle_synced(peer)
             case JoinEnded():
                 self.caller.handle_join_ended(effect)
             case PersistReserve() | PersistContact() | ForgetContact() | PersistPresence() | RevocationDropped():
@@ -407,12 +435,8 @@ class Node:
                 self._leave_ended.set()
             case RevocationTaken():
                 self._handle_revocation(effect)
-            case Expelled():
-                self.seeds.pause()
-                self.revoker.expelled.set()
-            case SteppedDown():
-                self.seeds.pause()
-                _log.error("NODE_LIMIT_EXCEEDED: another node took the license's last seat; this node leaves")
+            case Expelled() | SteppedDown():
+                self._handle_exclusion(effect)
             case Refuted() | Cloned() | TwinFound():
                 self._handle_accusation(effect)
             case _:
@@ -430,12 +454,23 @@ class Node:
         self._members_changed.set()
         self._members_changed = trio.Event()
 
+    def _handle_exclusion(self, effect: Expelled | SteppedDown) -> None:
+        """Stop looking for other members: this node was revoked, or lost its seat."""
+        self.seeds.pause()
+        self.catalog_sync.handle_alone()
+        if isinstance(effect, Expelled):
+            self.revoker.expelled.set()
+        else:
+            _log.error("NODE_LIMIT_EXCEEDED: another node took the license's last seat; this node leaves")
+
     def _handle_presence(self, *, has_left: bool) -> None:
         """Update what follows from this node's own leave or return."""
         if has_left:  # it does not join its seeds by itself
             self.seeds.pause()
+            self.catalog_sync.handle_alone()
         else:
             self.seeds.resume()
+            self.catalog_sync.expect_peers(())
             self.inviter.arrivals.note_return()
 
     def _log_about(self, effect: Traced | DatagramsBlocked, id: MemberId | None) -> None:
@@ -462,6 +497,7 @@ class Node:
         self.event_log.add(self.unix_time(change.at), change)
         self._wake_member_readers()
         self.catalog.handle_change(change)
+        self.catalog_sync.handle_member_change()
         self.external.handle_change()
 
     def _note_fact(self, effect: FactTaken | FactDropped) -> None:

@@ -99,6 +99,7 @@ async def bring_up(config: Config) -> AsyncIterator[Node]:
                 nursery.start_soon(state.tokens.run)
                 nursery.start_soon(node.services.run)
                 nursery.start_soon(node.catalog.run)
+                nursery.start_soon(node.catalog_sync.run)
                 nursery.start_soon(node.external.run)
                 nursery.start_soon(idle_loop.serve, node.driver, datagrams)
                 await nursery.start(node.streams.run, stream_listener)  # else a join made at once could not dial
@@ -193,6 +194,7 @@ async def _make_node(config: Config, state: State, datagrams: DatagramSocket, ad
         node.seeds.pause()
     elif state.left and config.rejoin_after_leave:
         state.put_presence(left=False)
+    node.start_catalog_sync()
     driver.keys.update_engine(driver.now)
     return node
 

@@ -33,6 +33,7 @@ from shoal.protocol.swim.effects import (
     StreamClose,
     StreamSend,
     StreamVerdict,
+    Synced,
     Traced,
     TwinFound,
 )
@@ -248,6 +249,7 @@ class Tracer:
                     | ForgetContact()
                     | KeyChangeReceived()
                     | Traced()
+                    | Synced()
                     | Refuted()
                 ):
                     continue

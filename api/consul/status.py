@@ -2,6 +2,7 @@
 
 from quart_trio import QuartTrio
 
+from shoal.api.blocking import require_sync
 from shoal.api.consul.answers import Texts
 from shoal.api.consul.query_options import is_pretty, read_datacenter
 from shoal.api.consul.routes import add_reads
@@ -26,14 +27,16 @@ class StatusRoutes:
 
     @operation(None, DC, PRETTY, answer=str)
     def leader(self, request: RawRequest) -> RawResponse:
-        """Return the gossip address of the oldest alive member of a data centre."""
-        query = request.query()
-        datacenter = read_datacenter(self._view.catalog, query)
-        return RawResponse(encode_json(self._view.catalog.leader(datacenter), is_pretty(query)))
+        """Return the gossip address of the oldest alive member of a datacenter; empty if the node has not synced."""
+        query, catalog = request.query(), self._view.catalog
+        require_sync(request, catalog)
+        datacenter = read_datacenter(catalog, query)
+        return RawResponse(encode_json("" if catalog.sync.is_partial else catalog.leader(datacenter), is_pretty(query)))
 
     @operation(None, DC, PRETTY, answer=Texts)
     def peers(self, request: RawRequest) -> RawResponse:
         """List the gossip addresses of the alive members of a data centre."""
         query = request.query()
+        require_sync(request, self._view.catalog)
         datacenter = read_datacenter(self._view.catalog, query)
         return RawResponse(encode_json(list(self._view.catalog.alive_addresses(datacenter)), is_pretty(query)))

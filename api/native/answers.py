@@ -380,6 +380,8 @@ class ServicesAnswer(TypedDict):
 
     index: int
     services: Sequence[ServiceAnswer]
+    partial: NotRequired[bool]
+    """Present and true while the node serves its local view, because no other member has answered."""
 
 
 class InstanceCheckAnswer(TypedDict):
@@ -415,3 +417,5 @@ class InstancesAnswer(TypedDict):
     index: int
     service: str
     instances: Sequence[InstanceAnswer]
+    partial: NotRequired[bool]
+    """Present and true while the node serves its local view, because no other member has answered."""

@@ -13,7 +13,7 @@ ends (its token is revoked, or expires), an `end` is sent last.
 import time
 from collections.abc import AsyncIterator, Callable
 from datetime import datetime
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final
 
 import trio
@@ -24,12 +24,13 @@ from quart_trio import QuartTrio
 from shoal.api.access import Access
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import EVENTS_INDEX, PRETTY, SINCE
-from shoal.api.fast_path import CLOSING, FastPath, RawRequest
-from shoal.api.middleware import ON_END, RequestCounter
+from shoal.api.fast_path import FastPath, RawRequest
+from shoal.api.middleware import RequestCounter
 from shoal.api.native.answers import EventAnswer, HistoryAnswer
 from shoal.api.query import current_query, parse_index
-from shoal.api.responses import Problem, RawResponse, encode_json, quote_input, write_response
+from shoal.api.responses import RawResponse, encode_json, quote_input, write_response
 from shoal.api.steps import JsonList, JsonObject, Steps
+from shoal.api.streams import OpenStreams, current_closing, wait_unless_closing
 from shoal.api.timestamps import format_moment
 from shoal.api.view.node import Event, NodeView
 from shoal.api.view.tokens import Scope
@@ -50,8 +51,6 @@ HEARTBEAT_S: Final = 15.0
 """Proxies cut quiet connections after 30 s or 60 s."""
 
 END_TEXT: Final = b'event: end\ndata: {"reason": "the right to follow has ended"}\n\n'
-_NEVER: Final = trio.Event()
-"""Stands in for `closing` where no server is, as in tests; never set."""
 
 
 def add_event_routes(
@@ -100,7 +99,7 @@ class EventStreams:
         self._view = view
         self._access = access
         self._counter = counter
-        self.open_count = 0
+        self._streams = OpenStreams("event")
 
     @operation(Scope.NODE_READ, EVENTS_INDEX, answer=EventAnswer, content_type=EVENTS_TYPE)
     async def open(self) -> Response:
@@ -109,20 +108,9 @@ class EventStreams:
         index = self._begin()
         if request.method == "HEAD":
             return Response(b"", 200, {"Content-Type": EVENTS_TYPE})
-        if self.open_count >= STREAMS_MAX:
-            raise Problem(
-                429, "TOO_MANY_STREAMS", f"{STREAMS_MAX} streams of events are open, that is all there may be"
-            )
-        self.open_count += 1
+        body = follow(self._view, index, current_closing(), self._access.follow(Scope.NODE_READ))
+        response = self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, self._end)
         self._counter.streams += 1
-        request.scope[ON_END] = self._end  # type: ignore[typeddict-unknown-key]
-        closing: trio.Event = request.scope.get("state", {}).get(CLOSING, _NEVER)
-        response = Response(
-            follow(self._view, index, closing, self._access.follow(Scope.NODE_READ)),
-            200,
-            {"Content-Type": EVENTS_TYPE, "Cache-Control": "no-store", "X-Accel-Buffering": "no"},
-        )
-        response.timeout = None
         return response
 
     def _begin(self) -> int:
@@ -133,7 +121,6 @@ class EventStreams:
             raise InvalidRequest(f"index: {error}") from None
 
     def _end(self) -> None:
-        self.open_count -= 1
         self._counter.streams -= 1
 
 
@@ -158,25 +145,8 @@ async def follow(
             index = batch.events[-1].index
             with trio.move_on_after(PACE_S):
                 await closing.wait()
-        elif not await _has_news(view, index, closing) and may_follow():
+        elif not await wait_unless_closing(partial(view.wait_for_event, index), closing, HEARTBEAT_S) and may_follow():
             yield b":\n\n"
-
-
-async def _has_news(view: NodeView, index: int, closing: trio.Event) -> bool:
-    """Wait for an event, the stop of the server, or the time for a heartbeat; return whether there is an event."""
-    has_news = False
-    with trio.move_on_after(HEARTBEAT_S):
-        async with trio.open_nursery() as nursery:
-
-            async def wait_for_end() -> None:
-                await closing.wait()
-                nursery.cancel_scope.cancel()
-
-            nursery.start_soon(wait_for_end)
-            await view.wait_for_event(index)
-            has_news = True
-            nursery.cancel_scope.cancel()
-    return has_news
 
 
 @lru_cache(TEXTS_MAX)

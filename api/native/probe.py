@@ -28,7 +28,7 @@ def add_probe_routes(
 
     @operation(None, PRETTY, answer=HealthAnswer, also=(503,))
     def readyz(request: RawRequest) -> RawResponse:
-        """Answer 200 while the node has joined its seeds, is not leaving, and can write to its disk."""
+        """Answer 200 while the node has joined its seeds, serves its catalog, is not leaving, and can write to disk."""
         return _health_answer(view.health(), "NOT_READY", request)
 
     plain, openmetrics = (

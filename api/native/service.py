@@ -11,7 +11,7 @@ from typing import Final
 from quart_trio import QuartTrio
 
 from shoal.api.access import Access
-from shoal.api.blocking import bound_wait_s, index_of, require_change
+from shoal.api.blocking import bound_wait_s, index_of, require_change, require_sync
 from shoal.api.build_pace import BuildPace
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
@@ -84,9 +84,12 @@ class ServiceListRoutes:
         """Return the index of an answer.
 
         Raises:
-            MustWait: it has not changed since the request's index.
+            MustWait: it has not changed since the request's index, or the node has not synced its catalog yet.
+            Problem: 503, the catalog cannot be read.
         """
-        require_change(request, self._view.catalog, watches, *_read_wait(request.query()))
+        index, wait_s = _read_wait(request.query())
+        require_sync(request, self._view.catalog)
+        require_change(request, self._view.catalog, watches, index, wait_s)
         return index_of(self._view.catalog, watches)
 
     def _build(
@@ -98,12 +101,14 @@ class ServiceListRoutes:
             MustWait: it was slow to build a short while ago.
         """
         known, wait_s = _read_wait(request.query())
-        steps = _write(index, build, request.query().is_pretty)
+        steps = _write(index, build, self._view.catalog.sync.is_partial, request.query().is_pretty)
         return self._pace.build(request, watches, index, wait_s if known else 0.0, steps)
 
 
-def _write(index: int, build: Steps[Fields], is_pretty: bool) -> Steps[RawResponse]:
+def _write(index: int, build: Steps[Fields], is_partial: bool, is_pretty: bool) -> Steps[RawResponse]:
     fields = {"index": index, **(yield from build)}
+    if is_partial:
+        fields["partial"] = True
     return (yield from write_response(JsonObject(fields.items()), is_pretty))
 
 

@@ -12,6 +12,7 @@ from quart import Response
 from quart_trio import QuartTrio
 
 from shoal.api.access import Access, require_join
+from shoal.api.blocking import require_sync
 from shoal.api.detached import JOIN_S, complete, join
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import ADDRESS, FORMAT, HALF, NODE, NOMAD_READ, OF_REGION, PRETTY, PRUNE, REGION
@@ -19,7 +20,9 @@ from shoal.api.fast_path import GET, FastPath, RawRequest, Read
 from shoal.api.middleware import RequestCounter
 from shoal.api.nomad.answers import NomadHealth, NomadJoin, NomadMembers, NomadSelf, Texts
 from shoal.api.nomad.config import config_answer
+from shoal.api.nomad.event import NomadEventStreams
 from shoal.api.nomad.member import alive_addresses, leader_address, local_answer, members_answer
+from shoal.api.nomad.monitor import NomadMonitor
 from shoal.api.nomad.region import check_region
 from shoal.api.nomad.service import service_reads
 from shoal.api.nomad.stats import stats_answer
@@ -70,6 +73,12 @@ def add_nomad_routes(
         ("/v1/agent/join", nomad.join),
         ("/v1/agent/force-leave", nomad.force_leave),
     )
+    streams: tuple[tuple[str, Any], ...] = (
+        ("/v1/event/stream", NomadEventStreams(view, access, counter).open),
+        ("/v1/agent/monitor", NomadMonitor(view, access).open),
+    )
+    for rule, handler in streams:
+        app.add_url_rule(rule, f"{ENDPOINT_PREFIX}{rule}", handler, methods=GET)
     for rule, read in reads:
         app.add_url_rule(rule, f"{ENDPOINT_PREFIX}{rule}", fast_path.route(rule, read, GET), methods=GET)
     for rule, handler in changes:
@@ -197,13 +206,16 @@ class NomadAgent:
 
     @operation(None, OF_REGION, PRETTY, answer=str)
     def leader(self, request: RawRequest) -> RawResponse:
-        """Return the gossip address of the oldest alive member."""
+        """Return the gossip address of the oldest alive member; empty if the node has not synced."""
+        require_sync(request, self._view.catalog)
         query = self._read_query(request)
-        return RawResponse(encode_json(leader_address(self._view, query.text("region")), query.is_pretty))
+        leader = "" if self._view.catalog.sync.is_partial else leader_address(self._view, query.text("region"))
+        return RawResponse(encode_json(leader, query.is_pretty))
 
     @operation(None, OF_REGION, PRETTY, answer=Texts)
     def peers(self, request: RawRequest) -> Steps[RawResponse]:
         """List the gossip addresses of the alive members."""
+        require_sync(request, self._view.catalog)
         query = self._read_query(request)
         region, generation = query.text("region"), self._view.generation
         response = self._peers.find((region, query.is_pretty), generation)
@@ -215,6 +227,7 @@ class NomadAgent:
     @operation(None, *NOMAD_READ, answer=Texts)
     def regions(self, request: RawRequest) -> RawResponse:
         """List the regions of the members."""
+        require_sync(request, self._view.catalog)
         query = self._read_query(request)
         regions = sorted(self._view.overview().leaders)
         return RawResponse(encode_json(regions, query.is_pretty))

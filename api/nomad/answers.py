@@ -97,6 +97,61 @@ class NomadRegistration(TypedDict):
     ModifyIndex: int
 
 
+class NomadNode(TypedDict):
+    """A member as Nomad describes a client node."""
+
+    ID: str
+    Name: str
+    Datacenter: str
+    NodePool: str
+    Attributes: dict[str, str]
+    Meta: dict[str, str]
+    """The member's tags."""
+    Status: str
+    """`ready` or `down`."""
+    SchedulingEligibility: str
+    """`eligible`, or `ineligible` during node maintenance."""
+    Drain: bool
+    CreateIndex: int
+    ModifyIndex: int
+
+
+class NomadEventPayload(TypedDict):
+    """The subject of an event, under the name of its topic."""
+
+    Service: NotRequired[NomadRegistration]
+    Node: NotRequired[NomadNode]
+
+
+class NomadEvent(TypedDict):
+    """A change of a service instance or a node."""
+
+    Topic: str
+    Type: str
+    Key: str
+    """The ID of the instance or node."""
+    Namespace: str
+    FilterKeys: list[str] | None
+    """Further keys that `?topic=` matches: the job ID, which is empty, and the service name."""
+    Index: int
+    Payload: NomadEventPayload
+
+
+class NomadEvents(TypedDict):
+    """One line of the event stream; a heartbeat has no fields."""
+
+    Index: NotRequired[int]
+    Events: NotRequired[list[NomadEvent]]
+
+
+class NomadLogFrame(TypedDict):
+    """One frame of the log stream; a heartbeat has no fields."""
+
+    Data: NotRequired[str]
+    """Log lines in base64."""
+    FileEvent: NotRequired[str]
+
+
 NomadServicesList = list[NomadServices]
 NomadRegistrations = list[NomadRegistration]
 Texts = list[str]

@@ -2,13 +2,16 @@
 
 Prometheus reads it with nomad_sd. There are no jobs and no allocations here, so these fields are empty. With `?index=`
 an answer waits for a change, for `?wait=` at most. Unlike in Consul's dialect names are compared with case.
+
+Nomad's registrations have no health status, so clients send traffic to every one that is listed. Instances of failed
+nodes and instances in maintenance are therefore left out. A failing check does not remove an instance, as in Nomad.
 """
 
 from collections.abc import Sequence, Set
 from typing import Any, Final
 
 from shoal.api.access import Access
-from shoal.api.blocking import index_of, require_change
+from shoal.api.blocking import index_of, require_change, require_sync
 from shoal.api.build_pace import BuildPace
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
@@ -21,7 +24,7 @@ from shoal.api.response_cache import AnswerCache
 from shoal.api.responses import RawResponse
 from shoal.api.service_health import TagsByService
 from shoal.api.steps import JsonList, JsonObject, Steps, gather, write_json
-from shoal.api.view.catalog import CatalogNode, TopicWatch
+from shoal.api.view.catalog import CatalogNode, CatalogView, TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.duration import SECOND, parse_duration
@@ -34,6 +37,9 @@ NAMESPACE_ANY: Final = "*"
 
 WAIT_MAX_S: Final = 300.0
 """Nomad's maximum, and its default."""
+
+NAMES_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
+"""What the list of names depends on: failures and maintenance show as checks."""
 
 NEXT_TOKEN_HEADER: Final = "X-Nomad-NextToken"
 
@@ -73,7 +79,7 @@ class NomadServices:
             shapes = (JsonObject((("ServiceName", name), ("Tags", JsonList(held)))) for name, held in named)
             return JsonList((JsonObject((("Namespace", NAMESPACE), ("Services", JsonList(shapes)))),)), ""
 
-        return self._answer(request, TopicWatch("services"), build())
+        return self._answer(request, NAMES_WATCHES, build())
 
     @operation(Scope.SERVICE_READ, *SELECTION, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadRegistrations)
     def show(self, request: RawRequest, name: str) -> Steps[RawResponse]:
@@ -86,7 +92,7 @@ class NomadServices:
             selected, next_token = yield from selection.of(rows)
             return JsonList(selected), next_token
 
-        return self._answer(request, TopicWatch("service", name), build())
+        return self._answer(request, (TopicWatch("service", name),), build())
 
     @operation(Scope.SERVICE_READ, REGION, status=400)
     def refuse_unnamed(self, request: RawRequest) -> RawResponse:
@@ -101,9 +107,10 @@ class NomadServices:
     def _tags_in(self, query: Query) -> Steps[TagsByService]:
         """Return the tags of each service in the wanted region."""
         catalog, elsewhere = self._view.catalog, (yield from self._ids_elsewhere(query))
-        if not elsewhere:
-            return (yield from TagsByService.of(catalog.services()))
-        offers = (() if node.member_id in elsewhere else catalog.services_of(node) for node in catalog.nodes())
+        offers = (
+            () if node.member_id in elsewhere else available(catalog, node, catalog.services_of(node))
+            for node in catalog.nodes()
+        )
         return (yield from TagsByService.of(offers))
 
     def _registrations(self, name: str, query: Query) -> Steps[Sequence[Registration]]:
@@ -111,10 +118,11 @@ class NomadServices:
         elsewhere = yield from self._ids_elsewhere(query)
         rows = []
         for node, services in self._view.catalog.instances(name):
-            for service in services:
+            for service in available(self._view.catalog, node, services):
                 if service.value.name == name and node.member_id not in elsewhere:
                     rows.append(registration(node, service))
                 yield
+            yield
         return rows
 
     def _ids_elsewhere(self, query: Query) -> Steps[Set[str]]:
@@ -129,21 +137,22 @@ class NomadServices:
         self._access.require(Scope.SERVICE_READ, request)
         query = request.query()
         query.check_options()
+        require_sync(request, self._view.catalog)
         check_region(self._view, query)
         return query
 
-    def _answer(self, request: RawRequest, watch: TopicWatch, build: Steps[Built]) -> Steps[RawResponse]:
+    def _answer(self, request: RawRequest, watches: tuple[TopicWatch, ...], build: Steps[Built]) -> Steps[RawResponse]:
         """Return the answer that was built for the same request since the last change, or build it."""
         query, catalog = request.query(), self._view.catalog
         wait_s = parse_duration(query.first("wait") or "0") / SECOND
         wait_s = min(wait_s, WAIT_MAX_S) if wait_s > 0 else WAIT_MAX_S
         index = parse_index(query.first("index") or "0")
-        require_change(request, catalog, (watch,), index, wait_s)
-        key, version = (watch, request.raw_query), (index_of(catalog, (watch,)), self._view.generation)
+        require_change(request, catalog, watches, index, wait_s)
+        key, version = (watches, request.raw_query), (index_of(catalog, watches), self._view.generation)
         response = self._kept.find(key, version)
         if response is None:
             steps = _write(build, query.is_pretty)
-            body, next_token = yield from self._pace.build(request, watch, version, wait_s if index else 0.0, steps)
+            body, next_token = yield from self._pace.build(request, watches, version, wait_s if index else 0.0, steps)
             headers = [
                 ("X-Nomad-Index", str(version[0])),
                 ("X-Nomad-LastContact", "0"),
@@ -158,6 +167,16 @@ class NomadServices:
 def _write(build: Steps[Built], is_pretty: bool) -> Steps[tuple[bytes, str]]:
     value, next_token = yield from build
     return (yield from write_json(value, is_pretty)), next_token
+
+
+def available(
+    catalog: CatalogView, node: CatalogNode, services: Sequence[Indexed[Service]]
+) -> Sequence[Indexed[Service]]:
+    """Return those of a node's services that may receive traffic."""
+    if node.is_failed or not services:
+        return ()
+    withheld = {listed.check.service_id for listed in catalog.checks_of(node) if listed.check.is_maintenance}
+    return () if "" in withheld else [service for service in services if service.value.id not in withheld]
 
 
 def registration(node: CatalogNode, instance: Indexed[Service]) -> Registration:

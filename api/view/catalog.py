@@ -57,6 +57,24 @@ class TopicWatch:
     """Of `service` and `checks` a service's name ("" in `checks`: all checks), of `node` a node's; in any case."""
 
 
+class SyncView(Protocol):
+    """The state of the node's first catalog sync. `NodeView.generation` and every index grow when it changes."""
+
+    @property
+    def unreadable_reason(self) -> str:
+        """Why cluster-wide reads must fail now; empty if they may be served."""
+        ...
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether the catalog may lack whole nodes, because the node expects peers and has not synced with them."""
+        ...
+
+    async def wait_readable(self) -> None:
+        """Wait while the node waits for its first sync."""
+        ...
+
+
 class CatalogView(Protocol):
     """The cluster's services, by node and by name."""
 
@@ -106,12 +124,17 @@ class CatalogView(Protocol):
         """Return once the index of an answer is above `index`. Waiting costs an event; cancel freely."""
         ...
 
+    @property
+    def sync(self) -> SyncView:
+        """Whether the catalog may be served."""
+        ...
+
     def leader(self, datacenter: str) -> str:
         """Return "ip:port" of the alive member with the smallest id in a data centre; empty: there is none."""
         ...
 
     def has_leader(self) -> bool:
-        """Return whether any member is alive; asked with each answer, however many members there are."""
+        """Return whether the catalog has synced and any member is alive; the known-leader headers report this."""
         ...
 
     def alive_addresses(self, datacenter: str) -> Sequence[str]:

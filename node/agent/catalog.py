@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from uuid import UUID
 
-from shoal.api.view.catalog import CatalogNode, Coordinate, Offer, TopicWatch
+from shoal.api.view.catalog import CatalogNode, Coordinate, Offer, SyncView, TopicWatch
 from shoal.node.node import RESERVED_TAGS, Node
 from shoal.node.services.catalog import NodeFacts, datacenter_of
 from shoal.node.services.naming import serf_health
@@ -147,13 +147,18 @@ class AgentCatalog:
 
     # --- status ---------------------------------------------------------------------------------
 
+    @property
+    def sync(self) -> SyncView:
+        """Whether the catalog may be served."""
+        return self._node.catalog_sync
+
     def leader(self, datacenter: str) -> str:
         """Return the address of the alive member with the smallest id in a data centre."""
         return next(self._addresses(sorted(self._catalog.alive_in(datacenter))), "")
 
     def has_leader(self) -> bool:
-        """Return whether any member is alive."""
-        return any(member.serf_status is Status.ALIVE for member in self._node.membership)
+        """Return whether the catalog has synced and any member is alive."""
+        return not self.sync.is_partial and any(member.serf_status is Status.ALIVE for member in self._node.membership)
 
     def alive_addresses(self, datacenter: str) -> Sequence[str]:
         """Return the addresses of all alive members in a data centre, sorted."""

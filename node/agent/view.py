@@ -200,7 +200,10 @@ class AgentView:
 
     def health(self) -> Health:
         """Return whether the node is ready."""
-        reasons = (self._node.away_reason or self._reason_not_ready(), self._node.storage_failure)
+        reasons = (
+            self._node.away_reason or self._reason_not_ready() or self._node.catalog_sync.unready_reason,
+            self._node.storage_failure,
+        )
         reason = "; ".join(filter(None, reasons))
         note = self._node.alone_note
         return Health(not reason, reason, (*((note,) if note else ()), *self.licensing.warnings()))

@@ -47,6 +47,8 @@ class Page:
     rows: tuple[ServiceRow, ...]
     nothing: str
     """The sentence printed if there is no row."""
+    is_partial: bool = False
+    """Whether the agent served its local view, because no other member has answered it."""
 
 
 class ServiceScreen:

@@ -13,6 +13,7 @@ from shoal.node.cli.completion import complete_services
 from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.root import Failure
 from shoal.node.cli.service_screen import Headings, Page, ServiceRow, open_screen, print_page
+from shoal.node.client.error import RefusedError
 from shoal.node.client.event_feed import RETRY_PAUSE_MAX_S
 from shoal.node.client.http import ClientError, UnreachableError, segment
 from shoal.protocol.escape import escape
@@ -28,6 +29,9 @@ QUIET_PAUSE_S = 1.0
 """After an answer without a change."""
 OUTPUT_LENGTH_MAX = 160
 """Characters of a check's output on the line of its instance; --json prints all of it."""
+UNAVAILABLE = "CATALOG_UNAVAILABLE"
+"""The error code of an agent that is starting or shutting down."""
+PARTIAL = "this list may be incomplete: the agent has not synced its catalog with another member"
 
 SERVICE_HEADINGS: Headings = ("Service", "Instances", "Passing", "Warning", "Critical", "Tags")
 INSTANCE_HEADINGS: Headings = ("Node", "Address", "Id", "Tags", "Status", "Output")
@@ -72,6 +76,7 @@ class ServiceList(msgspec.Struct, frozen=True):
 
     index: int
     services: list[ServiceItem]
+    partial: bool = False
 
 
 class InstanceList(msgspec.Struct, frozen=True):
@@ -79,6 +84,7 @@ class InstanceList(msgspec.Struct, frozen=True):
 
     index: int
     instances: list[InstanceItem]
+    partial: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +122,8 @@ def services(link: AgentLink, name: str | None, tags: tuple[str, ...], passing: 
         _watch(link, query)
         return
     page = query.read(link.client.get(query.path, query.params))
+    if page.is_partial:
+        output.print_text(f"shoal: {PARTIAL}", err=True)
     if link.as_json:
         output.print_json(page.raws)
     if name is not None and not page.rows and not _exists(link, name):
@@ -140,7 +148,7 @@ def _query_services(tags: Sequence[str], passing: bool) -> ServiceRequest:
         ]
         rows = tuple(_service_row(item) for _, item in kept)
         nothing = "no such service is known here" if tags or passing else "no service is known here"
-        return Page(listed.index, "services", [raw for raw, _ in kept], SERVICE_HEADINGS, rows, nothing)
+        return Page(listed.index, "services", [raw for raw, _ in kept], SERVICE_HEADINGS, rows, nothing, listed.partial)
 
     return ServiceRequest(SERVICES_PATH, (), read)
 
@@ -150,7 +158,7 @@ def _query_instances(name: str, tags: Sequence[str], passing: bool) -> ServiceRe
         listed = _convert(answer, InstanceList)
         rows = tuple(_instance_row(item) for item in listed.instances)
         nothing = f"no {'such ' if tags or passing else ''}instance of {escape(name)} is known here"
-        return Page(listed.index, "instances", answer["instances"], INSTANCE_HEADINGS, rows, nothing)
+        return Page(listed.index, "instances", answer["instances"], INSTANCE_HEADINGS, rows, nothing, listed.partial)
 
     wanted = tuple(("tag", tag) for tag in tags) + ((("passing", "true"),) if passing else ())
     return ServiceRequest(f"{SERVICES_PATH}/{segment(name)}", wanted, read)
@@ -216,8 +224,9 @@ def _watch(link: AgentLink, query: ServiceRequest) -> None:
         while True:
             try:
                 page = _fetch(link, query, shown_index if is_held else None)
-            except UnreachableError as error:
-                if shown_index is None:
+            except (UnreachableError, RefusedError) as error:
+                may_retry = error.code == UNAVAILABLE if isinstance(error, RefusedError) else shown_index is not None
+                if not may_retry:
                     raise
                 screen.warn(f"{error}; trying again in {pause_s:g} s")
                 sleep(pause_s)
@@ -226,6 +235,8 @@ def _watch(link: AgentLink, query: ServiceRequest) -> None:
             is_news = page.index != shown_index
             if is_news:
                 screen.show(page)
+                if page.is_partial:
+                    screen.warn(PARTIAL)
             is_held, shown_index, pause_s = True, page.index, QUIET_PAUSE_S
             sleep(CHANGE_PAUSE_S if is_news else QUIET_PAUSE_S)
     finally:

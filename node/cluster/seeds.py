@@ -93,6 +93,8 @@ class Seeds:
         self._knows_members = knows_members
         self.answered = False
         """Whether another node has answered since the start."""
+        self.on_first: Callable[[], None] = lambda: None
+        """Called when the seeds turn out to lead to this node alone."""
         self.seeds: tuple[str, ...] = ()
         self.is_paused = False
         """Whether no seed is tried: a node that left returns only when it is asked to."""
@@ -275,6 +277,8 @@ class Seeds:
         if standing is Standing.ONLY_SELF and self._standing.get(seed) is not standing:
             _log.info("only this node is behind %s: others join through it", seed)
         self._standing[seed] = standing
+        if self.is_first:
+            self.on_first()
 
     def _is_final(self, seed: str, refusal: Refusal) -> bool:
         match refusal.finality:

@@ -92,7 +92,11 @@ class Cluster(BaseCluster):
         return await self.ask(lambda node: node.services.deregister_service(service_id))
 
     async def services(self, name: str) -> list[Instance]:
-        """Return the instances of a service at live members."""
+        """Return the instances of a service at live members.
+
+        Raises:
+            TimeoutError: the node has just started, and has not synced its catalog after a brief wait.
+        """
         return await self.ask(lambda node: asked.list_instances(node, name))
 
     def watch(self) -> "Changes":

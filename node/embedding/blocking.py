@@ -93,7 +93,11 @@ class Cluster(BaseCluster):
         return self.ask(lambda node: node.services.deregister_service(service_id))
 
     def services(self, name: str) -> list[Instance]:
-        """Return the instances of a service at live members."""
+        """Return the instances of a service at live members.
+
+        Raises:
+            TimeoutError: the node has just started, and has not synced its catalog after a brief wait.
+        """
         return self.ask(lambda node: asked.list_instances(node, name))
 
     def watch(self, timeout: float | None = None) -> "Changes":

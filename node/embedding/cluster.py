@@ -120,7 +120,12 @@ async def set_tags(node: Node, changed: Mapping[str, str], deleted: Sequence[str
 
 
 async def list_instances(node: Node, name: str) -> list[Instance]:
-    """Return the instances of a service at live members, by member."""
+    """Return the instances of a service at live members, by member.
+
+    Raises:
+        TimeoutError: the node has not synced its catalog after a brief wait.
+    """
+    await node.catalog_sync.require_readable()
     found = []
     for member in node.catalog.members():
         if not member.is_live:

@@ -1,7 +1,7 @@
 """The index of each answer of the catalog, and the tasks that wait for its next change.
 
-Indexes begin at the unix time of the start in seconds, so they continue above those of an earlier run that made less
-than one change a second.
+Indexes begin at the unix time of the start in milliseconds, so they continue above those of an earlier run: a watcher
+that outlives a restart gets an immediate response with a larger index.
 
 Some changes show in thousands of answers at once: a check of a node shows beside each service of that node. Such a
 change touches one topic, which stands for all of them. The index of an answer is the largest among its topic and

@@ -91,6 +91,8 @@ class Context:
         self.counters = Counters()
         self.traces = False
         """Whether routine steps are emitted as `Traced`: while the shell logs them."""
+        self.reports_syncs = False
+        """Whether `Synced` is emitted: while the shell waits for its first sync."""
         self.silent = False
         """True once this node has left: it neither probes nor gossips."""
         self.stalled_at = float("-inf")

@@ -83,6 +83,13 @@ class JoinEnded:
 
 
 @dataclass(frozen=True, slots=True)
+class Synced:
+    """This node holds the members and facts of `peer`; emitted only while `Context.reports_syncs` is set."""
+
+    peer: MemberId
+
+
+@dataclass(frozen=True, slots=True)
 class PersistReserve:
     """Store that incarnations below this one may have been used; the next start begins at it or later."""
 
@@ -284,6 +291,7 @@ Effect = (
     | StreamSend
     | StreamClose
     | JoinEnded
+    | Synced
     | PersistReserve
     | PersistPresence
     | PersistContact

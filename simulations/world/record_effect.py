@@ -28,6 +28,7 @@ from shoal.protocol.swim.effects import (
     StreamClose,
     StreamSend,
     StreamVerdict,
+    Synced,
     Traced,
     TwinFound,
 )
@@ -63,8 +64,8 @@ def record_effect(node: Node, effect: Effect) -> None:
             node.twins_found += 1
         case Expelled() | SteppedDown():
             node.refusals.append(effect)
-        case FactTaken() | FactDropped() | OthersDropped() | Traced() | DatagramsBlocked() | Refuted():
-            pass  # the list shows the first two; the next are for logs; here addresses change by a fault alone
+        case FactTaken() | FactDropped() | OthersDropped() | Synced() | Traced() | DatagramsBlocked() | Refuted():
+            pass  # the list shows the first four; the next are for logs; here addresses change by a fault alone
         case Send() | Dial() | StreamVerdict() | StreamSend() | StreamClose() | KeyChangeReceived() | StartRaised():
             raise TypeError(f"{type(effect).__name__} is the transport's")
         case _:

@@ -33,6 +33,16 @@ def remote_service(id: str, name: str = "", tags: tuple[str, ...] = (), port: in
     return Service(id, name or id, tags, port=port)
 
 
+class FakeSync:
+    """A catalog that has synced."""
+
+    unreadable_reason = ""
+    is_partial = False
+
+    async def wait_readable(self) -> None:
+        """Return at once."""
+
+
 class FakeCatalog:
     """The members of a fake node with their services: its own, and those that a test adds to the others."""
 
@@ -40,6 +50,7 @@ class FakeCatalog:
 
     def __init__(self, members: Callable[[], tuple[MemberView, ...]]) -> None:
         self._members = members
+        self.sync = FakeSync()
         self.local: ServicesView
         """Set once the node's own services are there."""
         self.remote: dict[str, list[Service]] = {}

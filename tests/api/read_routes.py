@@ -25,7 +25,12 @@ CHANGE = "changes something, as clients of Consul 0.7 ask for it"
 REFUSAL = "refuses every request, with the sentence of Quart's route"
 
 SLOW: dict[str, dict[str, str]] = {
-    "http": {"/v1/cluster/events": STREAM, "/v1/service/": REFUSAL},
+    "http": {
+        "/v1/cluster/events": STREAM,
+        "/v1/event/stream": STREAM,
+        "/v1/agent/monitor": STREAM,
+        "/v1/service/": REFUSAL,
+    },
     "consul": {
         "/v1/cluster/events": STREAM,
         "/v1/agent/monitor": STREAM,

@@ -32,6 +32,8 @@ ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/status/peers": {"GET": OPEN},
     "/v1/regions": {"GET": OPEN},
     "/v1/metrics": {"GET": Scope.AGENT_READ},
+    "/v1/agent/monitor": {"GET": Scope.AGENT_READ},
+    "/v1/event/stream": {"GET": Scope.SERVICE_READ},
     "/v1/services": {"GET": Scope.SERVICE_READ},
     "/v1/service/": {"GET": Scope.SERVICE_READ},
     "/v1/service/<path:name>": {"GET": Scope.SERVICE_READ},
@@ -186,7 +188,8 @@ ARGUMENTS = {
     "/v1/agent/force-leave": "?node=n2",
     "/v1/agent/maintenance": "?enable=true",
     "/v1/agent/service/maintenance/<rest:service_id>": "?enable=true",
-    "/v1/agent/monitor": "?loglevel=none",
+    "/v1/agent/monitor": "?loglevel=none&log_level=none",
+    "/v1/event/stream": "?topic=Service&index=none",
     "/v1/connect/intentions/match": "?by=source&name=web",
     "/v1/connect/intentions/check": "?source=web&destination=db",
 }

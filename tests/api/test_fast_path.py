@@ -92,7 +92,7 @@ async def test_every_read_is_answered_from_memory(name: str, watch: Watch) -> No
     fast = set()
     for rule in RULES[name]:
         watch.answered = 0
-        method = "HEAD" if rule == "/v1/cluster/events" else "GET"  # a stream without end
+        method = "HEAD" if rule in ("/v1/cluster/events", "/v1/event/stream") else "GET"  # a stream without end
         await fetch_app(app, method, target_of(rule), ADMIN)
         if watch.answered:
             fast.add(rule)

@@ -8,11 +8,13 @@ import logging
 from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from functools import partial
+from math import inf
 from types import MappingProxyType
 from typing import Final
 
 import trio
-from quart import Response, request
+from quart import Response
 from quart_trio import QuartTrio
 
 from shoal.api.access import Access
@@ -21,10 +23,9 @@ from shoal.api.consul.messages import one_line
 from shoal.api.consul.routes import GET, add_routes
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import LOG_JSON, LOG_LEVEL
-from shoal.api.fast_path import CLOSING
-from shoal.api.middleware import ON_END
 from shoal.api.query import current_query
-from shoal.api.responses import TEXT_TYPE, Problem
+from shoal.api.responses import TEXT_TYPE
+from shoal.api.streams import OpenStreams, current_closing, wait_unless_closing
 from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 from shoal.protocol.error import InvalidRequest
@@ -63,7 +64,7 @@ class MonitorRoute:
 
     def __init__(self, access: Access) -> None:
         self._access = access
-        self.open_count = 0
+        self._streams = OpenStreams("log")
 
     @operation(Scope.AGENT_READ, LOG_LEVEL, LOG_JSON, answer=str, content_type=TEXT_TYPE)
     async def open(self) -> Response:
@@ -74,25 +75,9 @@ class MonitorRoute:
         level = LEVELS.get(wanted.lower())
         if level is None:
             raise InvalidRequest(f"Bad request: Unknown log level: {one_line(wanted[:QUOTED_LENGTH_MAX])}")
-        if self.open_count >= STREAMS_MAX:
-            raise Problem(429, "TOO_MANY_STREAMS", f"{STREAMS_MAX} streams of the log are open, no more may be")
-        self.open_count += 1
         lines = LogLines(level, JsonLine() if query.first("logjson") is not None else TextLine())
-        logger = logging.getLogger(LOGGER)
-        logger.addHandler(lines)
-
-        def end() -> None:
-            self.open_count -= 1
-            logger.removeHandler(lines)
-
-        request.scope[ON_END] = end  # type: ignore[typeddict-unknown-key]
-        closing = request.scope.get("state", {}).get(CLOSING)
         begin = lines.format(stream_record(logging.INFO, BEGIN, loglevel=wanted.lower()))
-        response = Response(
-            follow(f"{begin}\n", lines, closing), 200, {"Content-Type": TEXT_TYPE, "Cache-Control": "no-store"}
-        )
-        response.timeout = None
-        return response
+        return stream_log(self._streams, lines, follow(f"{begin}\n", lines, current_closing()), TEXT_TYPE)
 
 
 class LogLines(logging.Handler):
@@ -123,9 +108,12 @@ class LogLines(logging.Handler):
             self._lost_count += 1
         self._news.set()
 
-    async def receive(self) -> str:
-        """Wait for lines and return all there are, each with its line break."""
+    async def wait(self) -> None:
+        """Wait until there are lines."""
         await self._news.wait()
+
+    def pop(self) -> str:
+        """Return and remove all lines, each with its line break."""
         self._news = trio.Event()
         taken = [*self._lines]
         self._lines.clear()
@@ -135,22 +123,22 @@ class LogLines(logging.Handler):
         return "".join(f"{line}\n" for line in taken)
 
 
-async def follow(begin: str, lines: LogLines, closing: trio.Event | None) -> AsyncIterator[bytes]:
+def stream_log(streams: OpenStreams, lines: LogLines, body: AsyncIterator[bytes], content_type: str) -> Response:
+    """Return a streaming response, and feed the node's log to `lines` while it is open.
+
+    Raises:
+        Problem: 429, `STREAMS_MAX` streams are open already.
+    """
+    logger = logging.getLogger(LOGGER)
+    response = streams.respond(body, content_type, STREAMS_MAX, partial(logger.removeHandler, lines))
+    logger.addHandler(lines)
+    return response
+
+
+async def follow(begin: str, lines: LogLines, closing: trio.Event) -> AsyncIterator[bytes]:
     """Yield the text of the stream until `closing`; the first line is sent at once, and the answer's head with it."""
     yield begin.encode()
-    while closing is None or not closing.is_set():
-        text = ""
-        async with trio.open_nursery() as nursery:
-
-            async def wait_for_end() -> None:
-                if closing is None:
-                    await trio.sleep_forever()
-                else:
-                    await closing.wait()
-                nursery.cancel_scope.cancel()
-
-            nursery.start_soon(wait_for_end)
-            text = await lines.receive()
-            nursery.cancel_scope.cancel()
-        if text:
+    while not closing.is_set():
+        await wait_unless_closing(lines.wait, closing, inf)
+        if text := lines.pop():
             yield text.encode(errors="replace")

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from quart_trio import QuartTrio
 
+from shoal.api.blocking import require_sync
 from shoal.api.consul.answers import ConsulNodeServiceList, Instances, Nodes, NodeServices, ServiceTags, Texts
 from shoal.api.consul.catalog.listing import Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, choice_watches, node_watches, service_watches
@@ -58,6 +59,7 @@ class CatalogRoutes:
     @operation(None, PRETTY, answer=Texts)
     def datacenters(self, request: RawRequest) -> RawResponse:
         """List the data centres, this node's own first."""
+        require_sync(request, self._view.catalog)
         return RawResponse(encode_json(self._view.catalog.datacenters(), is_pretty(request.query())))
 
     @operation(Scope.NODE_READ, *LISTING, answer=Nodes)

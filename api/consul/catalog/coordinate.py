@@ -9,6 +9,7 @@ from typing import Any, Final
 from quart_trio import QuartTrio
 
 from shoal.api.access import Access
+from shoal.api.blocking import require_sync
 from shoal.api.consul.answers import DatacenterPlaces, Places
 from shoal.api.consul.catalog.listing import PLACES, Absent, Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, node_watches
@@ -54,6 +55,7 @@ class CoordinateRoutes:
         """List the data centres, this node's own first, each with the coordinates of its nodes."""
         is_shown = self._access.shows(Scope.NODE_READ, request)
         catalog = self._view.catalog
+        require_sync(request, catalog)
         nodes: dict[str, list[CatalogNode]] = {name: [] for name in catalog.datacenters()} if is_shown else {}
         for node in catalog.nodes() if is_shown else ():
             if node.coordinate is not None:

@@ -18,13 +18,13 @@ from typing import Any, Final
 import trio
 
 from shoal.api.access import Access
-from shoal.api.blocking import index_of, require_change, require_rest
+from shoal.api.blocking import index_of, require_change, require_rest, require_sync
 from shoal.api.build_pace import BuildPace
 from shoal.api.consul.catalog.query import Directory
 from shoal.api.consul.query_options import Options
 from shoal.api.fast_path import RawRequest, Read
 from shoal.api.response_cache import AnswerCache
-from shoal.api.responses import JSON_TYPE, RECENT_S, TEXT_TYPE, RawResponse
+from shoal.api.responses import JSON_TYPE, RECENT_S, TEXT_TYPE, Problem, RawResponse
 from shoal.api.steps import Steps, write_json
 from shoal.api.view.catalog import TopicWatch
 from shoal.api.view.node import NodeView
@@ -138,8 +138,13 @@ class Lister:
 
         @wraps(plan)
         def answer(request: RawRequest, *parameters: str) -> Steps[RawResponse]:
-            listing, options = plan(request, *parameters)
+            try:
+                listing, options = plan(request, *parameters)
+            except Problem:  # a datacenter is not unknown until the node has synced
+                require_sync(request, self._view.catalog)
+                raise
             is_shown = listing.scope is None or self._access.shows(listing.scope, request)
+            require_sync(request, self._view.catalog)
             require_change(request, self._view.catalog, listing.watches, options.index, options.wait_s)
             return self._respond(request, listing, options, is_shown)
 

@@ -12,7 +12,7 @@ from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
-from shoal.protocol.swim.effects import Dial, JoinEnded, StreamClose, StreamSend
+from shoal.protocol.swim.effects import Dial, JoinEnded, StreamClose, StreamSend, Synced
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.key_sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
@@ -138,6 +138,7 @@ class Streams:
         if view_hash == context.membership.hash.hint:
             times.agreed_at = self._agreed_at = now
             times.differs = False
+            self._report_synced(peer)  # gossip brought everything, so no sync will start
             return
         self._disagreed_at = now
         if not self.pace.is_due(now):
@@ -401,6 +402,12 @@ class Streams:
             self._close(stream)
         if exchange.knows_members and not held.has_joined:
             self._count_join(now, stream, held)
+        if exchange.is_done and held.peer is not None:
+            self._report_synced(held.peer)
+
+    def _report_synced(self, peer: MemberId) -> None:
+        if self._context.reports_syncs:
+            self._context.emit(Synced(peer))
 
     def _count_join(self, now: float, stream: int, held: Conversation) -> None:
         """End a join, as this side knows the members; their facts may still be on the way."""

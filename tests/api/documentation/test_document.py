@@ -23,9 +23,9 @@ from tests.api.test_access import APPS
 
 ROUTES = {name: {(one.path, one.method): one for one in read_routes(build(FakeView(), False))}
           for name, (build, _) in APPS.items()}  # fmt: skip
-ENDLESS = "/v1/agent/monitor"
-"""A stream that only the client ends: its own tests read it."""
-CASES = [(name, path, method) for name, routes in ROUTES.items() for path, method in routes if path != ENDLESS]
+ENDLESS = ("/v1/agent/monitor", "/v1/event/stream")
+"""Streams that only the client ends: their own tests read them."""
+CASES = [(name, path, method) for name, routes in ROUTES.items() for path, method in routes if path not in ENDLESS]
 
 EVERYWHERE = frozenset({"datacenter", "token"})
 """Parameters of every route of Consul's dialect: the other spelling of `dc`, and the token."""

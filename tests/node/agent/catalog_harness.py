@@ -21,6 +21,7 @@ from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.message import Claim
+from tests.api.fake_catalog import FakeSync
 from tests.api.fake_view import FakeView
 from tests.api.http_client import make_app, make_consul_app
 from tests.protocol.wire.sample import HOME, Author, author
@@ -40,6 +41,7 @@ class CatalogHarness:
         self.put_member(0, "n1")
         node = SimpleNamespace(
             catalog=self.catalog,
+            catalog_sync=FakeSync(),
             membership=self.membership,
             config=SimpleNamespace(datacenter="dc1"),
             engine=SimpleNamespace(coordinate=vivaldi.ORIGIN),

@@ -73,7 +73,7 @@ async def test_monitor_counts_what_is_lost() -> None:
     for number in range(LINES_MAX + 3):
         lines.emit(logging.LogRecord("shoal", logging.INFO, "", 0, "line %d", (number,), None))
     await trio.testing.wait_all_tasks_blocked()
-    text = await lines.receive()
+    text = lines.pop()
     assert text.count("\n") == LINES_MAX + 1
     assert text.endswith("[WARN]  shoal.http: lines were lost: they came faster than they were read: count=3\n")
 

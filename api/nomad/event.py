@@ -1,0 +1,162 @@
+"""Nomad's /v1/event/stream for the Service and Node topics: one JSON object per line.
+
+    {}
+    {"Index":1763690400012,"Events":[{"Topic":"Service","Type":"ServiceRegistration","Key":"...",...}]}
+
+An empty object is a heartbeat. As in Nomad, a stream starts with the buffered events at or above `?index=`, and a
+reader that falls behind the buffer is disconnected. Other topics are accepted and have no events.
+"""
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+import trio
+from quart import Response
+
+from shoal.api.access import Access
+from shoal.api.blocking import require_sync
+from shoal.api.documentation.operation import Parameter, operation
+from shoal.api.documentation.parameters import OF_REGION, ONE_NAMESPACE, Index
+from shoal.api.fast_path import MustWait, current_request
+from shoal.api.middleware import RequestCounter
+from shoal.api.native.event import BATCH_MAX, PACE_S, STREAMS_MAX
+from shoal.api.nomad.answers import NomadEvents
+from shoal.api.nomad.event_buffer import NODE, SERVICE, Batch, Entry, EventBuffer
+from shoal.api.nomad.region import check_region
+from shoal.api.nomad.service import NAMESPACE, NAMESPACE_ANY
+from shoal.api.query import Query, parse_index
+from shoal.api.responses import JSON_TYPE, encode_json, quote_input
+from shoal.api.streams import OpenStreams, current_closing, wait_unless_closing
+from shoal.api.view.node import NodeView
+from shoal.api.view.tokens import Scope
+from shoal.protocol.error import InvalidRequest
+from shoal.turns import take_turn
+
+HEARTBEAT_S: Final = 10.0
+"""As in Nomad."""
+HEARTBEAT: Final = b"{}\n"
+ANY: Final = "*"
+
+TOPIC: Final = Parameter(
+    "topic",
+    "`Service` or `Node`, optionally with an ID or a service name: `Service:web`. Repeatable; the default is all. "
+    "`Service` requires service:read, `Node` requires node:read, and anything else requires both.",
+    list[str],
+)
+START_INDEX: Final = Parameter("index", "Start with the buffered events at or above this index.", Index)
+
+
+@dataclass(frozen=True, slots=True)
+class Subscription:
+    """The events that one client asked for."""
+
+    topics: frozenset[tuple[str, str]]
+    """Pairs of a topic and a key; either may be `*`."""
+    namespace: str
+    region: str
+
+    @classmethod
+    def read(cls, query: Query) -> "Subscription":
+        """Read the parameters.
+
+        Raises:
+            InvalidRequest: a topic is malformed.
+        """
+        topics = frozenset(map(_parse_topic, query.every("topic") or (ANY,)))
+        return cls(topics, query.first("namespace") or NAMESPACE, query.text("region"))
+
+    @property
+    def scopes(self) -> Sequence[Scope]:
+        """The scopes that its topics require."""
+        names = {topic for topic, _ in self.topics}
+        return [scope for scope, other in ((Scope.SERVICE_READ, NODE), (Scope.NODE_READ, SERVICE)) if names != {other}]
+
+    def wants(self, entry: Entry) -> bool:
+        """Return whether an event matches. Node events belong to every namespace."""
+        event = entry.event
+        if event["Namespace"] and self.namespace not in (event["Namespace"], NAMESPACE_ANY):
+            return False
+        if self.region and entry.region not in ("", self.region):
+            return False
+        keys = (ANY, event["Key"], *(event["FilterKeys"] or ()))
+        return any((topic, key) in self.topics for topic in (ANY, event["Topic"]) for key in keys)
+
+
+def _parse_topic(text: str) -> tuple[str, str]:
+    topic, colon, key = text.partition(":")
+    if ":" in key:
+        raise InvalidRequest(f"Invalid topic query: {quote_input(text)} is neither TOPIC nor TOPIC:KEY")
+    return topic, key if colon else ANY
+
+
+class NomadEventStreams:
+    """The event streams of one app."""
+
+    def __init__(self, view: NodeView, access: Access, counter: RequestCounter) -> None:
+        self._view = view
+        self._access = access
+        self._counter = counter
+        self._buffer = EventBuffer(view)
+        self._streams = OpenStreams("event")
+
+    @operation(Scope.SERVICE_READ, TOPIC, START_INDEX, ONE_NAMESPACE, OF_REGION, answer=NomadEvents)
+    async def open(self) -> Response:
+        """Stream the changes of services and nodes, one JSON object per line."""
+        request = current_request()
+        query = request.query()
+        subscription = Subscription.read(query)
+        for scope in subscription.scopes:
+            self._access.require(scope)
+        try:
+            index = parse_index(query.first("index") or "0")
+        except ValueError as error:
+            raise InvalidRequest(f"Unable to parse index: {error}") from None
+        query.check_options()
+        try:
+            require_sync(request, self._view.catalog)
+        except MustWait as pending:
+            await pending.wait()
+            require_sync(request, self._view.catalog)
+        check_region(self._view, query)
+        closing, checks = current_closing(), [self._access.follow(scope) for scope in subscription.scopes]
+
+        def may_continue() -> bool:
+            return not (closing.is_set() or self._view.catalog.sync.unreadable_reason) and all(c() for c in checks)
+
+        body = self._follow(subscription, index, closing, may_continue)
+        response = self._streams.respond(body, JSON_TYPE, STREAMS_MAX, self._end)
+        self._counter.streams += 1
+        return response
+
+    def _end(self) -> None:
+        self._counter.streams -= 1
+
+    async def _follow(
+        self, subscription: Subscription, index: int, closing: trio.Event, may_continue: Callable[[], bool]
+    ) -> AsyncIterator[bytes]:
+        buffer = self._buffer
+        await buffer.refresh()
+        number, heartbeat_at = buffer.find(index), trio.current_time()
+        while may_continue() and not buffer.has_dropped(number):
+            if trio.current_time() >= heartbeat_at:
+                heartbeat_at = trio.current_time() + HEARTBEAT_S
+                yield HEARTBEAT
+            elif (batch := buffer.get(number)) is not None:
+                number += 1
+                for start in range(0, len(batch.entries), BATCH_MAX):
+                    await take_turn()
+                    if line := _line(subscription, batch, start):
+                        yield line
+            else:
+                await wait_unless_closing(trio.sleep_forever, closing, PACE_S)
+                left_s = max(0.0, heartbeat_at - trio.current_time())
+                if await wait_unless_closing(partial(buffer.wait, number), closing, left_s):
+                    await buffer.refresh()
+
+
+def _line(subscription: Subscription, batch: Batch, start: int) -> bytes:
+    """Encode the matching events among `BATCH_MAX` of a batch; empty if there are none."""
+    events = [entry.event for entry in batch.entries[start : start + BATCH_MAX] if subscription.wants(entry)]
+    return encode_json({"Index": batch.catalog_index, "Events": events}) + b"\n" if events else b""

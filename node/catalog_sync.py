@@ -1,0 +1,193 @@
+"""Whether this node's catalog can be trusted: the one state that HTTP, embedding and readiness consult.
+
+The catalog lives in memory, so a node starts with its own services only. A load balancer that read it then would drop
+every other route. Front ends therefore serve cluster-wide reads only while `CatalogSync.is_readable`.
+
+    WAITING --- a sync completes, or the node is alone by design ---> SYNCED
+       |                                                                ^
+       +--- nobody answers for GIVE_UP_S ---> LOCAL --- a sync ---------+
+
+A node that returns after a leave starts over. A node that leaves in order to exit goes to STOPPING from any state,
+because a leave empties its catalog.
+
+A sync counts once the facts have arrived, not just the members. It proves little if the peer has just started too, as
+the peer may lack the same facts. In that case the node also waits a few seconds for the other members that it
+remembers.
+"""
+
+import logging
+from collections.abc import Callable, Iterable
+from enum import Enum, auto
+from math import inf
+from typing import Final
+
+import trio
+
+from shoal.node.clock import unix_ms
+from shoal.protocol.swim.context import Context
+from shoal.protocol.ulid import MemberId
+
+READ_WAIT_S: Final = 3.0
+"""How long a read waits for the sync before it fails; shorter than the 5 s timeout of common clients."""
+GIVE_UP_S: Final = 30.0
+"""How long the node waits for a sync before it serves its local view."""
+ABSENT_WAIT_S: Final = 5.0
+"""After a sync with a peer that has just started: how long to wait for remembered members that neither side lists."""
+SPREAD_WAIT_S: Final = 1.0
+"""After such a sync: how long to wait for the facts of remembered members that are live."""
+
+_log = logging.getLogger("shoal.catalog")
+
+
+class CatalogUnavailable(TimeoutError):
+    """The catalog cannot be read now; the message says why."""
+
+
+class SyncState(Enum):
+    """How complete the catalog is."""
+
+    WAITING = auto()
+    """Other nodes are expected, and their facts have not arrived."""
+    SYNCED = auto()
+    """The facts of the cluster have arrived, or there are no other nodes by design."""
+    LOCAL = auto()
+    """Nobody answered in time. Reads get the local view, marked as such."""
+    STOPPING = auto()
+    """The node is leaving, and then exits."""
+
+
+_UNREADABLE: Final = {
+    SyncState.WAITING: "this node has not synced its catalog with the cluster yet",
+    SyncState.STOPPING: "this node is leaving its cluster and shutting down",
+}
+
+
+class CatalogSync:
+    """Tracks the first sync of the catalog. `run` serves its timeouts."""
+
+    def __init__(self, context: Context, on_change: Callable[[], None]) -> None:
+        """`on_change` is called after each change of `state`, which is SYNCED until `expect_peers`."""
+        self.state = SyncState.SYNCED
+        self._context = context
+        self._on_change = on_change
+        self._remembered: set[MemberId] = set()
+        """Members of an earlier run that this node has not synced with."""
+        self._give_up_at = inf
+        self._first_sync_at = inf
+        self._changed = trio.Event()
+        self._timer = trio.CancelScope()
+
+    @property
+    def is_readable(self) -> bool:
+        """Whether cluster-wide reads may be served."""
+        return self.state not in _UNREADABLE
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether the catalog may lack whole nodes."""
+        return self.state is not SyncState.SYNCED
+
+    @property
+    def unreadable_reason(self) -> str:
+        """Why cluster-wide reads fail now; empty if they do not."""
+        return _UNREADABLE.get(self.state, "")
+
+    @property
+    def unready_reason(self) -> str:
+        """Why clients should be sent elsewhere; empty once a sync is imminent, because reads wait for that."""
+        has_everyone = all(self._wait_for_s(id) < ABSENT_WAIT_S for id in self._remembered)
+        is_imminent = self.state is SyncState.WAITING and self._context.membership.live_count > 1 and has_everyone
+        return "" if is_imminent else self.unreadable_reason
+
+    async def wait_readable(self) -> None:
+        """Wait while the node waits for its first sync, which takes `GIVE_UP_S` at most."""
+        while self.state is SyncState.WAITING:
+            await self._changed.wait()
+
+    async def require_readable(self, timeout_s: float = READ_WAIT_S) -> None:
+        """Wait until cluster-wide reads may be served.
+
+        Raises:
+            CatalogUnavailable: the node has not synced within `timeout_s`, or is shutting down.
+        """
+        with trio.move_on_after(timeout_s):
+            await self.wait_readable()
+        if not self.is_readable:
+            raise CatalogUnavailable(self.unreadable_reason)
+
+    # --- inputs ---------------------------------------------------------------------------------
+
+    def expect_peers(self, remembered: Iterable[MemberId]) -> None:
+        """Start waiting for a sync: the node has seeds or remembered members, or returns after a leave."""
+        self._remembered = set(remembered)
+        self._give_up_at, self._first_sync_at = trio.current_time() + GIVE_UP_S, inf
+        self._enter(SyncState.WAITING)
+
+    def handle_synced(self, peer: MemberId) -> None:
+        """Record that this node holds every fact that a peer held."""
+        member = self._context.membership.get(peer)
+        if member is None or not member.is_live:  # a node that has left knows nobody else
+            return
+        self._remembered.discard(peer)
+        self._first_sync_at = min(self._first_sync_at, trio.current_time())
+        # An incarnation starts at the Unix time in ms. Clock skew only makes the wait a few seconds shorter or longer.
+        is_established = unix_ms() - member.record.incarnation > GIVE_UP_S * 1000
+        if is_established:
+            self._remembered.clear()
+        self._advance()
+
+    def handle_member_change(self) -> None:
+        """Check again whether a remembered member is still missing."""
+        if self._first_sync_at < inf:
+            self._timer.cancel()
+
+    def handle_alone(self) -> None:
+        """Stop waiting: the node is alone by design."""
+        self._enter(SyncState.SYNCED)
+
+    def stop(self) -> None:
+        """Fail all reads from now on."""
+        self._enter(SyncState.STOPPING)
+
+    # --- timeouts -------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Serve the timeouts until canceled."""
+        while True:
+            deadline = self._advance()
+            with trio.CancelScope(deadline=deadline) as self._timer:
+                await trio.sleep_forever()
+
+    def _advance(self) -> float:
+        """Enter the state that is due; return the time of the next check."""
+        self._timer.cancel()
+        if self.state in (SyncState.SYNCED, SyncState.STOPPING):
+            return inf
+        now = trio.current_time()
+        synced_at = self._first_sync_at + max(map(self._wait_for_s, self._remembered), default=0.0)
+        if now >= synced_at:
+            self._enter(SyncState.SYNCED)
+            return inf
+        if now >= self._give_up_at and self.state is SyncState.WAITING:
+            _log.warning("no catalog sync within %g s: serving the local view until a member answers", GIVE_UP_S)
+            self._enter(SyncState.LOCAL)
+        return min(synced_at, self._give_up_at) if self.state is SyncState.WAITING else synced_at
+
+    def _wait_for_s(self, id: MemberId) -> float:
+        """Return how long after the first sync the facts of a remembered member may still arrive."""
+        member = self._context.membership.get(id)
+        if member is None:
+            return 0.0 if self._context.book.get(id) is None else ABSENT_WAIT_S
+        return SPREAD_WAIT_S if member.is_live else 0.0
+
+    def _enter(self, state: SyncState) -> None:
+        self._timer.cancel()
+        if self.state in (state, SyncState.STOPPING):
+            return
+        self.state = state
+        self._context.reports_syncs = state in (SyncState.WAITING, SyncState.LOCAL)
+        if state is SyncState.SYNCED:
+            self._remembered, self._first_sync_at = set(), inf
+        self._changed.set()
+        self._changed = trio.Event()
+        self._on_change()

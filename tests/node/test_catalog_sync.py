@@ -1,0 +1,193 @@
+"""Cluster-wide reads wait for the first catalog sync, and never report an empty catalog in its place."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+import trio.testing
+
+from shoal import Config, Service, open_node
+from shoal.api import blocking
+from shoal.api.app import build_consul_app, build_http_app
+from shoal.node import catalog_sync
+from shoal.node.agent.view import AgentView
+from shoal.node.catalog_sync import ABSENT_WAIT_S, GIVE_UP_S, SPREAD_WAIT_S, CatalogSync, SyncState
+from shoal.node.embedding.cluster import list_instances
+from shoal.protocol.swim.effects import Contact
+from shoal.simulations.processes.port_block import free_port
+from tests.api.http_client import RawClient, serving
+from tests.node.node_harness import START_MS, NodeHarness
+
+CONSUL_READS = (
+    *("catalog/services", "catalog/nodes", "catalog/service/web", "catalog/node/b", "catalog/node-services/b"),
+    *("catalog/datacenters", "health/service/web", "health/checks/web", "health/node/b", "health/state/any"),
+    *("coordinate/nodes", "coordinate/datacenters", "status/leader", "status/peers", "health/service/web?stale"),
+    *("health/service/web?cached", "health/service/web?index=7", "health/service/web?dc=dc2"),
+)
+NOMAD_READS = (
+    *("services", "service/web", "service/web?stale", "services?index=7", "services?region=eu"),
+    *("status/leader", "status/peers", "regions", "event/stream"),
+)
+
+
+class Agent:
+    """A real node with both HTTP listeners."""
+
+    def __init__(self, node, consul, nomad):
+        self.node, self.consul, self.nomad = node, consul, nomad
+
+    async def offer(self, id="web"):
+        await self.node.services.register_service(Service(id, "web", port=80), [], replace_checks=True)
+
+
+async def fetch(address, target, method="GET"):
+    client = await RawClient.connect(address)
+    async with client.stream:
+        return await client.fetch(method, target)
+
+
+@pytest.fixture
+def start(tmp_path):
+    ports = {name: free_port() for name in "ab"}
+
+    @asynccontextmanager
+    async def start(name, *seeds):
+        shared = {} if name == "b" or not (tmp_path / "b").exists() else {"key_file": tmp_path / "b" / "cluster.key"}
+        join = [f"127.0.0.1:{ports[seed]}" for seed in seeds]
+        config = Config.local(name=name, data_dir=tmp_path / name, bind=f"127.0.0.1:{ports[name]}", join=join, **shared)
+        async with open_node(config) as node:
+            view = AgentView(node, None, lambda: node.unjoined_reason)
+            async with serving(build_consul_app(view)) as consul, serving(build_http_app(view)) as nomad:
+                yield Agent(node, consul, nomad)
+
+    return start
+
+
+@pytest.fixture
+def short_wait(monkeypatch):
+    monkeypatch.setattr(blocking, "SYNC_WAIT_S", 0.01)
+
+
+async def test_unsynced_node_fails_cluster_reads_and_serves_local_ones(start, short_wait):
+    async with start("a", "b") as a:
+        await a.offer()
+        for address, paths in ((a.consul, CONSUL_READS), (a.nomad, NOMAD_READS)):
+            for path in paths:
+                response = await fetch(address, f"/v1/{path}")
+                assert (response.status, response.text) == (500, blocking.NO_LEADER), path
+            for path in ("/v1/cluster/services", "/v1/cluster/services/web", "/readyz"):
+                assert (await fetch(address, path)).status == 503, path
+            for path in ("/v1/agent/self", "/v1/agent/members", "/v1/cluster/members", "/livez"):
+                assert (await fetch(address, path)).status == 200, path
+        assert list((await fetch(a.consul, "/v1/agent/services")).json) == ["web"]
+        assert (await fetch(a.consul, "/v1/agent/service/deregister/web", "PUT")).status == 200
+        with pytest.raises(TimeoutError):
+            await a.node.catalog_sync.require_readable(0.01)
+
+
+async def test_first_read_has_all_facts(start):
+    async with start("b") as b:
+        for number in range(40):
+            await b.offer(f"web{number}")
+        async with start("a", "b") as a:
+            assert len(await list_instances(a.node, "web")) == 40
+        async with start("a") as a:
+            response = await fetch(a.consul, "/v1/health/service/web")
+            assert (len(response.json), response.headers["x-consul-knownleader"]) == (40, "true")
+
+
+async def test_local_view_is_marked_until_a_member_answers(start, monkeypatch):
+    async with start("b") as b:
+        await b.offer()
+        async with start("a", "b") as a:
+            await a.node.catalog_sync.require_readable()
+    monkeypatch.setattr(catalog_sync, "GIVE_UP_S", 0.2)
+    async with start("a") as a:
+        assert a.node.catalog_sync.is_partial
+        consul, nomad = await fetch(a.consul, "/v1/catalog/nodes"), await fetch(a.nomad, "/v1/service/db")
+        assert consul.headers["x-consul-knownleader"] == nomad.headers["x-nomad-knownleader"] == "false"
+        assert (await fetch(a.nomad, "/v1/cluster/services")).json["partial"]
+        assert (await fetch(a.consul, "/v1/status/leader")).json == ""
+        async with start("b"):
+            with trio.fail_after(10):
+                nomad = await fetch(a.nomad, f"/v1/service/db?index={nomad.headers['x-nomad-index']}")
+            assert nomad.headers["x-nomad-knownleader"] == "true"
+            assert "partial" not in (await fetch(a.nomad, "/v1/cluster/services")).json
+
+
+@pytest.mark.parametrize("seeds", [(), ("a",)])
+async def test_node_that_is_alone_by_design_answers(start, seeds):
+    async with start("a", *seeds) as a:
+        response = await fetch(a.consul, "/v1/catalog/services")
+        assert (response.status, response.headers["x-consul-knownleader"]) == (200, "true")
+
+
+async def test_node_that_had_left_answers_alone_and_syncs_when_it_returns(start):
+    async with start("b") as b:
+        await b.offer()
+        async with start("a", "b") as a:
+            await a.node.catalog_sync.require_readable()
+            await a.node.leave(stay=True)
+        async with start("a") as a:
+            assert a.node.catalog_sync.is_readable
+            await a.node.join([str(b.node.address)])
+            assert len(await list_instances(a.node, "web")) == 1
+
+
+async def test_leave_before_exit_does_not_empty_open_queries(start):
+    async with start("b") as b, start("a", "b") as a:
+        await b.offer()
+        while not (first := await fetch(a.consul, "/v1/health/service/web")).json:
+            await trio.sleep(0.01)
+        async with trio.open_nursery() as nursery:
+            client = await RawClient.connect(a.consul)
+            nursery.start_soon(a.node.leave)
+            response = await client.fetch("GET", f"/v1/health/service/web?index={first.headers['x-consul-index']}")
+            await client.stream.aclose()
+        assert response.status == 500
+        assert (await fetch(a.nomad, "/v1/service/web")).status == 500
+
+
+async def test_indexes_grow_across_a_quick_restart(start):
+    async with start("a") as a:
+        for number in range(20):
+            await a.offer(f"web{number}")
+        before = a.node.catalog.topics.newest
+    async with start("a") as a:
+        assert a.node.catalog.topics.floor > before
+
+
+@pytest.mark.parametrize(
+    ("peer_age_s", "third", "wait_s"),
+    [(3600, "absent", 0), (1, "absent", ABSENT_WAIT_S), (1, "live", SPREAD_WAIT_S), (1, "unknown", 0)],
+)
+async def test_peer_that_just_started_does_not_vouch_for_others(autojump_clock, monkeypatch, peer_age_s, third, wait_s):
+    monkeypatch.setattr(catalog_sync, "unix_ms", lambda: START_MS + 1000 * peer_age_s)
+    a = NodeHarness("a", 1)
+    b, c = NodeHarness("b", 2, a.keyring), NodeHarness("c", 3, a.keyring)
+    a.meet(b)
+    if third == "live":
+        a.meet(c)
+    elif third == "absent":
+        a.engine.context.book.put(Contact.of(c.engine.local.record))
+    sync = CatalogSync(a.engine.context, lambda: None)
+    sync.expect_peers(a.engine.context.book.ids())
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(sync.run)
+        await trio.sleep(2)
+        assert bool(sync.unready_reason) == (third == "absent")
+        sync.handle_synced(b.identity.id)
+        await sync.wait_readable()
+        assert (sync.state, trio.current_time()) == (SyncState.SYNCED, 2 + wait_s)
+        nursery.cancel_scope.cancel()
+
+
+async def test_node_gives_up_when_nobody_answers(autojump_clock):
+    sync = CatalogSync(NodeHarness("a", 1).engine.context, lambda: None)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(sync.run)
+        await trio.testing.wait_all_tasks_blocked()
+        sync.expect_peers(())
+        await sync.wait_readable()
+        assert (sync.state, trio.current_time()) == (SyncState.LOCAL, GIVE_UP_S)
+        nursery.cancel_scope.cancel()
