@@ -16,6 +16,7 @@ from shoal.node.cluster.license_file import read_license_file
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.config.config import Config
 from shoal.node.node import Node
+from shoal.node.process import log_queue
 from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.services.restore import open_services
 from shoal.node.storage.error import StoreError, damage_sentence
@@ -117,6 +118,9 @@ async def bring_up(config: Config) -> AsyncIterator[Node]:
     finally:
         await state.aclose()
         REPEATS.report(is_last=True)
+        if not log_queue.is_flushed():
+            with trio.CancelScope(shield=True):  # other nodes may share this event loop, so wait in a thread
+                await trio.to_thread.run_sync(log_queue.flush)
 
 
 class _PeerQueries:

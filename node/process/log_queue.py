@@ -35,7 +35,7 @@ WAIT_MAX_S: Final = 0.05
 """The longest that callers wait for one handler in a burst of records."""
 WAIT_SHARE: Final = 0.05
 """The fraction of their time that callers spend waiting for one handler in the long run."""
-FLUSH_S: Final = 1.5
+FLUSH_S: Final = 1.0
 """How long `flush` waits for all handlers together."""
 
 DROPPED: Final = "dropped %d log records: the log output was blocked, too slow or failing"

@@ -83,6 +83,9 @@ class MonitorRoute:
 class LogLines(logging.Handler):
     """A log handler: called in any thread, it passes lines to the thread of Trio."""
 
+    never_blocks = True
+    """So it is called directly, without a queue and a thread of its own."""
+
     def __init__(self, level: int, line: logging.Formatter) -> None:
         """`line` formats a record, with its fields."""
         super().__init__(level)

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import trio
 
 from shoal.node.agent.metrics import measure
 from shoal.node.config.config import Config
@@ -89,6 +90,20 @@ async def test_overflow_is_counted_and_reported_at_the_gap(
         gated.drain()
         _log.info("last")
         assert gated.drain() == ["first", "0", "1", "2", log_queue.DROPPED % 7, "last"]
+
+
+async def test_stopping_a_node_flushes_its_log(tmp_path: Path, gated: Gated) -> None:
+    """A program may close its handlers, or call os._exit, right after the block."""
+    async with trio.open_nursery() as nursery:
+
+        async def open_gate() -> None:
+            await trio.sleep(0.2)
+            gated.gate.set()
+
+        async with open_node(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)):
+            _log.info("last words")
+            nursery.start_soon(open_gate)
+        assert "last words" in [record.getMessage() for record in gated.records]
 
 
 def test_programs_levels_and_filters_still_apply(gated: Gated) -> None:
