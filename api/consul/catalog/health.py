@@ -22,8 +22,7 @@ from shoal.api.view.catalog import TopicWatch
 from shoal.api.view.node import NodeView
 from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.check import CheckStatus
-from shoal.protocol.catalog.registration import OWN_SERVICE
-from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
+from shoal.protocol.catalog.registration import OWN_SERVICE, SERVICE_NAME_MISSING
 from shoal.protocol.error import InvalidRequest
 
 ANY_STATE: Final = "any"
