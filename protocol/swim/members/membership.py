@@ -393,6 +393,11 @@ class Membership:
         Two names that differ in case are two members, so what changes one must be given its very name.
         """
         exact = self.find(text)
-        if exact is not None and exact.status is not Status.LEFT:
+        if exact is not None and exact.serf_status is not Status.LEFT:
             return exact
-        return self.names.find_in_any_case(text, self.get) or exact
+        present = self.names.find_in_any_case(text, self._get_unless_left)
+        return present or self.names.find_in_any_case(text, self.get) or exact
+
+    def _get_unless_left(self, id: MemberId) -> Member | None:
+        member = self.get(id)
+        return None if member is None or member.serf_status is Status.LEFT else member

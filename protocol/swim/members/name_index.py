@@ -133,8 +133,8 @@ class NameIndex:
     def _find_named(self, name: str, get: Lookup, spelled: Callable[[str], Sequence[str]]) -> Member | None:
         for one in spelled(name):
             holder = self.holder(one)
-            if holder is not None:
-                return get(holder)
+            if holder is not None and (member := get(holder)) is not None:
+                return member
         return None
 
     def _find_suffixed(self, text: str, get: Lookup, spelled: Callable[[str], Sequence[str]]) -> Member | None:
