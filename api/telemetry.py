@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from typing import Final, TypedDict
 
 from shoal.api.middleware import RequestCounter
@@ -46,6 +47,11 @@ class GoMetrics(TypedDict):
     Points: Sequence[str]
 
 
+def metrics_version(view: NodeView) -> tuple[int, int]:
+    """Return the version of the members and services that the metrics count."""
+    return view.generation, view.catalog.newest
+
+
 class Telemetry:
     """The metrics of one dialect, measured at most every `RECENT_S`."""
 
@@ -53,15 +59,15 @@ class Telemetry:
         self, view: NodeView, counter: RequestCounter, more: Callable[[], tuple[Metric, ...]] = lambda: ()
     ) -> None:
         """`more` measures what is of the dialect alone, and only in its JSON."""
-        self._text = RecentAnswer(lambda: view.generation, lambda: exposition_answer(view, counter))
+        self._text = RecentAnswer(partial(metrics_version, view), lambda: exposition_answer(view, counter))
 
         def measure(is_pretty: bool) -> RawResponse:
             now = time.time()
             metrics = (*view.counters(), *http_metrics(counter), *more())
             return RawResponse(encode_json(metrics_answer(metrics, now, now - view.started_at), is_pretty))
 
-        self._plain = RecentAnswer(lambda: view.generation, lambda: measure(False))
-        self._pretty = RecentAnswer(lambda: view.generation, lambda: measure(True))
+        self._plain = RecentAnswer(partial(metrics_version, view), lambda: measure(False))
+        self._pretty = RecentAnswer(partial(metrics_version, view), lambda: measure(True))
 
     def response(self, format: str | None, is_pretty: bool) -> RawResponse:
         """Return every measurement."""

@@ -12,6 +12,7 @@ from shoal.api.middleware import RequestCounter
 from shoal.api.native.answers import HealthAnswer
 from shoal.api.prometheus import exposition_answer, wants_openmetrics
 from shoal.api.responses import TEXT_TYPE, RawResponse, RecentAnswer, encode_json
+from shoal.api.telemetry import metrics_version
 from shoal.api.view.node import Health, NodeView
 from shoal.api.view.tokens import Scope
 
@@ -32,7 +33,7 @@ def add_probe_routes(
         return _health_answer(view.health(), "NOT_READY", request)
 
     plain, openmetrics = (
-        RecentAnswer(lambda: view.generation, partial(exposition_answer, view, counter, is_open=is_open))
+        RecentAnswer(partial(metrics_version, view), partial(exposition_answer, view, counter, is_open=is_open))
         for is_open in (False, True)
     )
 

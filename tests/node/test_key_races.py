@@ -66,3 +66,16 @@ async def test_slow_resolver_holds_up_no_key(tmp_path: Path, monkeypatch: pytest
         answer.cancel()
         answering.set()
     assert took_s < SLOW_S / 2
+
+
+async def test_member_gets_a_key_that_its_author_never_sent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Neither the author's own delivery nor a sync brings the key: probe traffic reveals that it is missing."""
+    monkeypatch.setattr("shoal.node.cluster.keyring.ASK_ROUNDS_MAX", 0)
+    key_file = tmp_path / "a" / "cluster.key"
+    async with open_node(config(tmp_path)) as first, open_node(config(tmp_path, "b", key_file=key_file)) as second:
+        await second.join([str(first.address)])
+        monkeypatch.setattr("shoal.protocol.swim.sync.sync_pace.SyncPace.may_begin", lambda *_, **__: False)
+        key_id = await first.keyring.add()
+        with trio.fail_after(DONE_WITHIN_S):
+            while key_id not in second.keyring.keyring.key_ids:
+                await trio.sleep(0.05)

@@ -175,7 +175,8 @@ class Lister:
         )
         version: Version = (index,)
         if options.near or listing.shows_places:
-            version = (index, self._view.catalog.index(PLACES), trio.current_time() // RECENT_S)
+            places = self._view.catalog.index(PLACES)
+            version = (index, places, self._view.generation, trio.current_time() // RECENT_S)
         content = self._kept.find(key, version)
         if content is not None:
             return index, content
