@@ -1,19 +1,20 @@
-"""Shoal: who is alive, who failed and who left in a cluster, with no server in the middle.
+"""Shoal: cluster membership, failure detection and service discovery without a central server.
 
-A program embeds a node with Trio:
+To make your program a cluster member, use `shoal.aio.Cluster` with asyncio, `shoal.blocking.Cluster` with threads, or
+`open_node` with Trio:
 
-    import shoal
-
-    async with shoal.open_node(shoal.Config.lan(name="n1", join=["10.0.0.1"])) as node:
+    config = shoal.Config.lan(name="n1", key_file="cluster.key", join=["10.0.0.1"])
+    async with shoal.open_node(config) as node:
         print([member.record.name for member in node.members(shoal.Status.ALIVE)])
 
-Programs on asyncio use `shoal.aio`, programs that block `shoal.blocking`, and both `shoal.ring` for who owns a key.
-`shoal.client` calls the HTTP API of an agent that runs already:
+`shoal.ring` assigns keys to the live members of either `Cluster` class by consistent hashing.
+
+To query a running agent without becoming a member, use `Client` or `AsyncClient`:
 
     for member in shoal.Client.from_environ().members()["members"]:
         print(member["name"], member["status"])
 
-On the command line it is `shoal`, or `python -m shoal`.
+The command-line interface is `shoal`, or `python -m shoal`.
 """
 
 from typing import TYPE_CHECKING, Any

@@ -1,4 +1,9 @@
-"""A node in a program on asyncio; see `shoal.node.embedding.aio`."""
+"""Embed a cluster member in an asyncio program. The node runs in a background thread.
+
+async with shoal.aio.Cluster(config) as cluster:
+    async for change in cluster.watch():
+        print(change)
+"""
 
 from shoal.node.embedding.aio import Changes, Cluster
 from shoal.node.embedding.change import Lost, MemberChange

@@ -1,4 +1,9 @@
-"""A node in a program that blocks; see `shoal.node.embedding.blocking`."""
+"""Embed a cluster member in a synchronous program. The node runs in a background thread.
+
+with shoal.blocking.Cluster(config) as cluster:
+    for change in cluster.watch():
+        print(change)
+"""
 
 from shoal.node.embedding.blocking import Changes, Cluster
 from shoal.node.embedding.change import Lost, MemberChange

@@ -1,4 +1,7 @@
-"""The client of an agent's HTTP API: `Client`, and `AsyncClient` for asyncio and Trio; both have the same methods."""
+"""Clients for an agent's HTTP API, and the types of its responses.
+
+`Client` is synchronous. `AsyncClient` has the same methods for asyncio and Trio.
+"""
 
 from shoal.api.native.answers import (
     EventAnswer,

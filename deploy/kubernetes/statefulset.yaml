@@ -46,7 +46,8 @@ spec:
               value: shoal # the headless service: all pods
             - name: SHOAL_KEY_FILE
               value: /keys/cluster.key
-            # beyond loopback, for the kubelet's probes, which need no token; all else does
+            # Listen beyond loopback for the kubelet's probes. With ACLs on, most routes need a token, but the probes,
+            # Nomad's /v1/agent/join and a few read-only routes do not; docs/tokens.md lists them.
             - name: SHOAL_HTTP
               value: 0.0.0.0:4646
             - name: SHOAL_ACL

@@ -31,15 +31,17 @@ class BadSetting(click.ClickException):
 @click.command(cls=SettingsCommand)
 @config_flags
 def agent(**flags: object) -> None:
-    """Run a node until it is asked to leave.
+    """Run a node in the foreground.
 
-    Settings come from a flag, else the environment, else the files of --config and --config-dir, else the default;
-    `shoal config show` prints them. Port 0 takes any free port; the bound addresses are printed. Ctrl-C (SIGINT) leaves
-    the cluster and exits, SIGTERM exits without leaving, a second signal exits at once, and SIGHUP, as `shoal reload`,
-    reads everything again: tags, services, checks, log level, license and TLS files change while the node runs.
+    Flags override environment variables, which override the files in --config and --config-dir. `shoal config show`
+    prints the resulting settings. If you bind to port 0, the agent picks a free port and logs it.
+
+    Ctrl-C (SIGINT) leaves the cluster gracefully and exits. SIGTERM exits without leaving, unless you set
+    --leave-on-terminate. A second signal exits immediately. SIGHUP, like `shoal reload`, reloads the tags, services,
+    checks, log level, license and TLS files.
 
     \b
-    A first node, and one on another machine with the first one's key file:
+    Start a node, then a second one on another machine with the same key file:
       shoal keys new cluster.key
       shoal agent --name n1 --bind 10.0.0.1:7946 --key-file cluster.key
       shoal agent --name n2 --bind 10.0.0.2:7946 --key-file cluster.key \\
@@ -64,20 +66,20 @@ def agent(**flags: object) -> None:
 
 
 @click.command()
-@click.option("--nodes", "node_count", type=click.IntRange(1, 64), default=5, show_default=True, help="How many nodes.")
+@click.option("--nodes", "node_count", type=click.IntRange(1, 64), default=5, show_default=True, help="Cluster size.")
 @click.option("--profile", type=click.Choice(["local", "lan", "wan"]), default="local", show_default=True,
-              help="Timing preset; local finds failures the soonest.")  # fmt: skip
+              help="Timing profile; local detects failures fastest.")  # fmt: skip
 @click.option("--base-dir", type=PathParam(), metavar="DIR",
-              help="Keep the nodes' data here, and go on with that of an earlier run.")  # fmt: skip
-@click.option("--keep", is_flag=True, help="Do not remove the temporary data directory at the end.")
-@click.option("--once", is_flag=True, help="Print the table when all see all, take everything down, and exit 0.")
-@click.option("--exec", "is_executed", is_flag=True, help="Start each node as a separate program: slower, and larger.")
+              help="Store the nodes' data in DIR, reusing any from an earlier run.")  # fmt: skip
+@click.option("--keep", is_flag=True, help="Keep the temporary data directory on exit.")
+@click.option("--once", is_flag=True, help="Wait for the cluster to converge, print the table and exit.")
+@click.option("--exec", "is_executed", is_flag=True, help="Exec each node instead of forking it; uses more memory.")
 def up(node_count: int, profile: str, base_dir: Path | None, keep: bool, once: bool, is_executed: bool) -> None:
-    """Run a cluster of real processes on this machine, and show how its nodes see each other.
+    """Run a local cluster with a live status table.
 
-    Each node is a `shoal agent` on loopback. Kill one (`kill -9 PID`, in another terminal) and watch the others
-    find out; the command that starts it again is then shown. At Ctrl-C all of them leave, and no process and no
-    file stays behind. In a pipe, a line is printed for each change instead of the table.
+    Each node is a separate `shoal agent` process on loopback. Kill one from another terminal (`kill -9 PID`) and watch
+    the others detect the failure; the command to restart it appears below the table. Ctrl-C stops all nodes and deletes
+    their data, unless you pass --base-dir or --keep. If the output is not a terminal, each change is printed as a line.
 
     \b
     Examples:

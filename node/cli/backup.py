@@ -16,9 +16,10 @@ from shoal.protocol.escape import escape
 @click.option("--data-dir", metavar="DIR", envvar="SHOAL_DATA_DIR", type=PathParam(), show_envvar=True,
               help="The agent's data directory.")  # fmt: skip
 def backup(file: Path, data_dir: Path | None) -> None:
-    """Write the state and the keys of this machine's node to FILE, also while its agent runs.
+    """Back up a node's state and keys to FILE.
 
-    FILE is readable by its owner alone, and replaced whole or not at all. Who has it can act as the node.
+    Run this on the node's machine; the agent can keep running. FILE is replaced atomically and is readable only by its
+    owner. Keep it secret, because anyone who has it can impersonate the node.
 
     \b
     Example:
@@ -33,18 +34,20 @@ def backup(file: Path, data_dir: Path | None) -> None:
         identity = write_backup(find_in_data_dir(DATABASE_NAME, data_dir).parent, file)
     except StoreError as error:
         raise Failure(str(error)) from None
-    print_text(escape(f"wrote {file}: the node {format_ulid(identity.id)}, with its keys; keep it secret"))
+    print_text(
+        escape(f"wrote {file}, a backup of node {format_ulid(identity.id)}; it contains keys, so keep it secret")
+    )
 
 
 @click.command()
 @click.argument("file", type=PathParam())
 @click.option("--data-dir", metavar="DIR", envvar="SHOAL_DATA_DIR", type=PathParam(), required=True,
-              show_envvar=True, help="An empty directory, or a new one.")  # fmt: skip
+              show_envvar=True, help="Target directory; must be empty or not exist.")  # fmt: skip
 def restore(file: Path, data_dir: Path) -> None:
-    """Restore a node from FILE, which `shoal backup` wrote, into an empty data directory.
+    """Restore a node from the backup FILE into an empty data directory.
 
-    An agent that is started there is the same member as before. The former node must not run: while it does, the other
-    members refuse the restored one.
+    An agent started in that directory has the original node's identity. Stop the original first: other members reject
+    the restored node while the original is running.
 
     \b
     Example:
@@ -60,7 +63,7 @@ def restore(file: Path, data_dir: Path) -> None:
         raise Failure(str(error)) from None
     print_text(
         escape(
-            f"restored the node {format_ulid(identity.id)} into {data_dir}; its former node must not run: while it "
-            "does, the members refuse this one"
+            f"restored node {format_ulid(identity.id)} into {data_dir}; make sure that the original node is stopped, "
+            "or other members will reject this one"
         )
     )

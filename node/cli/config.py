@@ -22,9 +22,9 @@ from shoal.protocol.escape import escape
 
 @click.group(cls=CommandGroup)
 def config() -> None:
-    """Check and show the configuration that `shoal agent` would start with.
+    """Validate or show the configuration that `shoal agent` would use.
 
-    Both take the agent's flags, and read the same variables and files. Nothing is started.
+    Both commands accept the agent's flags and read the same environment variables and files. Neither starts a node.
 
     \b
     Examples:
@@ -33,12 +33,12 @@ def config() -> None:
     """
 
 
-@config.command(short_help="Check the configuration as the agent would.")
+@config.command(short_help="Validate the configuration.")
 @config_flags
 def check(**flags: object) -> None:
-    """Check the configuration as `shoal agent` would with the same flags.
+    """Validate the configuration that `shoal agent` would use with the same flags.
 
-    What is wrong is one sentence, the agent's own. The exit code is 0, or 2 if the agent would not start.
+    If it is invalid, this prints the error that the agent would report and exits with code 2.
 
     \b
     Example:
@@ -49,13 +49,13 @@ def check(**flags: object) -> None:
     print_text(f"the configuration is valid; its files define {counts}")
 
 
-@config.command(short_help="Show each setting, and where it is from.")
+@config.command(short_help="Show each setting and its source.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @config_flags
 def show(as_json: bool, **flags: object) -> None:
-    """Show each setting with its value and its source, then the services and checks of files.
+    """Show each setting's value and source, and the services and checks defined in files.
 
-    The source is a flag, a variable, a file, or the default. Secrets are masked.
+    The source is a flag, an environment variable, a file or the default. Secrets are masked.
 
     \b
     Examples:
@@ -106,9 +106,10 @@ def _load(flags: Mapping[str, Any]) -> Loaded:
 @click.command()
 @agent_command
 def reload(link: AgentLink) -> None:
-    """Make the agent read its configuration again, as SIGHUP does.
+    """Reload the agent's configuration, like SIGHUP.
 
-    All of it is applied or, if anything is wrong, nothing. Each change is printed, and what takes a restart is named.
+    If the new configuration has an error, none of it is applied. Otherwise the command prints each change, and lists
+    any changed settings that need a restart.
 
     \b
     Example:
@@ -123,4 +124,4 @@ def reload(link: AgentLink) -> None:
     for change in answer["changes"] or ([] if answer["restart"] else ["nothing changed"]):
         print_text(escape(str(change)))
     if answer["restart"]:
-        print_text(escape(f"in force only after a restart: {', '.join(map(str, answer['restart']))}"))
+        print_text(escape(f"restart the agent to apply: {', '.join(map(str, answer['restart']))}"))

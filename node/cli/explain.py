@@ -44,10 +44,11 @@ class MemberHistory(msgspec.Struct, frozen=True):
 @click.argument("node", shell_complete=complete_members)
 @agent_command
 def explain(link: AgentLink, node: str) -> None:
-    """Show why the agent holds NODE (a name, name.region or id) alive, suspect or failed.
+    """Explain the status of NODE, as seen by this agent. NODE is a name, name.region or ID.
 
-    For each change it shows the time, who accused the member, which paths were tried and with what result. It also
-    shows how healthy the agent was itself: its awareness (0 is healthy), and how late its timers were.
+    For each recent event, the output shows when it happened, who reported it, and the result of each probe. If the
+    agent itself was struggling at the time, it also shows the agent's awareness score (0 is healthy) and how long it
+    stalled.
 
     \b
     Example:
@@ -63,11 +64,11 @@ def explain(link: AgentLink, node: str) -> None:
 
 def format_history(history: MemberHistory) -> list[str]:
     """Return the history of a member as lines: one for each change, its details below it."""
-    lines = [f"{escape(history.name)} ({escape(history.id)}) is {paint_status(history.status)} for this agent"]
+    lines = [f"{escape(history.name)} ({escape(history.id)}) is {paint_status(history.status)}, as seen by this agent"]
     if history.forgotten:
-        lines.append(f"{history.forgotten} older changes are no longer kept")
+        lines.append(f"{history.forgotten} older events were discarded")
     if not history.entries:
-        lines.append("no change of it is recorded")
+        lines.append("no events are recorded for this member")
     for entry in history.entries:
         lines += _format_entry(entry)
     return lines
@@ -84,11 +85,11 @@ def _format_entry(entry: ExplainEntry) -> list[str]:
         lines.append("  tried:")
         lines += [f"    {escape(path)}" for path in entry.paths]
     if entry.rtt_s is not None:
-        lines.append(f"  last round trip before: {format_duration(entry.rtt_s)}")
+        lines.append(f"  last round-trip time: {format_duration(entry.rtt_s)}")
     if entry.awareness:
         lines.append(f"  this agent's awareness: {entry.awareness} (0 is healthy)")
     if entry.stall_s >= STALL_SHOWN_S:
-        lines.append(f"  this agent's own timers were late by {format_duration(entry.stall_s)}")
+        lines.append(f"  this agent had stalled for {format_duration(entry.stall_s)}")
     return lines
 
 

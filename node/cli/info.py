@@ -21,7 +21,7 @@ STATS_HIDDEN = frozenset({"raft", "nomad", "client"})
 @click.command()
 @agent_command
 def info(link: AgentLink) -> None:
-    """Show the agent's identity, configuration and counters; --json shows all of them.
+    """Show the agent's identity, main settings and statistics. Use --json for the full output.
 
     \b
     Example:
@@ -42,18 +42,20 @@ def info(link: AgentLink) -> None:
 
 
 @click.command()
-@click.option("--type", "kinds", type=click.Choice(["client", "server"]), multiple=True, help="Check this half alone.")
-@click.option("--live", is_flag=True, help="Check only that it runs, and need not be restarted (/livez).")
+@click.option(
+    "--type", "kinds", type=click.Choice(["client", "server"]), multiple=True, help="Run only this Nomad check."
+)
+@click.option("--live", is_flag=True, help="Check liveness only (/livez), not readiness.")
 @agent_command
 def health(link: AgentLink, kinds: tuple[str, ...], live: bool) -> None:
-    """Check whether the agent is healthy; the exit code is 1 if it is not.
+    """Check whether the agent is healthy, and exit with code 1 if it is not.
 
     \b
     Example:
-      shoal health || echo "look at the log"
+      shoal health || echo "check the agent's log"
     """
     if live:
-        link.report(link.client.get("/livez"), "the agent runs")
+        link.report(link.client.get("/livez"), "the agent is running")
         return
     answer = link.client.exchange("GET", "/v1/agent/health", [("type", kind) for kind in kinds])
     if answer.status not in (200, 500):

@@ -17,33 +17,37 @@ from shoal.protocol.escape import escape
 if TYPE_CHECKING:
     from shoal.node.cli.operator_signature import OperatorSignature
 
+KEY_STATES = {"primary": "in use", "held": "installed"}
+"""Labels for the key states that the API reports."""
+
 key_argument = click.argument("key_id", metavar="ID", shell_complete=complete_keys)
 
 
 @click.group(cls=CommandGroup)
 def keys() -> None:
-    """Create, list and rotate the cluster's keys.
+    """Create, list and rotate cluster keys.
 
-    A key file admits a node to the cluster: nodes that start with the same file are in the same cluster.
+    The cluster key admits nodes and protects their traffic. Nodes that share a key file belong to the same cluster.
 
     \b
-    Create one, and start every node with it:
+    Create a key file, and start every node with it:
       shoal keys new cluster.key
       shoal agent --key-file cluster.key ...
     Rotate the key of a running cluster:
       shoal keys add
-      shoal keys list          (until all members have shown the new one)
+      shoal keys list          (repeat until every member has the new key)
       shoal keys use ID
       shoal keys retire OLD_ID
     """
 
 
-@keys.command(short_help="Create a cluster: write its first key file.")
+@keys.command(short_help="Create a key file for a new cluster.")
 @click.argument("file", type=PathParam())
 def new(file: Path) -> None:
-    """Create a cluster: write a fresh cluster id and key to FILE, readable by its owner alone.
+    """Create a key file for a new cluster.
 
-    No agent is needed, and an existing FILE is never overwritten.
+    FILE contains a random cluster ID and key, and is readable only by its owner. An existing file is never overwritten.
+    This command does not need a running agent.
 
     \b
     Example:
@@ -52,16 +56,17 @@ def new(file: Path) -> None:
     from shoal.node.storage.key_file import write_key_file
 
     write_key_file(file)
-    print_text(f"wrote {file}: give it to each node with `shoal agent --key-file {file}`, and to nobody else")
+    print_text(f"wrote {file}; keep it secret, and start each node with `shoal agent --key-file {file}`")
 
 
-@keys.command(short_help="Create an operator's key, which alone revokes peers and changes keys.")
+@keys.command(short_help="Create an operator key.")
 @click.argument("file", type=PathParam())
 def operator(file: Path) -> None:
-    """Create a key for the operator and write it to FILE, readable by its owner alone; keep it off the nodes.
+    """Create an operator key, and print its public key.
 
-    If every node has its public half as `revocation_operator_key`, only the holder of FILE can revoke and reinstate
-    peers, and change the cluster's keys. A compromised member cannot.
+    Start every node with the public key as --revocation-operator-key. Revocations, reinstatements and cluster key
+    changes must then be signed with FILE, so a compromised member cannot make them. FILE is readable only by its owner;
+    store it away from the nodes.
 
     \b
     Example:
@@ -71,13 +76,13 @@ def operator(file: Path) -> None:
     from shoal.protocol.license.signing_key import format_public_key
 
     key = write_signing_key(file)
-    print_text(f"wrote {file}; give each node --revocation-operator-key {format_public_key(key.public_key)}")
+    print_text(f"wrote {file}; start each node with --revocation-operator-key {format_public_key(key.public_key)}")
 
 
-@keys.command("list", short_help="List the keys, and how many members have shown each.")
+@keys.command("list", short_help="List the cluster keys.")
 @agent_command
 def list_keys(link: AgentLink) -> None:
-    """List the ids of the agent's keys, and how many members have shown that they hold each.
+    """List the IDs of the agent's cluster keys, and how many members have confirmed that they have each key.
 
     \b
     Example:
@@ -85,20 +90,20 @@ def list_keys(link: AgentLink) -> None:
     """
     link.print_rows(
         link.fetch_rows(KEYS_PATH, "keys"),
-        ("Key", "State", "Shown by"),
+        ("Key", "State", "Confirmed by"),
         lambda key: (
             str(key.get("id")),
-            "in use" if key.get("state") == "primary" else str(key.get("state")),
+            KEY_STATES.get(str(key.get("state")), str(key.get("state"))),
             f"{key.get('shown_count')} of {key.get('member_count')}",
         ),
     )
 
 
-@keys.command(short_help="Create a key and send it to every member.")
+@keys.command(short_help="Create a key and distribute it to all members.")
 @operator_option
 @agent_command
 def add(link: AgentLink, operator_key: Path | None) -> None:
-    """Create a key and send it to every member; it is not used until `shoal keys use`.
+    """Create a key and distribute it to all members. To start using it, run `shoal keys use`.
 
     \b
     Example:
@@ -108,23 +113,24 @@ def add(link: AgentLink, operator_key: Path | None) -> None:
     answer = link.client.send("POST", KEYS_PATH, body=body)
     key_id = answer.get("id", "?") if isinstance(answer, dict) else "?"
     link.report(
-        answer, f"added key {key_id}: when `shoal keys list` shows it on all members, `shoal keys use {key_id}`"
+        answer,
+        f"added key {key_id}; once `shoal keys list` shows that every member has it, run `shoal keys use {key_id}`",
     )
 
 
-@keys.command(short_help="Encrypt the cluster's traffic with a key.")
+@keys.command(short_help="Switch the cluster to another key.")
 @key_argument
 @click.option(
     "--force",
     is_flag=True,
-    help="Use it even if a live member has not shown it; that member is cut off once the old one is retired.",
+    help="Switch even if a live member has not confirmed the key. Retiring the old key can then cut it off.",
 )
 @operator_option
 @agent_command
 def use(link: AgentLink, key_id: str, force: bool, operator_key: Path | None) -> None:
-    """Encrypt the traffic of the whole cluster with the key ID from now on.
+    """Switch the whole cluster to the key ID.
 
-    The agent refuses until every live member has shown that it holds the key.
+    This fails until every live member has confirmed that it has the key.
 
     \b
     Example:
@@ -136,16 +142,17 @@ def use(link: AgentLink, key_id: str, force: bool, operator_key: Path | None) ->
 
 @keys.command(short_help="Remove a key from the whole cluster.")
 @key_argument
-@click.option("--force", is_flag=True, help="Remove it even if a live member lacks the one in use; it is then cut off.")
+@click.option("--force", is_flag=True, help="Retire the key even if that cuts off a member that lacks the active key.")
 @operator_option
 @agent_command
 def retire(link: AgentLink, key_id: str, operator_key: Path | None, force: bool) -> None:
-    """Remove the key ID from the whole cluster. The key in use cannot be removed.
+    """Remove the key ID from the whole cluster.
 
-    The agent refuses until every live member has shown that it holds the key in use.
+    You cannot retire the active key, and the command fails until every live member has confirmed that it has the active
+    key.
 
-    A member that is away meanwhile gets the new keys when it returns. If all others have been restarted by then, start
-    it with a copy of a member's `cluster.key`.
+    A member that is down receives the new keys when it returns. If all other members have restarted in the meantime,
+    start it with a copy of `cluster.key` from a member's data directory.
 
     \b
     Example:
@@ -172,6 +179,6 @@ def _change_key(link: AgentLink, step: str, key_id: str, operator_key: Path | No
 
     row = next((row for row in link.fetch_rows(KEYS_PATH, "keys") if row.get("id") == key_id), None)
     if row is None:
-        raise Failure(f"no key {escape(key_id)} is held: `shoal keys list` lists them")
+        raise Failure(f"unknown key {escape(key_id)}; see `shoal keys list`")
     statement = _signature(link, operator_key).key_change(KeyStep[step.upper()], parse_key_id(row))
     return link.client.send("POST", KEYS_PATH, params, {"statement": statement})

@@ -26,31 +26,33 @@ DATE = re.compile(r"\d{4}-\d{2}-\d{2}\Z")
 
 @click.group(cls=CommandGroup)
 def license() -> None:
-    """Issue, show and check licenses, and renew the license of a running node.
+    """Issue, inspect and renew licenses.
 
-    A license limits how many members a cluster may have, and until when. All members run under the same one.
+    A license is an optional signed file that limits a cluster's size and can have an expiry date. All members must use
+    the same license. You do not need one to run Shoal.
 
     \b
-    Issue one, and start every node with it and the issuer's public key:
+    Issue a license, and start every node with it and the issuer's public key:
       shoal license issue acme.license --id acme --max-nodes 5 --expires 365d \\
         --new-issuer issuer.key
       shoal agent --license acme.license --license-issuer PUBLICKEY ...
-    Renew it, later, on each running node:
+    To renew it, issue a new version and apply that on every node:
       shoal license issue acme-2.license --id acme --max-nodes 9 --expires 365d \\
         --issuer issuer.key
       shoal license apply acme-2.license
     """
 
 
-@license.command(short_help="Sign a license, and write it to FILE.")
+@license.command(short_help="Create and sign a license.")
 @click.argument("file", type=PathParam())
-@click.option("--id", "license_id", metavar="ID", required=True, help="1 to 40 letters, digits, '.', '_' or '-'.")
-@click.option("--max-nodes", metavar="N", type=int, required=True, help="How many members it allows, 1 to 16384.")
+@click.option("--id", "license_id", metavar="ID", required=True,
+              help="License ID: 1 to 40 letters, digits, '.', '_' or '-'.")  # fmt: skip
+@click.option("--max-nodes", metavar="N", type=int, required=True, help="Maximum cluster size, from 1 to 16384.")
 @click.option("--expires", metavar="WHEN", default=NEVER, show_default=True,
-              help="After a time (365d), or on a day in UTC (2027-01-01).")  # fmt: skip
-@click.option("--issuer", metavar="KEYFILE", type=PathParam(), help="The issuer's signing key file.")
+              help="Expiry, as a duration (365d) or a UTC date (2027-01-01).")  # fmt: skip
+@click.option("--issuer", metavar="KEYFILE", type=PathParam(), help="Sign with this existing issuer key.")
 @click.option("--new-issuer", metavar="KEYFILE", type=PathParam(),
-              help="Make an issuer's signing key, and write it there.")  # fmt: skip
+              help="Create an issuer key in KEYFILE, and sign with it.")  # fmt: skip
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def issue(
     file: Path,
@@ -61,10 +63,12 @@ def issue(
     new_issuer: Path | None,
     as_json: bool,
 ) -> None:
-    """Sign a license and write it to FILE. No agent is needed, and nothing is ever overwritten.
+    """Create a signed license in FILE.
 
-    Keep the issuer's key file secret: its holder can issue licenses. The command prints its public key. Nodes that have
-    it as `license_issuers` accept no other issuer's licenses.
+    Keep the issuer key secret, because anyone who has it can issue licenses. The command prints the matching public
+    key; nodes started with that key as --license-issuer reject licenses from other issuers.
+
+    Existing files are never overwritten. This command does not need a running agent.
 
     \b
     Example:
@@ -78,16 +82,16 @@ def issue(
         print_json({"file": str(file)} | _shape(made))
         return
     if new_issuer is not None:
-        print_text(f"wrote {new_issuer}: its holder can issue licenses as you; keep it secret, and off the nodes")
+        print_text(f"wrote {new_issuer}; this key signs licenses, so keep it secret and off the nodes")
     print_text(f"wrote {file}: license {made.license_id} for {_nodes(made.max_nodes)}, {describe_expiry(made)}")
     print_text(f"start each node with --license {file} --license-issuer {_shape(made)['issuer']}")
 
 
-@license.command(short_help="Show the license in FILE, or the one that the agent runs under.")
+@license.command(short_help="Show the agent's license, or a license file.")
 @click.argument("file", type=PathParam(), required=False)
 @agent_command
 def show(link: AgentLink, file: Path | None) -> None:
-    """Show the license in FILE, or without FILE the one that the agent runs under.
+    """Show the agent's license, or the license in FILE.
 
     \b
     Examples:
@@ -98,19 +102,20 @@ def show(link: AgentLink, file: Path | None) -> None:
     if link.as_json:
         print_json(shown)
     elif shown is None:
-        print_text("the open license: any number of members, for ever")
+        print_text("open license: no seat limit and no expiry date")
     else:
         _print(shown)
 
 
-@license.command(short_help="Check the signature of the license in FILE.")
+@license.command(short_help="Verify the signature of a license file.")
 @click.argument("file", type=PathParam())
-@click.option("--issuer", "issuers", metavar="PUBLICKEY", multiple=True, help="Accept this issuer; repeat for more.")
+@click.option("--issuer", "issuers", metavar="PUBLICKEY", multiple=True, help="Trust this issuer. Repeatable.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def verify(file: Path, issuers: tuple[str, ...], as_json: bool) -> None:
-    """Check the signature of the license in FILE. With --issuer, only licenses of these issuers pass.
+    """Verify the signature of the license in FILE.
 
-    The exit code is 1 if the check fails. An expired license passes, and the output says that it has expired.
+    With --issuer, the license must also come from one of the given issuers. The exit code is 1 if verification fails.
+    An expired license passes, but is reported as expired.
 
     \b
     Example:
@@ -130,18 +135,19 @@ def verify(file: Path, issuers: tuple[str, ...], as_json: bool) -> None:
         print_json(shown)
         return
     print_text(
-        f"{file} is genuine: license {found.license_id} for {_nodes(found.max_nodes)}, {_expiry(found)}, "
+        f"{file} has a valid signature: license {found.license_id} for {_nodes(found.max_nodes)}, {_expiry(found)}, "
         f"issued by {shown['issuer']}"
     )
 
 
-@license.command(short_help="Renew the license of the running agent.")
+@license.command(short_help="Renew a running agent's license.")
 @click.argument("file", type=PathParam())
 @agent_command
 def apply(link: AgentLink, file: Path) -> None:
-    """Renew the agent's license with the one in FILE, which must be a later issue of the same license.
+    """Renew the agent's license with FILE, which must be a newer version with the same ID and issuer.
 
-    The agent keeps it through restarts. Do this on each node: until all have it, they differ in whom they admit.
+    The renewal survives restarts. Licenses are not gossiped, so run this against every node; until then, nodes can
+    disagree about who may join.
 
     \b
     Example:
@@ -199,7 +205,7 @@ def _issue(
             except InvalidRequest:
                 new_issuer.unlink()
                 raise
-    raise click.UsageError("give either --issuer, a signing key file, or --new-issuer, where to make one")
+    raise click.UsageError("pass either --issuer with an existing signing key, or --new-issuer to create one")
 
 
 def _read_expiry(text: str, now_ms: int) -> int:

@@ -127,17 +127,17 @@ _OPTIONS = (
     click.option("--http", "url", metavar="URL", envvar="SHOAL_HTTP_ADDR", default=DEFAULT_URL, show_default=True,
                  show_envvar=True, help="HTTP address of the agent."),
     click.option("--token", metavar="TOKEN", envvar="SHOAL_TOKEN", default="", show_envvar=True,
-                 help="Bearer token; without one, the admin token of an agent on this machine is used."),
+                 help="API token. Defaults to the admin token of the agent on this machine."),
     click.option("--token-file", metavar="FILE", envvar="SHOAL_TOKEN_FILE", type=PathParam(), show_envvar=True,
-                 help="File with the token, which other users cannot read."),
+                 help="Read the token from FILE, which must not be readable by other users."),
     click.option("--data-dir", metavar="DIR", envvar="SHOAL_DATA_DIR", type=PathParam(), show_envvar=True,
-                 help="The agent's data directory, where its admin.token is found."),
+                 help="The agent's data directory, which contains admin.token."),
     click.option("--ca-file", metavar="FILE", envvar="SHOAL_CA_FILE", type=PathParam(), show_envvar=True,
-                 help="Certificate (PEM) of the authority behind an https:// URL."),
+                 help="CA certificate (PEM) for verifying an https:// agent."),
     click.option("--client-cert", metavar="FILE", envvar="SHOAL_CLIENT_CERT", type=PathParam(), show_envvar=True,
-                 help="Own certificate (PEM), for an agent that asks for one."),
+                 help="Client certificate (PEM), if the agent requires one."),
     click.option("--client-key", metavar="FILE", envvar="SHOAL_CLIENT_KEY", type=PathParam(), show_envvar=True,
-                 help="Its private key (PEM), if that is in another file."),
+                 help="Private key (PEM) for --client-cert, if it is in a separate file."),
 )  # fmt: skip
 """What names an agent, and who calls it."""
 AGENT_OPTIONS = frozenset({"url", "token", "token_file", "data_dir", "ca_file", "client_cert", "client_key"})

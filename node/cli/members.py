@@ -15,23 +15,23 @@ from shoal.protocol.status import Status
 
 @click.command()
 @click.option("--status", "statuses", type=click.Choice([status.value for status in Status]), multiple=True,
-              help="Only of this status; repeat for more.")  # fmt: skip
+              help="Show only members with this status. Repeatable.")  # fmt: skip
 @click.option("--name", "pattern", metavar="REGEX", shell_complete=complete_members,
-              help="Only members whose whole name matches.")  # fmt: skip
+              help="Show only members whose entire name matches REGEX.")  # fmt: skip
 @click.option(
     "--tag",
     "tags",
     metavar="K=V",
     type=TagParam(),
     multiple=True,
-    help="Only members with this tag; repeat for those that have all.",
+    help="Show only members with this tag. Repeat to require several tags.",
 )
-@click.option("--detailed", is_flag=True, help="Also show id, incarnation, versions, region and datacenter.")
+@click.option("--detailed", is_flag=True, help="Also show ID, incarnation, versions, region and datacenter.")
 @agent_command
 def members(
     link: AgentLink, statuses: tuple[str, ...], pattern: str | None, tags: tuple[tuple[str, str], ...], detailed: bool
 ) -> None:
-    """List the members of the cluster as the agent sees them.
+    """List the cluster's members, as seen by this agent. An asterisk marks the agent itself.
 
     \b
     Examples:
@@ -105,4 +105,6 @@ def _compile(pattern: str | None) -> re.Pattern[str] | None:
     try:
         return re.compile(pattern) if pattern else None
     except re.error as error:
-        raise click.BadParameter(f"{pattern!r} is no regular expression: {error}", param_hint="--name") from None
+        raise click.BadParameter(
+            f"{pattern!r} is not a valid regular expression: {error}", param_hint="--name"
+        ) from None

@@ -17,10 +17,10 @@ from shoal.protocol.escape import escape
 @click.argument("addresses", metavar="ADDRESS...", nargs=-1, required=True, type=AddressParam(DEFAULT_GOSSIP_PORT))
 @agent_command
 def join(link: AgentLink, addresses: tuple[str, ...]) -> None:
-    """Make the agent join the cluster of the nodes at ADDRESS...
+    """Join the agent to a cluster through one or more of its members.
 
-    An ADDRESS is the gossip address of any member: host:port, or a host alone, whose port is then 7946. One that
-    answers is enough; the agent's own address does not count.
+    Each ADDRESS is a member's gossip address, as host or host:port. The default port is 7946. The command succeeds if
+    at least one address responds, not counting the agent's own.
 
     \b
     Example:
@@ -49,13 +49,13 @@ def _list_plainly(errors: str) -> str:
 
 
 @click.command()
-@click.option("--stay", is_flag=True, help="Keep the process, outside the cluster, until it is asked to join again.")
+@click.option("--stay", is_flag=True, help="Keep the agent running outside the cluster, so that it can rejoin later.")
 @agent_command
 def leave(link: AgentLink, stay: bool) -> None:
-    """Make the agent leave the cluster and exit.
+    """Leave the cluster gracefully and stop the agent.
 
-    The others then list it as left, not as failed. This takes at most 5 s. Started again with --join or
-    --rejoin-after-leave, the agent is a member again; without them it runs alone until `shoal join`.
+    Other members list the node as left instead of failed. Leaving takes at most 5 seconds. To rejoin, restart the agent
+    with --join or --rejoin-after-leave, or restart it and run `shoal join`.
 
     \b
     Examples:
@@ -63,17 +63,18 @@ def leave(link: AgentLink, stay: bool) -> None:
       shoal leave --stay && shoal join 10.0.0.1:7946
     """
     answer = link.client.send("POST", "/v1/cluster/leave", {"stay": "true"} if stay else {})
-    link.report(answer, f"the agent has left and {'keeps running' if stay else 'is exiting'}")
+    link.report(answer, f"the agent has left and {'is still running' if stay else 'is exiting'}")
 
 
 @click.command("force-leave")
 @click.argument("node", shell_complete=complete_members)
-@click.option("--prune", is_flag=True, help="Remove it from the list at once, not after the reap time.")
+@click.option("--prune", is_flag=True, help="Also remove the member from the list immediately.")
 @agent_command
 def force_leave(link: AgentLink, node: str, prune: bool) -> None:
-    """List the failed member NODE (a name, name.region or id) as left.
+    """Mark the failed member NODE as left. NODE is a name, name.region or ID.
 
-    A live member refutes this and stays a member: use `shoal leave` there.
+    A member that is still running refutes this and stays in the cluster. To remove such a member, run `shoal leave`
+    against its agent.
 
     \b
     Examples:
@@ -85,9 +86,9 @@ def force_leave(link: AgentLink, node: str, prune: bool) -> None:
     if link.as_json:
         print_json({"node": node, "status_before": status, "prune": prune})
     elif status in ("alive", "suspect"):
-        print_text(f"{escape(node)} is {status}: if it answers, it refutes this and stays")
+        print_text(f"{escape(node)} is {status}; if it is still running, it will refute this and stay in the cluster")
     else:
-        print_text(f"{escape(node)} is {'off the list' if prune else 'listed as left'}")
+        print_text(f"{escape(node)} is {'removed from the member list' if prune else 'listed as left'}")
 
 
 def _status_before(link: AgentLink, node: str) -> str:
@@ -109,11 +110,11 @@ def _status_before(link: AgentLink, node: str) -> str:
 
 
 @click.command()
-@click.option("--set", "changed", metavar="K=V", type=TagParam(), multiple=True, help="Set a tag; repeat for more.")
-@click.option("--delete", "deleted", metavar="K", multiple=True, help="Delete a tag; repeat for more.")
+@click.option("--set", "changed", metavar="K=V", type=TagParam(), multiple=True, help="Set a tag. Repeatable.")
+@click.option("--delete", "deleted", metavar="K", multiple=True, help="Delete a tag. Repeatable.")
 @agent_command
 def tags(link: AgentLink, changed: tuple[tuple[str, str], ...], deleted: tuple[str, ...]) -> None:
-    """Show or change the agent's own tags; every member sees the change.
+    """Show or change the agent's tags. Changes are gossiped to all members and survive a restart.
 
     \b
     Examples:

@@ -15,15 +15,15 @@ EVENT_WIDTH = len("member-conflict")
 
 @click.command()
 @click.option(
-    "--index", type=click.IntRange(min=0), metavar="N", help="Begin after this event; 0 for all that are kept."
+    "--index", type=click.IntRange(min=0), metavar="N", help="Start after event N; 0 replays all retained events."
 )
-@click.option("--count", type=click.IntRange(min=1), metavar="N", help="End after this many events.")
+@click.option("--count", type=click.IntRange(min=1), metavar="N", help="Exit after N events.")
 @agent_command
 def monitor(link: AgentLink, index: int | None, count: int | None) -> None:
-    """Follow the changes of the cluster as the agent sees them, until Ctrl-C.
+    """Stream membership events from the agent until you press Ctrl-C.
 
-    When the connection breaks, it is made again and continues where it broke off. With --json each event is one line,
-    with the member's id and incarnation. If events were lost meanwhile, there is a line with the event `gap`.
+    If the connection drops, the command reconnects and resumes where it stopped. A `gap` event means that some events
+    were lost. With --json, each event is one line and includes the member's ID and incarnation.
 
     \b
     Examples:
@@ -43,7 +43,7 @@ def _follow(link: AgentLink, index: int | None) -> EventFeed:
     """Return the agent's events; standard error gets each connection, and why it broke off."""
     feed = EventFeed(link.client, index)
     url = link.client.url
-    feed.when_open = lambda: print_text(f"shoal: connected to {url}; each change is a line, Ctrl-C ends", err=True)
+    feed.when_open = lambda: print_text(f"shoal: connected to {url}; press Ctrl-C to stop", err=True)
     feed.when_broken = lambda reason, pause_s: print_text(
         f"shoal: {escape(reason)}; trying again in {pause_s:g} s", err=True
     )
@@ -58,7 +58,7 @@ def _as_line(event: ServerEvent) -> dict[str, Any]:
 def _print_event(event: ServerEvent) -> None:
     data, kind = event.data, f"{escape(event.kind):<{EVENT_WIDTH}}"
     if event.kind == "gap" or not isinstance(data, dict):
-        click.echo(f"{kind}  some events are missing here")
+        click.echo(f"{kind}  some events were lost")
         return
     if event.kind == "end":
         print_text(f"{kind}  {escape(str(data.get('reason', '')))}")
@@ -66,5 +66,5 @@ def _print_event(event: ServerEvent) -> None:
     status = data.get("status")
     print_text(
         f"{format_time(data.get('time'))}  {kind}  {escape(str(data.get('name', '?')))}"
-        f"  {escape(str(data.get('address', '')))}  {paint_status(str(status or 'off the list'))}"
+        f"  {escape(str(data.get('address', '')))}  {paint_status(str(status or 'removed'))}"
     )

@@ -72,5 +72,5 @@ class PathParam(click.ParamType[Path | None]):
 
 operator_option = click.option(
     "--operator-key", metavar="FILE", type=PathParam(),
-    help="Sign with this key, where nodes have --revocation-operator-key.",
+    help="Sign with this operator key. Required if nodes use --revocation-operator-key.",
 )  # fmt: skip

@@ -28,7 +28,7 @@ ALREADY_EXISTS = "ALREADY_EXISTS"
 def _check_id(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
     """Refuse a text that is no id before a request is made: a path may mean something else, as /v1/peers/self."""
     if not is_id(text):
-        raise click.BadParameter(f"{text!r} is no id: 26 letters, as `shoal peers list` shows them")
+        raise click.BadParameter(f"{text!r} is not a peer ID; IDs have 26 characters, see `shoal peers list`")
     return text
 
 
@@ -41,10 +41,10 @@ peer_argument = click.argument("peer", metavar="PEER", shell_complete=complete_p
 
 @click.group(cls=CommandGroup)
 def peers() -> None:
-    """Add peers to the cluster, name them, and revoke them.
+    """List, invite, rename and revoke peers.
 
-    A revoked peer cannot come back by itself; `add` reinstates it. Its owner still holds the cluster key, and can
-    create a new identity with it: `delete --rotate` therefore replaces the cluster key as well.
+    A revoked peer cannot rejoin until you reinstate it with `add` or `reinstate`. Its owner still has the cluster key
+    and could join under a new identity, so use `delete --rotate` to replace the cluster key as well.
 
     \b
     Examples:
@@ -55,10 +55,10 @@ def peers() -> None:
 
 
 @peers.command("list", short_help="List the peers.")
-@click.option("--local/--remote", "is_local", default=None, help="Only this agent, or only the others.")
+@click.option("--local/--remote", "is_local", default=None, help="List only this agent, or only others.")
 @agent_command
 def list_peers(link: AgentLink, is_local: bool | None) -> None:
-    """List the peers: all members that have not left.
+    """List the peers, which are all members that have not left.
 
     \b
     Example:
@@ -73,7 +73,7 @@ def list_peers(link: AgentLink, is_local: bool | None) -> None:
             "yes" if peer.get("is_local") else "",
             _text(peer, "created_at"),
         ),
-        "there is no other peer",
+        "no other peers",
     )
 
 
@@ -81,7 +81,7 @@ def list_peers(link: AgentLink, is_local: bool | None) -> None:
 @peer_argument
 @agent_command
 def get(link: AgentLink, peer: str) -> None:
-    """Show PEER (a name or id) with its public key.
+    """Show the details of PEER, including its public key. PEER is a name or ID.
 
     \b
     Example:
@@ -90,13 +90,14 @@ def get(link: AgentLink, peer: str) -> None:
     _show(link, link.client.get(f"{PEERS_PATH}/{segment(find_id(link, peer))}"))
 
 
-@peers.command(short_help="Add a peer to the cluster.")
+@peers.command(short_help="Invite a node into the cluster.")
 @click.argument("address", metavar="ADDRESS", type=AddressParam())
 @agent_command
 def add(link: AgentLink, address: str) -> None:
-    """Add the peer at ADDRESS, its gossip or its HTTP address, to the cluster.
+    """Invite the node at ADDRESS into the cluster. ADDRESS is its gossip or HTTP address.
 
-    This also reinstates a revoked peer, and brings back one that left. To add a member again is no error.
+    The node must have the cluster key. This also reinstates a revoked peer or brings back one that has left. Adding a
+    current member is not an error.
 
     \b
     Example:
@@ -107,20 +108,20 @@ def add(link: AgentLink, address: str) -> None:
     except RefusedError as error:
         if error.code != ALREADY_EXISTS:
             raise
-        link.report({"already": True}, f"{address} is in the cluster already")
+        link.report({"already": True}, f"{address} is already in the cluster")
         return
     _show(link, peer)
 
 
-@peers.command(short_help="Name a peer.")
+@peers.command(short_help="Set a peer's display name.")
 @peer_argument
-@click.option("--name", required=True, metavar="TEXT", help="Display name; empty: none.")
+@click.option("--name", required=True, metavar="TEXT", help="New display name, or an empty string to clear it.")
 @agent_command
 def update(link: AgentLink, peer: str, name: str) -> None:
-    """Set the display name of PEER (a name or id).
+    """Set the display name of PEER, which is a name or ID.
 
-    All members see the display name that an agent sets for itself. One that it sets for another peer is shown by this
-    agent alone.
+    An agent's own display name is gossiped to all members. A name that it sets for another peer is visible only on that
+    agent.
 
     \b
     Example:
@@ -131,23 +132,25 @@ def update(link: AgentLink, peer: str, name: str) -> None:
 
 @peers.command(short_help="Revoke a peer.")
 @peer_argument
-@click.option("--yes", "answer", metavar="ID", help="Do not ask: ID is whom the name means.")
-@click.option("--rotate", is_flag=True, help="Also replace the cluster key, and keep the new one from the peer.")
+@click.option("--yes", "answer", metavar="ID", help="Skip the prompts, provided that PEER has this ID.")
+@click.option("--rotate", is_flag=True, help="Also rotate the cluster key, withholding the new one from the peer.")
 @click.option(
     "--without", metavar="ID", multiple=True, callback=_check_ids, shell_complete=complete_peer_ids,
-    help="With --rotate: revoke this one, too. Can be repeated.",
+    help="With --rotate, also revoke this peer. Repeatable.",
 )  # fmt: skip
 @operator_option
 @agent_command
 def delete(
     link: AgentLink, peer: str, answer: str | None, rotate: bool, without: tuple[str, ...], operator_key: Path | None
 ) -> None:
-    """Revoke PEER (an id, or a name) in the whole cluster; it cannot come back by itself.
+    """Revoke PEER throughout the cluster, so that it cannot rejoin.
 
-    Given a name, the command shows its id and asks. It refuses a name that another node had within the last day.
+    PEER is an ID or a name. For a name, the command shows the ID and asks for confirmation. It rejects a name that
+    belonged to another node within the last day.
 
-    The peer's owner still holds the cluster key, and can create a new identity with it: --rotate replaces the key. All
-    other members get the new one. Who joined after the peer is listed first: one of them may have the same owner.
+    The peer's owner still has the cluster key and could join under a new identity. --rotate prevents that by sending a
+    new key to all other members. It first lists the members that joined after the peer, because they could belong to
+    the same owner.
 
     \b
     Examples:
@@ -155,7 +158,7 @@ def delete(
       shoal peers delete 01M7YK369WX3QVW8RXX885F0H2 --rotate
     """
     if without and not rotate:
-        raise click.UsageError("--without goes with --rotate")
+        raise click.UsageError("--without requires --rotate")
     id = confirm_id(link, peer, answer)
     if rotate:
         check_joined_since(link, id, without, is_asked=answer is None)
@@ -203,22 +206,22 @@ def _print_rotation(done: dict[str, Any]) -> None:
         f"the cluster key is now {escape(str(done.get('key')))}; new nodes need a copy of a member's `cluster.key`"
     )
     for field, sentence in (
-        ("added", "added by members meanwhile, and not in use (`shoal keys list`)"),
-        ("missing", "without the new key yet, and sent it as soon as they answer"),
-        ("away", "away, and sent the new key when they return"),
-        ("left_out", "joined since the peer was revoked, and not sent the new key (start them with a copy of it)"),
+        ("added", "unused keys that members added during the rotation (see `shoal keys list`)"),
+        ("missing", "these members will receive the new key as soon as they respond"),
+        ("away", "these members are down, and will receive the new key when they return"),
+        ("left_out", "these members joined after the revocation; restart them with a copy of the new key"),
     ):
         names = done.get(field)
         if isinstance(names, list) and names:
             print_text(f"{sentence}: {escape(', '.join(map(str, names)))}")
 
 
-@peers.command(short_help="Revoke an id, whether it is on the list or not.")
+@peers.command(short_help="Revoke an ID, even one that is not a member.")
 @click.argument("id", metavar="ID", callback=_check_id, shell_complete=complete_peer_ids)
 @operator_option
 @agent_command
 def revoke(link: AgentLink, id: str, operator_key: Path | None) -> None:
-    """Revoke ID, whether it is on the list or not.
+    """Revoke ID, even if it is not on the member list.
 
     \b
     Example:
@@ -227,12 +230,12 @@ def revoke(link: AgentLink, id: str, operator_key: Path | None) -> None:
     _change_revocation(link, id, operator_key, revoked=True)
 
 
-@peers.command(short_help="Reinstate a revoked id.")
+@peers.command(short_help="Reinstate a revoked ID.")
 @click.argument("id", metavar="ID", callback=_check_id, shell_complete=complete_revoked)
 @operator_option
 @agent_command
 def reinstate(link: AgentLink, id: str, operator_key: Path | None) -> None:
-    """Reinstate ID: it may join, or be added, again.
+    """Reinstate a revoked ID, so that the node can join or be invited again.
 
     \b
     Example:
@@ -241,10 +244,10 @@ def reinstate(link: AgentLink, id: str, operator_key: Path | None) -> None:
     _change_revocation(link, id, operator_key, revoked=False)
 
 
-@peers.command(short_help="List the revoked ids.")
+@peers.command(short_help="List revocations.")
 @agent_command
 def revoked(link: AgentLink) -> None:
-    """List the revoked ids, and those that were reinstated.
+    """List the IDs that have been revoked or reinstated.
 
     \b
     Example:
@@ -259,21 +262,23 @@ def revoked(link: AgentLink) -> None:
             _text(held, "at"),
             _text(held, "issuer"),
         ),
-        "no id is revoked",
+        "no revocations",
     )
 
 
-@peers.command("remove-self", short_help="Make this agent leave, and keep it running.")
+@peers.command("remove-self", short_help="Leave the cluster, but keep the agent running.")
 @agent_command
 def remove_self(link: AgentLink) -> None:
-    """Make this agent leave the cluster and keep running; `shoal peers add` or `shoal join` brings it back.
+    """Leave the cluster, but keep the agent running.
+
+    To rejoin, run `shoal join` against this agent or `shoal peers add` against a member.
 
     \b
     Example:
       shoal peers remove-self
     """
     answer = link.client.send("DELETE", f"{PEERS_PATH}/self")
-    link.report(answer, "the agent has left and keeps running: `shoal join ADDRESS` brings it back")
+    link.report(answer, "the agent has left and is still running; to rejoin, run `shoal join ADDRESS`")
 
 
 def _change_revocation(link: AgentLink, id: str, operator_key: Path | None, *, revoked: bool) -> None:
@@ -281,7 +286,7 @@ def _change_revocation(link: AgentLink, id: str, operator_key: Path | None, *, r
         answer = link.client.send("POST", REVOCATIONS_PATH, body={"id": id, "revoked": revoked})
     else:
         answer = _send_signed(link, id, operator_key, revoked=revoked)
-    link.report(answer, f"{id} is {'revoked' if revoked else 'reinstated: it may join, or be added'}")
+    link.report(answer, f"{id} is {'revoked' if revoked else 'reinstated and can join again'}")
 
 
 def _send_signed(link: AgentLink, id: str, operator_key: Path, *, revoked: bool) -> Any:

@@ -18,53 +18,52 @@ EXIT_FAILED = 1
 EXIT_USAGE = 2
 
 COMMANDS: dict[str, tuple[str, str]] = {
-    "agent": ("shoal.node.cli.agent:agent", "Run a node until it is asked to leave."),
-    "config": ("shoal.node.cli.config:config", "Check and show the configuration of `shoal agent`."),
-    "reload": ("shoal.node.cli.config:reload", "Make the agent read its configuration again."),
-    "up": ("shoal.node.cli.agent:up", "Run a local cluster of real processes, with a live table."),
+    "agent": ("shoal.node.cli.agent:agent", "Run a node in the foreground."),
+    "config": ("shoal.node.cli.config:config", "Validate or show the agent's configuration."),
+    "reload": ("shoal.node.cli.config:reload", "Reload the agent's configuration."),
+    "up": ("shoal.node.cli.agent:up", "Run a local cluster with a live status table."),
     "members": ("shoal.node.cli.members:members", "List the members of the cluster."),
-    "join": ("shoal.node.cli.membership:join", "Make the agent join a cluster."),
-    "leave": ("shoal.node.cli.membership:leave", "Make the agent leave the cluster and exit."),
-    "force-leave": ("shoal.node.cli.membership:force_leave", "List a failed member as left."),
-    "tags": ("shoal.node.cli.membership:tags", "Show or change the agent's own tags."),
-    "info": ("shoal.node.cli.info:info", "Show the agent's identity and counters."),
+    "join": ("shoal.node.cli.membership:join", "Join the agent to a cluster."),
+    "leave": ("shoal.node.cli.membership:leave", "Leave the cluster gracefully and stop the agent."),
+    "force-leave": ("shoal.node.cli.membership:force_leave", "Mark a failed member as left."),
+    "tags": ("shoal.node.cli.membership:tags", "Show or change the agent's tags."),
+    "info": ("shoal.node.cli.info:info", "Show the agent's identity and statistics."),
     "health": ("shoal.node.cli.info:health", "Check whether the agent is healthy."),
-    "explain": ("shoal.node.cli.explain:explain", "Show why a member is held alive, suspect or failed."),
-    "monitor": ("shoal.node.cli.monitor:monitor", "Follow the changes of the cluster."),
-    "ui": ("shoal.node.cli.ui:ui", "Print or open the address of the agent's page."),
-    "services": ("shoal.node.cli.services:services", "List the services of the cluster, or one service's instances."),
-    "peers": ("shoal.node.cli.peers:peers", "Add peers to the cluster, name them, and revoke them."),
-    "keys": ("shoal.node.cli.keys:keys", "Create, list and rotate the cluster's keys."),
-    "token": ("shoal.node.cli.token:token", "Create, list and revoke the agent's tokens."),
-    "license": ("shoal.node.cli.license:license", "Issue, show and renew the cluster's license."),
-    "backup": ("shoal.node.cli.backup:backup", "Write the node's state and keys to a file."),
-    "restore": ("shoal.node.cli.backup:restore", "Restore a node from such a file."),
+    "explain": ("shoal.node.cli.explain:explain", "Explain a member's status."),
+    "monitor": ("shoal.node.cli.monitor:monitor", "Stream membership events."),
+    "ui": ("shoal.node.cli.ui:ui", "Print the dashboard's URL, or open it."),
+    "services": ("shoal.node.cli.services:services", "List services, or the instances of one service."),
+    "peers": ("shoal.node.cli.peers:peers", "List, invite, rename and revoke peers."),
+    "keys": ("shoal.node.cli.keys:keys", "Create, list and rotate cluster keys."),
+    "token": ("shoal.node.cli.token:token", "Create, list and revoke API tokens."),
+    "license": ("shoal.node.cli.license:license", "Issue, inspect and renew licenses."),
+    "backup": ("shoal.node.cli.backup:backup", "Back up a node's state and keys."),
+    "restore": ("shoal.node.cli.backup:restore", "Restore a node from a backup."),
     "version": ("shoal.node.cli.root:version", "Print the version."),
 }
 """Name, where the command is, and its line in `shoal --help`; nothing is imported for that page."""
 
-HELP = """Shoal keeps a list of who is alive in a cluster, with no server in the middle.
+HELP = """Shoal provides cluster membership, failure detection and service discovery without a central server.
 
 \b
-Make a key file and start a node with it. Copy the file to another machine,
-and start a second node there, which joins the first:
+Try five nodes on this machine:
+  shoal up
+Or create a key file, copy it to each machine, and start an agent on each:
   shoal keys new cluster.key
   shoal agent --name n1 --bind 10.0.0.1:7946 --key-file cluster.key
   shoal agent --name n2 --bind 10.0.0.2:7946 --key-file cluster.key \\
     --join 10.0.0.1:7946
-Look at it:
+Then list the members:
   shoal members
-Or try five nodes on this machine:
-  shoal up --nodes 5
 
-Commands for an agent take --http URL (SHOAL_HTTP_ADDR), and for https:// of a private authority
---ca-file FILE (SHOAL_CA_FILE). They take a token from --token (SHOAL_TOKEN) or --token-file (SHOAL_TOKEN_FILE), or on
-the agent's own machine from its data directory (--data-dir, SHOAL_DATA_DIR). With --json they print JSON. Exit codes: 0
-done, 1 failed, 2 usage.
+Most commands connect to a running agent, by default the one on this machine. Use --http to choose another, and --json
+for machine-readable output. On the agent's machine they read its admin token from the data directory; elsewhere, pass
+--token or --token-file. `shoal COMMAND --help` lists each command's options and environment variables.
+
+The exit code is 0 on success, 1 on failure, 2 for a usage error and 130 if the command is interrupted.
 
 \b
-Shell completion, also of names that the agent knows, for bash (zsh and
-fish likewise):
+To enable tab completion in bash (for zsh, use zsh_source):
   eval "$(_SHOAL_COMPLETE=bash_source shoal)"
 """
 
@@ -113,7 +112,7 @@ def _print_version(ctx: click.Context, _parameter: click.Parameter, is_asked: bo
     cls=Commands, help=HELP, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110}
 )
 @click.option("--version", is_flag=True, expose_value=False, is_eager=True, callback=_print_version,
-              help="Print the version, as `shoal version` does.")  # fmt: skip
+              help="Print the version and exit.")  # fmt: skip
 def shoal() -> None:
     """Hold the commands; `HELP` is what a reader sees."""
 
@@ -121,7 +120,7 @@ def shoal() -> None:
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def version(as_json: bool) -> None:
-    """Print the version of shoal and of the Python that runs it.
+    """Print the versions of Shoal and Python.
 
     \b
     Example:

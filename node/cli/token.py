@@ -17,23 +17,26 @@ TOKENS_PATH = "/v1/cluster/tokens"
 
 @click.group(cls=CommandGroup)
 def token() -> None:
-    """Create, list and revoke tokens, with which programs and people call the agent.
+    """Create, list and revoke tokens for the agent's HTTP API.
 
-    Each agent has its own. The first is its admin token, in the file admin.token of its data directory.
+    A token is valid only on the agent that created it. On its first start, each agent writes an admin token to
+    admin.token in its data directory.
 
-    Scopes: admin (everything), node:read, agent:read, agent:write, peers.read, peers.write, service:read,
-    service:write. A scope that writes does not read.
+    The scopes are admin (which allows everything), node:read, agent:read, agent:write, peers.read, peers.write,
+    service:read and service:write. A write scope does not include the matching read scope.
     """
 
 
-@token.command(short_help="Create a token, and print its secret once.")
-@click.option("--name", required=True, help="A name for people, 1 to 64 characters.")
-@click.option("--scope", "scopes", metavar="SCOPE", multiple=True, required=True, help="A right; repeat for more.")
+@token.command(short_help="Create a token and print its secret.")
+@click.option("--name", required=True, help="Descriptive name, 1 to 64 characters.")
+@click.option("--scope", "scopes", metavar="SCOPE", multiple=True, required=True, help="Grant a scope. Repeatable.")
 @click.option("--expires", metavar="TIME", default=NEVER, show_default=True,
-              help="It expires after this time: 90s, 30m, 24h, 7d.")  # fmt: skip
+              help="Lifetime, such as 90s, 30m, 24h or 7d.")  # fmt: skip
 @agent_command
 def create(link: AgentLink, name: str, scopes: tuple[str, ...], expires: str) -> None:
-    """Create a token. Its secret is printed once, on standard output alone, and cannot be shown again.
+    """Create a token and print its secret.
+
+    The secret is the only thing written to standard output. Copy it now, because it cannot be shown again.
 
     \b
     Examples:
@@ -51,15 +54,18 @@ def create(link: AgentLink, name: str, scopes: tuple[str, ...], expires: str) ->
         print_json({key: answer.get(key) for key in ("token", "id", "scopes")})
         return
     click.echo(escape(answer["token"]))
-    until = f", until {answer['expires_at']}" if answer.get("expires_at") else ""
-    note = f"shown this once{until}: give it as SHOAL_TOKEN or --token; `shoal token revoke {answer.get('id')}` ends it"
+    until = f"; it expires at {answer['expires_at']}" if answer.get("expires_at") else ""
+    note = (
+        f"copy the secret now, because it will not be shown again{until}. Pass it in SHOAL_TOKEN or --token, "
+        f"and revoke it with `shoal token revoke {answer.get('id')}`"
+    )
     print_text(escape(note), err=True)
 
 
-@token.command("list", short_help="List the tokens, never their secrets.")
+@token.command("list", short_help="List the agent's tokens.")
 @agent_command
 def list_tokens(link: AgentLink) -> None:
-    """List the agent's tokens, also expired ones. Their secrets are not stored, so nobody can list them.
+    """List the agent's tokens, including expired ones. Secrets are not shown, because only their hashes are stored.
 
     \b
     Example:
@@ -73,7 +79,7 @@ def list_tokens(link: AgentLink) -> None:
 @click.argument("token_id", metavar="ID", shell_complete=complete_tokens)
 @agent_command
 def revoke(link: AgentLink, token_id: str) -> None:
-    """Revoke the token ID, at once and for good. The last admin token that never expires cannot be revoked.
+    """Revoke the token ID immediately and permanently. You cannot revoke the last admin token that never expires.
 
     \b
     Example:

@@ -13,13 +13,13 @@ from shoal.protocol.escape import escape
 
 
 @click.command()
-@click.option("--open", "is_opened", is_flag=True, help="Open it in a browser.")
+@click.option("--open", "is_opened", is_flag=True, help="Open the dashboard in a browser.")
 @agent_command
 def ui(link: AgentLink, is_opened: bool) -> None:
-    """Print the address of the agent's page, which shows the cluster live.
+    """Print the URL of the agent's dashboard.
 
-    Where the agent asks for tokens, the address signs you in: it works once, within a minute, and the page can read
-    and change nothing.
+    If the agent requires a token (--acl), the URL signs you in with read-only access. It works once and expires after a
+    minute.
 
     \b
     Example:
@@ -36,7 +36,7 @@ def ui(link: AgentLink, is_opened: bool) -> None:
     else:
         click.echo(escape(url))
     if is_opened and not _open(url):
-        print_text("no browser could be opened: open the address yourself", err=True)
+        print_text("could not start a browser; open the URL manually", err=True)
 
 
 def _open(url: str) -> bool:

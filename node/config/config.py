@@ -114,98 +114,116 @@ class Given(TypedDict, total=False):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """The settings of one node, in the order of the README's table.
+    """The settings of one node. Create one with `Config.lan`, `Config.wan` or `Config.local`.
 
-    Paths are not opened here, names are not resolved and nothing is bound: only the text of each value is checked.
+    docs/settings.md describes each field. Only the syntax of the values is validated here: no file is opened, no name
+    is resolved and no port is bound.
     """
 
     # fmt: off
-    name: Annotated[str, Setting(Kind.NAME, "Name of this node, unique among live members.",
+    name: Annotated[str, Setting(Kind.NAME,
+        "Name of this node. It must be unique among live members.",
         "the host name")] = field(default_factory=default_name)
     bind: Annotated[Address, Setting(Kind.BIND,
-        "Address that gossip listens on, UDP and TCP. Port 0 is any free port.")] = DEFAULT_BIND
+        "Address to listen on for gossip, over both UDP and TCP. Port 0 picks a free port.")] = DEFAULT_BIND
     advertise: Annotated[Address | None, Setting(Kind.BIND,
-        "Address at which others reach this node, where that is not the bound one. Port 0 is the bound port.",
+        "Address that other members use to reach this node, for example behind NAT. Port 0 means the bound port.",
         "the bound address")] = None
     http: Annotated[Address | None, Setting(Kind.LISTENER,
-        "Listener of Nomad's dialect and the native API.")] = DEFAULT_HTTP
+        "Address to serve the native API, Nomad's API and the dashboard on.")] = DEFAULT_HTTP
     consul_http: Annotated[Address | None, Setting(Kind.LISTENER,
-        "Listener of Consul's dialect and the native API.")] = None
+        "Address to serve Consul's API on, along with the native API.")] = None
     join: Annotated[tuple[str, ...], Setting(Kind.SEEDS,
-        "Address of a member to join through, or a DNS name of several. It is tried until it answers; a name is looked "
-        f"up each time. Without a port it is {DEFAULT_GOSSIP_PORT}, whatever --bind says.")] = ()
+        "Gossip address of a member to join through, or a DNS name for several. Unreachable addresses are retried, "
+        f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "
+        "Repeatable.")] = ()
     data_dir: Annotated[Path, Setting(Kind.PATH,
-        "Directory of identity, keys and state. Each node on a machine needs its own.",
+        "Directory for the node's identity, keys and state. Each node needs its own.",
         "$XDG_DATA_HOME/shoal, else ~/.local/share/shoal")]
     key_file: Annotated[Path | None, Setting(Kind.PATH,
-        "The cluster's key file (`shoal keys new`). Nodes with the same one are in the same cluster.",
+        "Cluster key file, created by `shoal keys new`. Nodes that share it belong to the same cluster.",
         "the keyring in the data directory")] = None
-    license: Annotated[Path | None, Setting(Kind.PATH, "The cluster's license file, the same on all members.",
-        "the open license", is_reloaded=True)] = None
+    license: Annotated[Path | None, Setting(Kind.PATH,
+        "License file. All members must use the same license.", "the open license", is_reloaded=True)] = None
     license_issuers: Annotated[tuple[str, ...], Setting(Kind.KEYS,
-        "Public key of an issuer whose licenses are accepted; `shoal license issue` prints it.",
-        "every issuer", "license_issuer", is_reloaded=True)] = ()
+        "Accept only licenses signed with this public key, which `shoal license issue` prints. Repeatable.",
+        "any issuer", "license_issuer", is_reloaded=True)] = ()
     revocation_operator_key: Annotated[str | None, Setting(Kind.KEY,
-        "Public key of an operator (`shoal keys operator`), who alone can then revoke and reinstate members, and "
-        "change the cluster's keys.")] = None
-    profile: Annotated[ProfileName, Setting(Kind.PROFILE, "Timing preset, the same on all members.")] = "lan"
+        "Public key from `shoal keys operator`. If set, revocations, reinstatements and cluster key changes must be"
+        " signed with the operator key.")] = None
+    profile: Annotated[ProfileName, Setting(Kind.PROFILE,
+        "Timing profile for failure detection and gossip. Use the same one on all members.")] = "lan"
     protocol: Annotated[int, Setting(Kind.PROTOCOL,
-        "Latest protocol version that this node uses. While one member holds it down, what is new in later ones is "
-        "off.")] = PROTOCOL.highest
-    tags: Annotated[Mapping[str, str], Setting(Kind.TAGS, "Tag of this node; all members see it. In TOML a table.",
+        "Highest protocol version to use. Features of a newer version stay disabled until all members use it.",
+        )] = PROTOCOL.highest
+    tags: Annotated[Mapping[str, str], Setting(Kind.TAGS,
+        "Key-value tag that all members can see. Repeatable; in TOML, use a table.",
         "none", "tag", is_reloaded=True)] = field(default_factory=lambda: MappingProxyType({}))
     """The user's; `record_tags` adds `region` and `dc`."""
-    region: Annotated[str, Setting(Kind.PLACE, "Region, as Nomad's dialect shows it.")] = "global"
-    datacenter: Annotated[str, Setting(Kind.PLACE, "Data centre.")] = "dc1"
-    display_name: Annotated[str, Setting(Kind.TEXT, "Free text for people, at most 128 characters.")] = ""
+    region: Annotated[str, Setting(Kind.PLACE,
+        "Region that the Nomad API reports for this node.")] = "global"
+    datacenter: Annotated[str, Setting(Kind.PLACE,
+        "Datacenter that this node belongs to.")] = "dc1"
+    display_name: Annotated[str, Setting(Kind.TEXT,
+        "Human-readable name, up to 128 characters.")] = ""
     acl: Annotated[bool, Setting(Kind.FLAG,
-        "Refuse HTTP requests without a token of the right scope (`shoal token`).")] = False
-    http_allow_open: Annotated[bool, Setting(Kind.FLAG, "Allow HTTP to listen beyond loopback without --acl.")] = False
+        "Require a token with the appropriate scope for most HTTP requests. See `shoal token`.")] = False
+    http_allow_open: Annotated[bool, Setting(Kind.FLAG,
+        "Allow HTTP to listen on a non-loopback address without --acl.")] = False
     http_allowed_hosts: Annotated[tuple[str, ...], Setting(Kind.HOSTS,
-        "Host name that HTTP requests may name, besides IP addresses and localhost.",
+        "DNS name to accept in the Host header. IP addresses and localhost are always accepted. Repeatable.",
         flag_name="http_allowed_host")] = ()
     """In lower case."""
-    http_tls_cert: Annotated[Path | None, Setting(Kind.PATH, "Certificate chain (PEM) for HTTPS.",
-        is_reloaded=True)] = None
-    http_tls_key: Annotated[Path | None, Setting(Kind.PATH, "Its private key (PEM).", is_reloaded=True)] = None
+    http_tls_cert: Annotated[Path | None, Setting(Kind.PATH,
+        "Certificate chain (PEM). Setting it enables HTTPS.", is_reloaded=True)] = None
+    http_tls_key: Annotated[Path | None, Setting(Kind.PATH,
+        "Private key (PEM) for the HTTPS certificate.", is_reloaded=True)] = None
     http_tls_client_ca: Annotated[Path | None, Setting(Kind.PATH,
-        "Authorities (PEM) of clients. Without a certificate of theirs no client can connect.",
+        "CA certificates (PEM). If set, clients must present a certificate signed by one of them.",
         is_reloaded=True)] = None
-    http_tls_min_version: Annotated[TlsVersion, Setting(Kind.TLS_VERSION, "Earliest version of TLS for HTTPS.",
-        is_reloaded=True)] = "1.2"
+    http_tls_min_version: Annotated[TlsVersion, Setting(Kind.TLS_VERSION,
+        "Minimum TLS version for HTTPS.", is_reloaded=True)] = "1.2"
     offer_metrics: Annotated[bool, Setting(Kind.FLAG,
-        "Offer the node's HTTP port as service `shoal`, so that Prometheus finds all nodes by asking one.")] = False
+        "Register the node's HTTP port as the service `shoal`, so that Prometheus can discover all nodes from any "
+        "one of them.")] = False
     metrics_per_member: Annotated[bool, Setting(Kind.FLAG,
-        "Have a series for each member in /metrics, with the round trip of its probes.")] = False
+        "Export a round-trip time series for each member in /metrics.")] = False
     enable_script_checks: Annotated[bool, Setting(Kind.FLAG,
-        "Allow checks that run programs, here or in containers. Who may register a check can then run any.")] = False
-    log_level: Annotated[LogLevel, Setting(Kind.LEVEL, "What is logged: debug, info, warning or error.",
-        is_reloaded=True)] = "info"
-    log_json: Annotated[bool, Setting(Kind.FLAG, "Log one JSON object a line.")] = False
+        "Allow checks that run commands on this host or in containers. Anyone who can register a check can then run"
+        " arbitrary commands.")] = False
+    log_level: Annotated[LogLevel, Setting(Kind.LEVEL,
+        "Minimum level to log: debug, info, warning or error.", is_reloaded=True)] = "info"
+    log_json: Annotated[bool, Setting(Kind.FLAG,
+        "Write the log as JSON, one object per line.")] = False
     leave_on_terminate: Annotated[bool, Setting(Kind.FLAG,
-        "Leave gracefully at SIGTERM too, not only at SIGINT.")] = False
+        "Leave the cluster gracefully on SIGTERM, as on SIGINT.")] = False
     rejoin_after_leave: Annotated[bool, Setting(Kind.FLAG,
-        "A start after a graceful leave looks for the former peers by itself, without --join.")] = False
+        "When restarted after a graceful leave, rejoin through remembered peers, even without --join.")] = False
     stay_out: Annotated[bool, Setting(Kind.FLAG,
-        "A start after a graceful leave stays out, whatever else is set, until `shoal join` or an invitation.")] = False
-    reap_after: Annotated[float, Setting(Kind.DURATION, "How long failed and left members stay listed.")] = DAY_S
+        "When restarted after a graceful leave, stay out of the cluster until `shoal join` or `shoal peers add` "
+        "brings the node back. Overrides --join and --rejoin-after-leave.")] = False
+    reap_after: Annotated[float, Setting(Kind.DURATION,
+        "How long failed and left members stay on the member list.")] = DAY_S
     """Seconds."""
     lha_probe: Annotated[bool, Setting(Kind.FLAG,
-        "Lifeguard: a node that misses answers itself probes less often and waits longer.")] = True
+        "Lifeguard: probe less often and wait longer for acks while this node seems to be unhealthy.")] = True
     lha_suspicion: Annotated[bool, Setting(Kind.FLAG,
-        "Lifeguard: a suspicion ends sooner when other members confirm it.")] = True
+        "Lifeguard: start with a long suspicion timeout, and shorten it as other members confirm the suspicion.",
+        )] = True
     buddy: Annotated[bool, Setting(Kind.FLAG,
-        "Lifeguard: a ping to a suspect says that it is one, so that it can refute at once.")] = True
+        "Lifeguard: when pinging a suspect, tell it that it is suspected, so that it can refute immediately.")] = True
     stream_fallback: Annotated[bool, Setting(Kind.FLAG,
-        "A probe that gets no answer by UDP tries TCP before it fails.")] = True
+        "Also probe over TCP when a UDP ping gets no response.")] = True
     coordinates: Annotated[bool, Setting(Kind.FLAG,
-        "Compute network coordinates from the round trips of probes, to sort members by distance.")] = True
+        "Compute network coordinates from probe round-trip times, to estimate the latency between members.")] = True
     final_probe: Annotated[bool, Setting(Kind.FLAG,
-        "Each node probes a suspect once more before it holds it failed.")] = True
+        "Probe a suspect one last time before declaring it failed.")] = True
     corroborate: Annotated[bool, Setting(Kind.FLAG,
-        "A node that hears an accusation probes the suspect itself. If its port refuses, it is failed sooner.")] = True
+        "Probe a member when another node suspects it, and shorten the suspicion timeout if its port refuses "
+        "connections.")] = True
     piggyback_probe: Annotated[bool, Setting(Kind.FLAG,
-        "A node that is probed begins its own next probe at once, if that is due soon: fewer wake-ups.")] = True
+        "When responding to a ping, also send this node's next probe if it is due soon. This reduces idle CPU use.",
+        )] = True
     definitions: Definitions = Definitions()
     """No setting: the node registers them at its start and at each reload."""
     files: tuple[Path, ...] = field(default=(), compare=False)
@@ -221,21 +239,23 @@ class Config:
 
     @classmethod
     def lan(cls, **settings: Unpack[Given]) -> Self:
-        """Return a config for one data centre; each setting as text or as a typed value.
+        """Return a configuration with the `lan` profile, for members in one datacenter.
+
+        Each keyword is the TOML name of a setting. Values can be strings or typed values.
 
         Raises:
-            ConfigError: an unknown setting, or a wrong value.
+            ConfigError: a setting is unknown or has an invalid value.
         """
         return cls.from_values({"profile": "lan", **settings}, "Config.lan")
 
     @classmethod
     def wan(cls, **settings: Unpack[Given]) -> Self:
-        """Return a config for members in different places; as `lan`."""
+        """Return a configuration with the `wan` profile, for members in several regions. See `lan` for arguments."""
         return cls.from_values({"profile": "wan", **settings}, "Config.wan")
 
     @classmethod
     def local(cls, **settings: Unpack[Given]) -> Self:
-        """Return a config for processes on one machine; as `lan`."""
+        """Return a configuration with the `local` profile, for members on one machine. See `lan` for arguments."""
         return cls.from_values({"profile": "local", **settings}, "Config.local")
 
     @classmethod
@@ -255,7 +275,7 @@ class Config:
         return cls(data_dir=default_data_dir(_process_environ() if environ is None else environ), **read)
 
     def replace(self, **settings: Unpack[Given]) -> Self:
-        """Return a copy with other settings, checked as in `lan`."""
+        """Return a copy with some settings changed, validated as in `lan`."""
         return replace(self, **read_values(settings, "Config.replace"))
 
     @property

@@ -1,4 +1,4 @@
-"""The options of `shoal agent` and the README's table of settings, made from the fields of Config."""
+"""The options of `shoal agent` and the table in docs/settings.md, both generated from the fields of Config."""
 
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
@@ -11,10 +11,10 @@ from shoal.node.config.schema import GROUPS, MANY, UNGROUPED, Kind, Setting
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-_FILE = "TOML file with any of the settings below, and with services and checks."
+_FILE = "TOML file with settings, services and checks."
 _DIRECTORY = (
-    "Directory of more such files (*.toml), read after that one in order of name, and of services and checks as Consul "
-    "defines them (*.json)."
+    "Directory of additional TOML files (*.toml) and Consul service and check definitions (*.json). They are read in "
+    "name order, after --config."
 )
 
 
@@ -77,12 +77,12 @@ def settings_table() -> str:
 
 
 def _table_lines() -> Iterator[str]:
-    yield "| flag | environment | TOML | default | meaning |"
+    yield "| Flag | Environment variable | TOML key | Default | Description |"
     yield "|---|---|---|---|---|"
-    yield f"| `--config FILE` | `{CONFIG_VARIABLE}` | | none | {_FILE} Read again at SIGHUP. |"
-    yield f"| `--config-dir DIR` | `{DIRECTORY_VARIABLE}` | | none | {_DIRECTORY} Read again at SIGHUP. |"
+    yield f"| `--config FILE` | `{CONFIG_VARIABLE}` | | none | {_FILE} Reloadable. |"
+    yield f"| `--config-dir DIR` | `{DIRECTORY_VARIABLE}` | | none | {_DIRECTORY} Reloadable. |"
     for setting in SETTINGS:
-        reload = " Read again at SIGHUP." if setting.is_reloaded else ""
+        reload = " Reloadable." if setting.is_reloaded else ""
         is_code = " " not in setting.default and setting.default != "none"
         default = f"`{setting.default}`" if is_code else setting.default
         flag = setting.flag + ("" if setting.kind is Kind.FLAG else f" {_metavar(setting)}").replace("|", "\\|")

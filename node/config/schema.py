@@ -33,8 +33,8 @@ class Kind(Enum):
     LISTENER = "an IP address with a port, such as 127.0.0.1:4646, or off"
     SEEDS = "host:port, an IP address or a DNS name, once or more"
     HOSTS = "host names, once or more"
-    KEY = "a public key: base64 of 32 bytes, 44 letters"
-    KEYS = "public keys, once or more, each base64 of 32 bytes, 44 letters"
+    KEY = "a public key: base64 of 32 bytes, 44 characters"
+    KEYS = "public keys, once or more, each base64 of 32 bytes, 44 characters"
     PATH = "a path"
     PROFILE = "lan, wan or local"
     PROTOCOL = f"a protocol version of this release: {SPOKEN}"
@@ -52,7 +52,7 @@ GROUPS = {
     "Network": ("bind", "advertise", "join", "protocol"),
     "HTTP": ("http", "consul_http", "offer_metrics", "metrics"),
     "Security": ("key", "license", "revocation", "acl", "enable_script_checks"),
-    "Leaving and returning": ("leave", "rejoin", "stay_out", "reap"),
+    "Leaving and rejoining": ("leave", "rejoin", "stay_out", "reap"),
     "Failure detection": (
         "profile", "lha", "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe",
     ),
@@ -86,7 +86,7 @@ class Setting:
     kind: Kind
     meaning: str
     default: str = ""
-    """As the help and the README show it. Empty in a declaration: as the field's default is written."""
+    """The default as shown in --help and docs/settings.md. If empty, it is derived from the field's default."""
     flag_name: str = ""
     """Where the flag is not the key: `--tag` for `tags`."""
     is_reloaded: bool = False

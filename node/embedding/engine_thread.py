@@ -1,4 +1,8 @@
-"""A thread in which a node runs on Trio, so that nothing the program does delays its failure detector."""
+"""Runs a node on Trio in a background thread.
+
+The program can sleep, wait for I/O or block its own event loop without delaying the failure detector. The thread still
+needs the GIL, so a single call that holds it for several seconds gets the member declared failed.
+"""
 
 import atexit
 import os

@@ -1,10 +1,12 @@
-"""Which member owns a key: the same answer at all members that see the same ones, without a word between them.
+"""Assigns keys to members. Nodes with the same member list agree on every key's owner without communicating.
 
-It is no lock and no consensus. While members come and go, or a partition lasts, two of them can hold themselves the
-owner of one key: work that must not be done twice needs a store that compares fences (`Ring.fence`).
+A ring is not a lock. While member lists differ, as they do during a partition, a key can have two owners. `Ring.fence`
+lets a data store reject writes from an earlier process of the same member, but it cannot decide between two different
+members.
 
-Rendezvous hashing: each member draws a number for each key, a hash of both, and the highest one owns the key. So only
-the keys of a member that comes or goes move. A member of weight n draws n times.
+The algorithm is rendezvous hashing: each member scores a key by hashing it with the member's identity, and the highest
+score wins. When a member joins or leaves, only the keys that it gains or loses move. A member of weight n gets n
+scores.
 """
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping

@@ -144,7 +144,7 @@ class LocalCluster:
                 print_once(rows)
                 return EXIT_DONE
             if time.monotonic() > deadline:
-                raise UpError(f"after {ONCE_TIMEOUT_S:g} s not all nodes see all: {_describe(rows)}")
+                raise UpError(f"after {ONCE_TIMEOUT_S:g} s the cluster has not converged: {_describe(rows)}")
             self._pause(REFRESH_S)
 
     def stop(self) -> None:
@@ -153,7 +153,7 @@ class LocalCluster:
         count = self._interruption.count
         by_hand = [child for child in self.children if child.http and child.end_reason()]
         leaving = [child for child in self.children if child.process and not child.end_reason()]
-        self._screen.print_line(f"leaving; Ctrl-C again kills the nodes at once (they have {LEAVE_TIMEOUT_S:g} s)")
+        self._screen.print_line(f"leaving (up to {LEAVE_TIMEOUT_S:g} s); press Ctrl-C again to kill the nodes")
         for child in leaving:
             child.signal(signal.SIGINT)
         _leave_by_http(by_hand, deadline)
@@ -189,7 +189,7 @@ class LocalCluster:
                 child.read_addresses()
             rows = self._watch.rows()
             ready = sum(1 for child in self.children if child.http)
-            self._screen.show(rows, [f"starting: {ready} of {len(self.children)} nodes listen"])
+            self._screen.show(rows, [f"starting: {ready} of {len(self.children)} nodes are listening"])
 
     def _show_leaving(self) -> None:
         if self._is_due():
@@ -214,7 +214,7 @@ class LocalCluster:
         ]
         if living:
             shoal, first, victim = shown_command(), living[0], (gone or living)[-1]
-            yield "Try, in another terminal (Ctrl-C here leaves):"
+            yield "Press Ctrl-C to stop. Try these in another terminal:"
             yield f"  export SHOAL_HTTP_ADDR={first.http}"
             yield f"  export SHOAL_DATA_DIR={first.data_dir}"
             if not gone:
@@ -224,11 +224,11 @@ class LocalCluster:
             yield f"  {shoal} explain {victim.name}"
             yield f"  {shoal} force-leave {victim.name}"
         if any(row.awareness for row in rows):
-            yield "unsure: it misses answers itself, and waits longer before it accuses"
+            yield "degraded: the node is missing acks, so it is slower to suspect others"
         for child in gone:
             ended = child.end_reason()
             yield f"{child.name} was {ended}" if ended.startswith("killed") else f"{child.name} {ended}"
-            yield "  start it again:"
+            yield "  to restart it:"
             yield from (f"    {line}" for line in _break_command(child.restart_line()))
 
 
@@ -238,7 +238,7 @@ def _summarize_leaves(children: Sequence[Child]) -> str:
     if not others:
         return f"all {len(children)} nodes have left" if len(children) != 1 else "the node has left"
     left_count = len(children) - len(others)
-    return f"{left_count} of {len(children)} nodes have left; ended without a leave: {', '.join(others)}"
+    return f"{left_count} of {len(children)} nodes have left; stopped without leaving: {', '.join(others)}"
 
 
 def _break_command(command: str) -> list[str]:

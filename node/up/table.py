@@ -109,7 +109,7 @@ def choose_rows(rows: Sequence[ClusterRow], count_max: int) -> tuple[Sequence[Cl
     ordered = sorted(rows, key=lambda row: row.is_well)
     shown, rest = ordered[: count_max - 1], ordered[count_max - 1 :]
     troubled = sum(1 for row in rest if not row.is_well)
-    return shown, [f"and {len(rest)} more, " + (f"{troubled} of them not well" if troubled else "all well")]
+    return shown, [f"and {len(rest)} more, " + (f"{troubled} of them unhealthy" if troubled else "all healthy")]
 
 
 def print_once(rows: Sequence[ClusterRow]) -> None:
@@ -144,7 +144,7 @@ def _pad(cells: Sequence[str]) -> str:
 def _explain_awareness(awareness: int | None) -> str:
     if awareness is None:
         return "-"
-    return f"{awareness}: unsure" if awareness else "0: well"
+    return f"{awareness}: degraded" if awareness else "0: ok"
 
 
 def build_cluster_table(rows: Sequence[ClusterRow], width: int) -> "RenderableType":

@@ -76,7 +76,7 @@ class ClusterWatch:
         member_id = self._ids.get(child.name, "")
         ended = child.end_reason()
         seen, is_well = summarize(member_id, answering) if child.http or ended else (STARTING, False)
-        by_hand = f"{child.pid_by_hand()} (by hand)".lstrip() if view.members else ended
+        by_hand = f"{child.pid_by_hand()} (manual)".lstrip() if view.members else ended
         process = by_hand if ended else str(child.pid or "-")
         return ClusterRow(
             name=child.name,
@@ -97,7 +97,7 @@ class ClusterWatch:
     def _leaving_row(self, child: Child) -> ClusterRow:
         ended = child.end_reason()
         seen = "left" if child.has_left else "-" if ended else LEAVING
-        process = "by hand" if child.left_by_hand else ended or str(child.pid)
+        process = "manual" if child.left_by_hand else ended or str(child.pid)
         return ClusterRow(
             child.name,
             self._ids.get(child.name, ""),
@@ -118,7 +118,7 @@ class ClusterWatch:
             seen, is_well = summarize(member_id, answering)
             rows.append(
                 ClusterRow(
-                    member.name, member_id, member.address, "-", "not ours", seen, None, answers=False, is_well=is_well
+                    member.name, member_id, member.address, "-", "external", seen, None, answers=False, is_well=is_well
                 )
             )
         return rows
@@ -129,7 +129,7 @@ def summarize(member_id: str, answering: Sequence[NodeAnswer]) -> tuple[str, boo
     counts = Counter(member.status for view in answering for member in view.members if member.id == member_id)
     total = len(answering)
     if not counts:
-        return ("unknown to all" if total else "nobody answers"), False
+        return ("unknown to all" if total else "no node responds"), False
     if len(counts) == 1 and counts.total() == total:
         status = next(iter(counts))
         return f"{status} {total}/{total}", status == "alive"

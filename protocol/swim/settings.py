@@ -54,9 +54,9 @@ class Settings:
     stream_fallback: bool = True
     """A failing probe also tries a stream (memberlist's TCP fallback)."""
     final_probe: bool = True
-    """Before a verdict each node pings the suspect itself, with what it is accused of, so late that the
-    verdict is not delayed; who answers is not held failed. Ours beyond SWIM and Lifeguard; off in the
-    paper's configurations. Costs one datagram per node and failure."""
+    """Before declaring a suspect failed, each node pings it directly with the accusation attached, and keeps it if it
+    responds. The probe is timed to end with the suspicion, so it does not delay the verdict. It costs up to three
+    datagrams per node and failure. This is Shoal's extension, and is off in the Lifeguard paper's configurations."""
     corroborate: bool = True
     """A member that receives an accusation asks the suspect itself at once, and waits 0.55 alpha intervals for
     one whose port refuses, seen by itself and through a relay. Ours beyond SWIM and Lifeguard; see

@@ -102,8 +102,8 @@ def test_page_asks_a_stranger_for_a_token(page: Page, tmp_path: Path) -> None:
         page.wait(f"{ROWS}.length === 1")
         assert page.evaluate("location.href") == f"{agent.url}/ui/"
         page.evaluate("document.getElementById('tab-access').click()")
-        page.wait(f"!!{_button('access', 'Give a token')}")
-        page.evaluate(f"{_button('access', 'Give a token')}.click()")
+        page.wait(f"!!{_button('access', 'Sign in')}")
+        page.evaluate(f"{_button('access', 'Sign in')}.click()")
         page.evaluate("document.getElementById('login').close()")  # as Escape does: the token that it has stays
         page.evaluate("document.getElementById('tab-services').click()")
         page.wait("document.getElementById('services').innerText.length > 0")
@@ -136,7 +136,7 @@ def test_page_changes_what_was_typed(page: Page, tmp_path: Path) -> None:
         page.open(f"{seed.url}/ui/")
         page.wait(f"{ROWS}.length === 3")
         page.evaluate(f"{ROWS}.find((row) => row.innerText.startsWith('n1')).click()")
-        open_change("details", "Begin maintenance")
+        open_change("details", "Start maintenance")
         confirm("n2")
         assert page.evaluate("document.querySelector('#change form button').disabled")
         assert not seed.get("/v1/cluster/maintenance")["enabled"]
@@ -159,7 +159,7 @@ def test_page_changes_what_was_typed(page: Page, tmp_path: Path) -> None:
 
         page.evaluate("document.getElementById('tab-access').click()")
         key = seed.ask("GET", "/v1/cluster/keys").body
-        open_change("access", "Replace the cluster key")
+        open_change("access", "Rotate the cluster key")
         confirm(seed.get("/v1/cluster/members")["cluster_id"][-6:].lower())
         wait_until("the key is another", lambda: seed.ask("GET", "/v1/cluster/keys").body != key)
         page.wait("!document.getElementById('change').open")

@@ -1,4 +1,4 @@
-// Who may be in the cluster: the license, its keys (never their bytes), and who was revoked.
+// The Security tab: the license, the IDs of the cluster keys, and revoked members.
 
 import { change, read } from "./api.js";
 import { make, terms } from "./dom.js";
@@ -34,8 +34,8 @@ export class AccessView {
 
   #offerRotation() {
     return make("p", {}, this.#changes.offer({
-      title: "Replace the cluster key", name: this.#cluster.shortId,
-      effect: "All members get a new key, those that are away when they return, and the others are retired. Revoked nodes get none.",
+      title: "Rotate the cluster key", name: this.#cluster.shortId,
+      effect: "A new key is sent to all members, and the old keys are retired. Members that are down receive it when they return. Revoked nodes do not receive it.",
       run: async () => {
         await change("POST", "/v1/cluster/keys/rotate", {});
         await this.render();
@@ -45,11 +45,11 @@ export class AccessView {
 
   #showRevocations({ revocations }) {
     const revoked = revocations.filter((one) => one.revoked);
-    if (!revoked.length) return make("p", { class: "hint" }, "Nobody was revoked.");
-    return table(["Id", "Revoked", "By", ""], revoked.map((one) => make(
+    if (!revoked.length) return make("p", { class: "hint" }, "No members are revoked.");
+    return table(["ID", "Revoked", "By", ""], revoked.map((one) => make(
       "tr", {}, make("th", { scope: "row" }, one.id), make("td", {}, new Date(one.at).toLocaleString()),
       make("td", {}, one.issuer), make("td", {}, this.#changes.offer({
-        title: "Reinstate", name: one.id.slice(-6).toLowerCase(), effect: `${one.id} may join the cluster again.`,
+        title: "Reinstate", name: one.id.slice(-6).toLowerCase(), effect: `${one.id} will be allowed to join the cluster again.`,
         run: async () => {
           await change("POST", "/v1/cluster/revocations", { id: one.id, revoked: false });
           await this.render();
@@ -61,22 +61,22 @@ export class AccessView {
   #refusal(error) {
     if (!error.needsToken) return make("p", { class: "hint" }, error.message);
     const offer = async () => {
-      await this.#logIn("An administrator's token shows this, too.");
+      await this.#logIn("Viewing this section requires an admin token.");
       await this.render();
     };
-    return make("button", { class: "offer", onclick: offer }, "Give a token with the right admin");
+    return make("button", { class: "offer", onclick: offer }, "Sign in with an admin token");
   }
 }
 
 function showLicense({ license }) {
-  if (!license) return make("p", { class: "hint" }, "The open license: any number of members.");
+  if (!license) return make("p", { class: "hint" }, "Open license: no seat limit and no expiry date.");
   const plain = Object.entries(license).filter(([, value]) => value !== null && typeof value !== "object");
   return make("dl", {}, terms(plain.map(([key, value]) => [key.replaceAll("_", " "), String(value)])));
 }
 
 function showKeys({ keys }) {
-  return table(["Key", "State", "Held by"], keys.map((key) => make(
-    "tr", {}, make("th", { scope: "row" }, key.id), make("td", {}, key.state === "primary" ? "in use" : "held"),
+  return table(["Key", "State", "Confirmed by"], keys.map((key) => make(
+    "tr", {}, make("th", { scope: "row" }, key.id), make("td", {}, key.state === "primary" ? "in use" : "installed"),
     make("td", {}, `${key.shown_count} of ${key.member_count}`),
   )));
 }

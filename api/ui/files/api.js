@@ -37,7 +37,7 @@ async function send(path, options = {}) {
   } catch {
     // it is a sentence already
   }
-  throw new Refused(answer.status, sentence || `this node answered ${answer.status}`);
+  throw new Refused(answer.status, sentence || `the node responded with status ${answer.status}`);
 }
 
 /** Fetch JSON; a Refused has the node's sentence. */

@@ -40,7 +40,7 @@ export class Changes {
       "form", { onsubmit: submit },
       make("h2", { id: "change-title" }, title), make("p", {}, effect),
       why ? [make("label", { for: "reason" }, reason), why] : null,
-      make("label", { for: "typed" }, "Type ", make("code", {}, name), " to go on"), typed, failure, confirm, " ",
+      make("label", { for: "typed" }, "Type ", make("code", {}, name), " to confirm"), typed, failure, confirm, " ",
       make("button", { type: "button", onclick: () => this.#dialog.close() }, "Cancel"),
     ));
     this.#dialog.showModal();
@@ -52,7 +52,7 @@ export class Changes {
       await make();
     } catch (error) {
       if (!error.needsToken) throw error;
-      await this.#logIn("Only an administrator changes something: give a token with the right admin.");
+      await this.#logIn("This change requires an admin token.");
       await make();
     }
   }

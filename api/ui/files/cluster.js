@@ -38,11 +38,11 @@ export class Cluster extends EventTarget {
       this.#tell("live", "live");
       try {
         await follow(this.#index, (kind, event) => this.#see(kind, event), this.#closing.signal);
-        this.#tell("live", "the node closed the stream");
+        this.#tell("live", "disconnected");
       } catch (error) {
         if (this.#closing.signal.aborted) return;
         if (error.needsToken) throw error;
-        this.#tell("live", "no connection to this node");
+        this.#tell("live", "cannot reach the node");
       }
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       await this.list().catch(() => undefined);

@@ -42,13 +42,13 @@ export class DetailsView {
     if (version !== this.#shown) return;
     this.#place.replaceChildren(
       make(
-        "header", {}, make("h2", {}, member?.name ?? story.name ?? "a former member"),
+        "header", {}, make("h2", {}, member?.name ?? story.name ?? "Former member"),
         make("button", { onclick: () => this.close(), "aria-label": "Close" }, "Close"),
       ),
       make("dl", {}, member ? facts(member) : []),
-      make("h3", {}, "Why"),
+      make("h3", {}, "History"),
       story.error ? make("p", { class: "hint" }, story.error) : evidence(story),
-      ...(member ? [make("h3", {}, "Change"), make("div", { class: "tools" }, offers)] : []),
+      ...(member ? [make("h3", {}, "Actions"), make("div", { class: "tools" }, offers)] : []),
     );
   }
 
@@ -56,12 +56,12 @@ export class DetailsView {
     if (member.is_local) return [await this.#offerMaintenance(member)];
     const offers = [this.#changes.offer({
       title: "Revoke", name: member.name,
-      effect: `${member.name} is shut out of the cluster until somebody reinstates it. If others control its machine, replace the cluster key, too.`,
+      effect: `${member.name} will be expelled from the cluster until it is reinstated. If its machine may be compromised, also rotate the cluster key.`,
       run: () => change("POST", "/v1/cluster/revocations", { id: member.id, revoked: true }),
     })];
     if (member.status !== "alive" && member.status !== "left") offers.unshift(this.#changes.offer({
       title: "Force leave", name: member.name,
-      effect: `${member.name} counts as left, on all nodes. If it runs and reaches them, it comes back.`,
+      effect: `${member.name} will be marked as left on all nodes. If it is still running and reachable, it will rejoin.`,
       run: () => change("POST", "/v1/cluster/force-leave", { node: member.id }),
     }));
     return offers;
@@ -75,31 +75,32 @@ export class DetailsView {
       await this.render();
     };
     return this.#changes.offer(enabled
-      ? { title: "End maintenance", name: member.name, run, effect: `Clients use the services of ${member.name} again. It began for: ${reason || "no reason given"}.` }
-      : { title: "Begin maintenance", name: member.name, run, reason: "Reason", effect: `Clients use other instances of the services of ${member.name} until it ends. It stays a member.` });
+      ? { title: "End maintenance", name: member.name, run, effect: `The services on ${member.name} will be available again. Reason for maintenance: ${reason || "none given"}.` }
+      : { title: "Start maintenance", name: member.name, run, reason: "Reason", effect: `The services on ${member.name} will be marked critical, so that clients use other instances. The node stays in the cluster.` });
   }
 }
 
 function facts(member) {
   return terms([
     ["status", statusMark(member.status)],
-    ["for", ago(member.since)],
+    ["last change", member.since ? `${ago(member.since)} ago` : ""],
     ["address", member.address],
-    ["round trip", member.is_local ? "" : roundTrip(member.rtt_s)],
-    ["id", member.id],
+    ["round-trip time", member.is_local ? "" : roundTrip(member.rtt_s)],
+    ["ID", member.id],
     ["incarnation", member.incarnation],
     ["version", `${member.version}, protocol ${member.protocol.current}`],
-    ["place", `${member.region}, ${member.datacenter}`],
+    ["region", member.region],
+    ["datacenter", member.datacenter],
     ["display name", member.display_name],
     ...Object.entries(member.tags).map(([key, value]) => [`tag ${key}`, value]),
   ]);
 }
 
 function evidence(story) {
-  if (!story.entries.length) return make("p", { class: "hint" }, "Nothing has happened to it since this node started.");
+  if (!story.entries.length) return make("p", { class: "hint" }, "No events are recorded for this member.");
   return make("ol", { class: "story" }, story.entries.toReversed().map((entry) => make(
     "li", {}, make("div", { class: "soft" }, clock(readTime(entry.time)), " ", statusMark(entry.status)), entry.text,
     entry.paths.length ? make("ul", {}, entry.paths.map((path) => make("li", {}, path))) : null,
-    entry.awareness ? make("div", { class: "hint" }, `this node doubted itself then (awareness ${entry.awareness})`) : null,
+    entry.awareness ? make("div", { class: "hint" }, `This node was degraded at the time (awareness ${entry.awareness})`) : null,
   )));
 }

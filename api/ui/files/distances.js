@@ -29,18 +29,18 @@ export class DistancesView {
     const keys = [...new Set(["dc", ...members.flatMap((member) => Object.keys(member.tags))])];
     this.#place.replaceChildren(
       make(
-        "div", { class: "tools" }, make("label", { for: "colour" }, "Colour by"),
+        "div", { class: "tools" }, make("label", { for: "colour" }, "Color by"),
         make("select", { id: "colour", onchange: (event) => { this.#tag = event.target.value; this.render(); } },
           keys.map((key) => make("option", { selected: key === this.#tag }, key))),
         make("ul", { class: "legend" }, values.slice(0, COLOURS.length).map((value, place) => make(
           "li", {}, draw("svg", { width: 12, height: 12, "aria-hidden": "true" }, draw("circle", { cx: 6, cy: 6, r: 5, fill: COLOURS[place] })), ` ${value || "none"}`,
         ))),
         make("span", { class: "hint" }, isMap
-          ? "Estimated from coordinates: near points answer each other quickly."
-          : "Measured from this node: the further out, the longer the round trip. All are near, so no coordinates were published."),
+          ? "Estimated from network coordinates. The closer two members are, the lower the latency between them."
+          : "Distance from the center shows the round-trip time from this node. No member has published network coordinates."),
       ),
       make("div", { class: "scroll" }, draw(
-        "svg", { viewBox: `0 0 ${SIZE} ${SIZE}`, width: "100%", height: "100%", role: "group", "aria-label": "Distances" },
+        "svg", { viewBox: `0 0 ${SIZE} ${SIZE}`, width: "100%", height: "100%", role: "group", "aria-label": "Latency map" },
         points.map(([member, x, y]) => draw(
           "g", {
             tabindex: "0", role: "button", "aria-label": `${member.name}, ${roundTrip(member.rtt_s)}`,

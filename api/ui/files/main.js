@@ -49,8 +49,8 @@ function showFacts() {
     ...terms([["this node", own?.name], ["cluster", cluster.shortId]]),
     make("div", {}, make("dt", {}, "members"), make("dd", {}, Object.keys(counts).filter((status) => counts[status] || status === "alive").map(count))),
     ...terms([
-      ["views agree", `${about.agreeing} of ${live}`],
-      ["awareness", about.awareness ? `${about.awareness}: this node doubts itself` : "0"],
+      ["in sync", `${about.agreeing} of ${live}`],
+      ["awareness", about.awareness ? `${about.awareness} (degraded)` : "0 (healthy)"],
     ]),
   );
   document.title = `${counts.failed ? `${counts.failed} failed, ` : ""}${live} live: Shoal`;
@@ -82,7 +82,7 @@ document.querySelector("nav").addEventListener("keydown", (event) => {
 
 cluster.addEventListener("change", render);
 cluster.addEventListener("live", ({ detail }) => {
-  place("live").textContent = detail === "live" ? "live" : `${detail}; trying again`;
+  place("live").textContent = detail === "live" ? "live" : `${detail}; retrying`;
   place("live").className = detail === "live" ? "is-live" : "is-broken";
 });
 
@@ -104,7 +104,7 @@ for (;;) {
   } catch (error) {
     if (error.needsToken) await logIn(error.message);
     else {
-      place("live").textContent = "no connection to this node; trying again";
+      place("live").textContent = "cannot reach the node; retrying";
       await new Promise((resolve) => setTimeout(resolve, 2000));
     }
   }

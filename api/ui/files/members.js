@@ -13,7 +13,7 @@ const COLUMNS = [
   ["Name", (member) => (member.is_local ? `${member.name} (this node)` : member.name), (member) => member.name],
   ["Status", (member) => statusMark(member.status), (member) => RANK[member.status]],
   ["Since", (member) => ago(member.since), (member) => -member.since],
-  ["Round trip", (member) => roundTrip(member.rtt_s), (member) => member.rtt_s ?? Infinity, "wide"],
+  ["RTT", (member) => roundTrip(member.rtt_s), (member) => member.rtt_s ?? Infinity, "wide"],
   ["Address", (member) => member.address, (member) => member.address, "wide"],
   ["Version", (member) => member.version, (member) => member.version, "wide"],
   ["Tags", tagText, tagText, "wide"],

@@ -23,7 +23,7 @@ export class ServicesView {
     ));
     const list = rows.length
       ? table(["Service", "Instances", "Tags"], rows)
-      : make("p", { class: "hint" }, "No member offers a service. Register one with PUT /v1/agent/service/register.");
+      : make("p", { class: "hint" }, "No services are registered. Define one in the agent's configuration, or use PUT /v1/agent/service/register on the Consul listener.");
     this.#place.replaceChildren(make("div", { class: "scroll" }, list, make("div", { id: "instances" })));
     if (this.#name) await this.#open(this.#name);
   }
@@ -37,7 +37,7 @@ export class ServicesView {
       make("td", {}, (one.checks ?? []).map((check) => make("div", {}, statusMark(check.status), ` ${check.name}: `, check.output || "no output"))),
     ));
     this.#place.querySelector("#instances").replaceChildren(
-      make("h3", { class: "tools" }, name), table(["Node", "Id", "Address", "Status", "Checks"], rows),
+      make("h3", { class: "tools" }, name), table(["Node", "ID", "Address", "Status", "Checks"], rows),
     );
   }
 }

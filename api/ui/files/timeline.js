@@ -2,7 +2,7 @@
 
 import { clock, draw, make } from "./dom.js";
 
-const SPANS = { "a minute": 60, "5 minutes": 300, "15 minutes": 900, "an hour": 3600 };
+const SPANS = { "1 minute": 60, "5 minutes": 300, "15 minutes": 900, "1 hour": 3600 };
 const LANE = 24;
 const LABEL = 150;
 const WIDTH_MIN = 320;
@@ -23,7 +23,7 @@ export class TimelineView {
       "select", { id: "span", onchange: (event) => this.#zoom(event.target.value) },
       Object.keys(SPANS).map((name) => make("option", { selected: SPANS[name] === this.#span }, name)),
     );
-    place.append(make("div", { class: "tools" }, make("label", { for: "span" }, "The last"), select, this.#note), this.#scroll);
+    place.append(make("div", { class: "tools" }, make("label", { for: "span" }, "Time range"), select, this.#note), this.#scroll);
   }
 
   #zoom(name) {
@@ -36,9 +36,9 @@ export class TimelineView {
     const since = until - this.#span;
     const lanes = lanesSince(this.#cluster, since, until);
     const hidden = Math.max(0, lanes.length - LANES_MAX);
-    this.#note.textContent = hidden ? `${hidden} more members had changes` : "Only members with changes are shown.";
+    this.#note.textContent = hidden ? `${hidden} more members with changes are not shown.` : "Only members with changes are shown.";
     if (!lanes.length) {
-      this.#scroll.replaceChildren(make("p", { class: "hint" }, "Nothing has changed in this time."));
+      this.#scroll.replaceChildren(make("p", { class: "hint" }, "No changes in this time range."));
       return;
     }
     const shown = lanes.slice(0, LANES_MAX);
@@ -47,7 +47,7 @@ export class TimelineView {
     const at = (time) => LABEL + ((Math.max(time, since) - since) / this.#span) * (width - LABEL);
     const marks = [0, 0.25, 0.5, 0.75].map((share) => since + share * this.#span);
     this.#scroll.replaceChildren(draw(
-      "svg", { width, height, role: "group", "aria-label": "Changes of members" },
+      "svg", { width, height, role: "group", "aria-label": "Member status timeline" },
       marks.flatMap((time) => [
         draw("line", { class: "axis", x1: at(time), x2: at(time), y1: 0, y2: height }),
         draw("text", { class: "axis-text", x: at(time) + 4, y: 14 }, clock(time)),
