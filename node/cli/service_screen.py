@@ -107,7 +107,7 @@ class LiveServices(ServiceScreen):
         from rich.text import Text
 
         body = _lay_out(page, self._console.width) if page.rows else Text(page.nothing)
-        note = Text(f"\n{time.strftime('%H:%M:%S')}  Ctrl-C ends", style="dim")
+        note = Text(f"\n{time.strftime('%H:%M:%S')}  Press Ctrl-C to stop", style="dim")
         self._live.update(Group(body, note), refresh=True)
 
     def warn(self, sentence: str) -> None:

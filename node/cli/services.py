@@ -98,15 +98,17 @@ class ServiceRequest:
 
 @click.command()
 @click.argument("name", metavar="[NAME]", required=False, shell_complete=complete_services)
-@click.option("--tag", "tags", metavar="T", multiple=True, help="Only with this tag; repeat for those that have all.")
-@click.option("--passing", is_flag=True, help="Only instances that pass; without NAME, services that have one.")
-@click.option("--watch", is_flag=True, help="Keep running, and show changes until Ctrl-C.")
+@click.option("--tag", "tags", metavar="T", multiple=True, help="Filter by tag. Repeat to require several tags.")
+@click.option("--passing", is_flag=True, help="Show only passing instances, or services that have one.")
+@click.option("--watch", is_flag=True, help="Keep showing changes until you press Ctrl-C.")
 @agent_command
 def services(link: AgentLink, name: str | None, tags: tuple[str, ...], passing: bool, watch: bool) -> None:
-    """List the services of the cluster as the agent knows them, or the instances of the service NAME.
+    """List the cluster's services, or the instances of the service NAME.
 
-    The status of an instance is the worst of its checks and those of its node. With --watch a terminal shows a table
-    that is redrawn at each change. In a pipe each changed row is a line; with --json each new list is one.
+    An instance's status is the worst status among its own checks and its node's checks.
+
+    On a terminal, --watch redraws the table after each change. In a pipe it prints a line for each changed row, and
+    with --json it prints each new list on one line.
 
     \b
     Examples:
@@ -116,7 +118,7 @@ def services(link: AgentLink, name: str | None, tags: tuple[str, ...], passing: 
       shoal services web --json | jq -r '.[].address'
     """
     if name == "":
-        raise click.BadParameter("a service's name is not empty", param_hint="NAME")
+        raise click.BadParameter("the service name must not be empty", param_hint="NAME")
     query = _query_services(tags, passing) if name is None else _query_instances(name, tags, passing)
     if watch:
         _watch(link, query)

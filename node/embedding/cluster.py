@@ -41,10 +41,14 @@ class Instance:
 
 
 class BaseCluster:
-    """One node of a cluster, in a separate thread: nothing the program does makes the others suspect it.
+    """A cluster member that runs in a background thread.
 
-    The data directory is the configuration's. Processes that come and go, such as the workers of a web server, have
-    none to keep: with `is_temporary` each gets a new one and a name with a suffix, and the others see a new member.
+    The program can sleep or block its own event loop, but a single call that holds the GIL for several seconds gets the
+    member declared failed.
+
+    The node keeps its state in the configured data directory. Short-lived processes, such as a web server's workers,
+    should pass `is_temporary=True`: each then gets a temporary directory and a unique name suffix, and joins as a new
+    member.
     """
 
     def __init__(self, config: Config, *, is_temporary: bool = False) -> None:

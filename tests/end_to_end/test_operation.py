@@ -43,7 +43,7 @@ def test_leave_with_stay_lasts_until_a_join(three: Cluster) -> None:
     """
     stayer = three.agent("n3")
     left = stayer.shoal("leave", "--stay")
-    assert (left.returncode, left.stdout.strip()) == (0, "the agent has left and keeps running")
+    assert (left.returncode, left.stdout.strip()) == (0, "the agent has left and is still running")
     three.wait_seen("n3", "left")
     hold_for(3, "n3 stays left, and lists itself alone", lambda: (
         three.seed.sees("n3", "left") and stayer.statuses() == {"n3": "left"}
@@ -222,7 +222,7 @@ def test_reload_of_a_directory_reaches_the_cluster(three: Cluster, tmp_path: Pat
     (tmp_path / "db.toml").write_text('region = "moon"\n[[service]]\nname = "file-db"\nport = 5432\n')
     reloaded = agent.shoal("reload")
     assert reloaded.stdout.splitlines() == [
-        "service file-web: removed", "service file-db: changed", "in force only after a restart: region",
+        "service file-web: removed", "service file-db: changed", "restart the agent to apply: region",
     ]  # fmt: skip
     assert "service file-web: removed" in agent.messages()
     wait_until("n1 sees one service", lambda: "file-web" not in service_names())

@@ -26,7 +26,7 @@ def test_backup_and_restore_name_the_node(run: Run, tmp_path: Path, inner: str) 
     assert (written.exit_code, id in written.stdout) == (0, True)
     restored = run("restore", str(tmp_path / "file"), "--data-dir", str(tmp_path / "new"))
     assert (restored.exit_code, id in restored.stdout) == (0, True)
-    assert "its former node must not run" in restored.stdout
+    assert "original node is stopped" in restored.stdout
 
 
 @pytest.mark.parametrize(

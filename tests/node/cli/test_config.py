@@ -199,7 +199,7 @@ def test_reload_prints_each_change(agent: FakeAgent, run: Run) -> None:
     agent.answer("POST /v1/cluster/reload", {"changes": ["tags.role: web -> api"], "restart": ["bind", "name"]})
     result = run("reload", "--http", agent.url)
     assert result.exit_code == 0
-    assert result.stdout == "tags.role: web -> api\nin force only after a restart: bind, name\n"
+    assert result.stdout == "tags.role: web -> api\nrestart the agent to apply: bind, name\n"
 
     agent.answer("POST /v1/cluster/reload", {"changes": [], "restart": []})
     assert run("reload", "--http", agent.url).stdout == "nothing changed\n"

@@ -32,8 +32,8 @@ def test_explain_prints_each_change_with_its_evidence(agent: FakeAgent, run: Run
 
     lines = run("explain", "n3").stdout.splitlines()
 
-    assert lines[0] == f"n3 ({ID_3}) is failed for this agent"
-    assert lines[1] == "4 older changes are no longer kept"
+    assert lines[0] == f"n3 ({ID_3}) is failed, as seen by this agent"
+    assert lines[1] == "4 older events were discarded"
     assert re.match(r"\d\d:\d\d:\d\d\.\d{3}  ", lines[3])
     assert lines[3].endswith("member-suspect, suspect at incarnation 7")
     assert lines[4:12] == [
@@ -42,9 +42,9 @@ def test_explain_prints_each_change_with_its_evidence(agent: FakeAgent, run: Run
         "  tried:",
         "    direct ping: no answer in 120 ms",
         "    through n4: nack after 80 ms",
-        "  last round trip before: 1.2 ms",
+        "  last round-trip time: 1.2 ms",
         "  this agent's awareness: 2 (0 is healthy)",
-        "  this agent's own timers were late by 750 ms",
+        "  this agent had stalled for 750 ms",
     ]
     assert lines[13].endswith("member-failed, failed at incarnation 7")
     assert len(lines) == 14
@@ -55,8 +55,8 @@ def test_explain_of_a_member_without_changes_says_so(agent: FakeAgent, run: Run)
     agent.answer("GET /v1/cluster/explain/n3", evidence(status="alive", entries=[], forgotten=0))
 
     assert run("explain", "n3").stdout.splitlines() == [
-        f"n3 ({ID_3}) is alive for this agent",
-        "no change of it is recorded",
+        f"n3 ({ID_3}) is alive, as seen by this agent",
+        "no events are recorded for this member",
     ]
 
 

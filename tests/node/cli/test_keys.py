@@ -66,7 +66,10 @@ def test_keys_list_counts_members_that_have_shown_a_key(agent: FakeAgent, run: R
 
     plain, as_json = run("keys", "list").stdout.splitlines(), run("keys", "list", "--json").stdout
 
-    assert plain == ["Key       State   Shown by", "9a8b7c6d  in use  5 of 5", "1f2e3d4c  held    3 of 5"]
+    assert [line.split() for line in plain[1:]] == [
+        ["9a8b7c6d", "in", "use", "5", "of", "5"],
+        ["1f2e3d4c", "installed", "3", "of", "5"],
+    ]
     assert json.loads(as_json) == KEYS["keys"]
 
 

@@ -185,7 +185,7 @@ def test_license_show_of_the_agent(run: Run, agent: FakeAgent) -> None:
     assert plain[-1] == "warning: license acme expires in 12 days, on 2027-01-01"
     assert json.loads(run("license", "show", "--json").stdout) == SHOWN
     agent.answer("GET /v1/cluster/license", {"license": None})
-    assert "the open license" in run("license", "show").stdout
+    assert "open license" in run("license", "show").stdout
     assert run("license", "show", "--json").stdout == "null\n"
 
 
@@ -205,7 +205,9 @@ def test_license_verify_prints_the_issuer(run: Run, file: Path) -> None:
     for arguments in ([], ["--issuer", key], ["--issuer", other, "--issuer", key]):
         result = run("license", "verify", str(file), *arguments)
         assert result.exit_code == 0
-        assert result.stdout == (f"{file} is genuine: license acme for 5 nodes, never expires, issued by {key}\n")
+        assert result.stdout == (
+            f"{file} has a valid signature: license acme for 5 nodes, never expires, issued by {key}\n"
+        )
     file.write_text(make_license(1_767_225_600_001).text)
     assert "expired 2026-01-01T00:00:00.001Z" in run("license", "verify", str(file)).stdout
     assert json.loads(run("license", "verify", str(file), "--json").stdout)["issuer"] == key

@@ -103,7 +103,7 @@ def test_force_leave_finds_the_member_by_name_and_id(agent: FakeAgent, run: Run,
 
     result = run("force-leave", name, "--prune")
 
-    assert (result.exit_code, result.stdout) == (0, f"{name} is off the list\n")
+    assert (result.exit_code, result.stdout) == (0, f"{name} is removed from the member list\n")
     assert agent.last().params == [("node", name), ("prune", "true")]
 
 
@@ -123,7 +123,7 @@ def test_force_leave_of_a_live_member_prints_that_it_stays(agent: FakeAgent, run
     agent.answer(MEMBERS, three_members())
     agent.routes["PUT /v1/agent/force-leave"] = Reply()
 
-    assert "refutes" in run("force-leave", "n2").stdout
+    assert "refute" in run("force-leave", "n2").stdout
 
 
 def test_force_leave_needs_no_right_to_read(agent: FakeAgent, run: Run) -> None:

@@ -54,7 +54,7 @@ def test_monitor_prints_a_line_for_each_event(agent: FakeAgent, run: Run) -> Non
     assert result.exit_code == 0
     assert re.fullmatch(r"2023-11-1\d \d\d:\d3:20\.253", first[:23])
     assert first.endswith("  member-failed    n3  127.0.0.1:7943  failed")
-    assert "off the list" in second
+    assert "removed" in second
 
 
 def test_monitor_json_is_one_object_a_line(agent: FakeAgent, run: Run) -> None:

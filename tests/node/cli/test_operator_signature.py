@@ -114,7 +114,7 @@ def test_operators_revocation_of_an_invalid_id_is_refused(agent: FakeAgent, run:
     for id in ("n3", "", "0" * 27, "8" * 26):
         result = run("peers", "revoke", id, "--operator-key", str(operator_key))
         assert result.exit_code == 2, id
-        assert "is no id" in result.stderr
+        assert "not a peer ID" in result.stderr
     assert agent.asked == []
 
 

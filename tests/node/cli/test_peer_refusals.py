@@ -31,7 +31,7 @@ def test_add_that_is_refused_is_no_success(asked: list[tuple[str, str]]) -> None
     """`peers add` succeeds for a 409 with ALREADY_EXISTS, and fails for one with NOT_ACTIVE."""
     result = CliRunner().invoke(shoal, ["peers", "add", ADDRESS])
     assert asked == [("POST", "/v1/peers")]
-    assert "in the cluster already" not in result.output
+    assert "already in the cluster" not in result.output
     assert result.exit_code == 1
 
 

@@ -72,7 +72,7 @@ def test_peers_argument_that_is_no_id_is_a_usage_error(agent: FakeAgent, run: Ru
     """`revoke` and `reinstate` accept ids alone, and make no request for another text."""
     result = run("peers", command, id)
     assert (result.exit_code, result.stdout) == (2, "")
-    assert "is no id" in result.stderr
+    assert "not a peer ID" in result.stderr
     assert agent.asked == []
 
 
@@ -196,7 +196,7 @@ def test_peers_add_of_a_member_is_no_error(agent: FakeAgent, run: Run) -> None:
     """To add a member again is exit code 0 with a sentence."""
     agent.answer(f"POST {PEERS}", {"error": "it is in the cluster already", "code": "ALREADY_EXISTS"}, 409)
     plain, as_json = run("peers", "add", "10.0.0.2:7946"), run("peers", "add", "10.0.0.2:7946", "--json")
-    assert (plain.exit_code, plain.stdout) == (0, "10.0.0.2:7946 is in the cluster already\n")
+    assert (plain.exit_code, plain.stdout) == (0, "10.0.0.2:7946 is already in the cluster\n")
     assert json.loads(as_json.stdout) == {"already": True}
 
 
@@ -234,7 +234,7 @@ def test_peers_remove_self(agent: FakeAgent, run: Run) -> None:
     """`peers remove-self` is one DELETE, and prints how to return."""
     answer = {"peer_id": ID_1, "version": 7, "is_active": False, "deactivated_at": "2026-11-21T02:28:23Z"}
     agent.answer(f"DELETE {PEERS}/self", answer)
-    assert "`shoal join ADDRESS` brings it back" in run("peers", "remove-self").stdout
+    assert "`shoal join ADDRESS`" in run("peers", "remove-self").stdout
     assert json.loads(run("peers", "remove-self", "--json").stdout) == answer
 
 
@@ -329,8 +329,8 @@ def test_peers_empty_list_is_a_sentence(agent: FakeAgent, run: Run) -> None:
     """An empty list is printed as a sentence instead of a table."""
     agent.answer(f"GET {REVOCATIONS}", {"revocations": []})
     agent.answer(f"GET {PEERS}", {"peers": []})
-    assert run("peers", "revoked").stdout == "no id is revoked\n"
-    assert run("peers", "list", "--remote").stdout == "there is no other peer\n"
+    assert run("peers", "revoked").stdout == "no revocations\n"
+    assert run("peers", "list", "--remote").stdout == "no other peers\n"
 
 
 def test_peers_delete_prints_what_an_incomplete_rotation_left(agent: FakeAgent, run: Run) -> None:

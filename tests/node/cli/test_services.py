@@ -364,7 +364,7 @@ def test_watch_on_a_terminal_is_drawn_again_until_ctrl_c(agent: FakeAgent, termi
     )
     os.close(writing)
     try:
-        text = _read_until(reading, "", r"later.*Ctrl-C ends")
+        text = _read_until(reading, "", r"later.*Ctrl-C")
         process.send_signal(signal.SIGINT)
         assert process.wait(PATIENCE_S) == 130
         text = _read_rest(reading, text)

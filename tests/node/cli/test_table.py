@@ -58,8 +58,8 @@ def test_rows_of_nodes_in_trouble_are_shown_where_not_all_fit() -> None:
     assert choose_rows(rows, 9) == (rows, [])
     shown, note = choose_rows(rows, 4)
     assert [one.name for one in shown] == ["n7", "n9", "n1"]
-    assert note == ["and 6 more, all well"]
-    assert choose_rows(rows, 2)[1] == ["and 8 more, 1 of them not well"]
+    assert note == ["and 6 more, all healthy"]
+    assert choose_rows(rows, 2)[1] == ["and 8 more, 1 of them unhealthy"]
 
 
 def test_lines_for_a_pipe_have_their_headings_once(capsys: pytest.CaptureFixture[str]) -> None:
@@ -93,4 +93,4 @@ def test_local_cluster_explains_awareness_at_80_columns() -> None:
     console.print(build_cluster_table(rows, 80))
     assert isinstance(console.file, io.StringIO)
     _, *lines = console.file.getvalue().splitlines()
-    assert [line.split("alive 3/3")[1].strip() for line in lines] == ["0: well", "2: unsure", "-"]
+    assert [line.split("alive 3/3")[1].strip() for line in lines] == ["0: ok", "2: degraded", "-"]

@@ -65,7 +65,7 @@ def test_token_create_expires_as_settings_write_times(agent: FakeAgent, run: Run
     result = run("token", "create", "--name", "ci", "--scope", "node:read", "--expires", given)
 
     assert agent.last().body["expires_in"] == sent
-    assert "until 2026-11-22T02:28:23.369Z" in result.stderr
+    assert "2026-11-22T02:28:23.369Z" in result.stderr
 
 
 @pytest.mark.parametrize("arguments", [[], ["--expires", "never"]])

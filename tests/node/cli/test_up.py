@@ -86,7 +86,7 @@ def test_up_once_prints_the_table_and_leaves_nothing(start: Start) -> None:
     up.read_until("n3  .*\n")
     lines = up.text.splitlines()
     assert lines[0].split("  ")[0] == "Name"
-    assert [re.split(r"\s{2,}", line)[5:] for line in lines[1:4]] == [["alive 3/3", "3: unsure"]] * 3
+    assert [re.split(r"\s{2,}", line)[5:] for line in lines[1:4]] == [["alive 3/3", "3: degraded"]] * 3
     assert not any(is_running(int(re.split(r"\s{2,}", line)[4])) for line in lines[1:4])
     assert up.base_dirs() == []
 
@@ -114,7 +114,7 @@ def test_up_shows_a_killed_node_and_how_to_start_it_again(start: Start) -> None:
 
     os.kill(pids["n3"], signal.SIGKILL)
     up.read_until(r"n3  +\w+  \S+  +\S+  +killed by SIGKILL  failed 2/2")
-    command = up.read_until(r"start it again:\n((?: +\S.* \\\n)+ +[^\\\n]+)\n")[1]
+    command = up.read_until(r"to restart it:\n((?: +\S.* \\\n)+ +[^\\\n]+)\n")[1]
     assert "agent" in command
     assert "--name n3 " in command
     assert re.search(r"--http 127\.0\.0\.1:[1-9]\d*", command)
@@ -131,15 +131,15 @@ def test_up_shows_a_node_that_was_started_by_hand(start: Start, tmp_path: Path) 
     """A node that a person started again is in the table, and leaves with the others."""
     up = start("2", str(tmp_path / "base"))
     os.kill(up.pid_of("n2"), signal.SIGKILL)
-    typed = up.read_until(r"start it again:\n((?: +\S.* \\\n)+ +[^\\\n]+)\n")[1]
+    typed = up.read_until(r"to restart it:\n((?: +\S.* \\\n)+ +[^\\\n]+)\n")[1]
     command = typed.replace("\\\n", "").partition("agent ")[2]
 
     by_hand = subprocess.Popen([sys.executable, "-m", "tests.node.cli.fake_node", "agent", *command.split()], cwd=ROOT)
     try:
-        up.read_until(rf"n2  .*  {by_hand.pid} \(by hand\)  alive 2/2")
+        up.read_until(rf"n2  .*  {by_hand.pid} \(manual\)  alive 2/2")
         (tmp_path / "base" / "n2" / "admin.token").write_text("token")
         up.process.send_signal(signal.SIGTERM)
-        up.read_until(r"n2  .*  by hand +left")
+        up.read_until(r"n2  .*  manual +left")
         up.read_until("all 2 nodes have left")
         assert up.end() == 0
     finally:
@@ -186,7 +186,7 @@ def test_up_kills_at_a_second_signal(start: Start, tmp_path: Path) -> None:
     wait_for_end(pids[0])
     up.process.send_signal(signal.SIGINT)
 
-    up.read_until("1 of 2 nodes have left; ended without a leave: n2")
+    up.read_until("1 of 2 nodes have left; stopped without leaving: n2")
     assert up.end() == 0
     assert not is_running(pids[1])
 
@@ -216,8 +216,8 @@ def test_up_on_a_terminal_draws_a_table(start: Start) -> None:
     up = start("2", "-", terminal=True)
     up.read_until("Awareness")
     up.read_until("\x1b\\[32malive 2/2")
-    up.read_until("Ctrl-C here leaves")
-    up.read_until("unsure: it misses answers itself, and waits longer before it accuses")
+    up.read_until("Ctrl-C to stop")
+    up.read_until("degraded: the node is missing acks")
 
     up.process.send_signal(signal.SIGINT)
 
@@ -261,7 +261,7 @@ def test_summary_counts_what_nodes_see() -> None:
     assert summarize(ID_1, [three, two]) == ("alive 1, suspect 1 of 2", False)
     assert summarize(ID_2, [three, two]) == ("alive 1, unknown 1 of 2", False)
     assert summarize("", [three]) == ("unknown to all", False)
-    assert summarize(ID_1, []) == ("nobody answers", False)
+    assert summarize(ID_1, []) == ("no node responds", False)
 
 
 def test_up_lists_members_that_others_started(start: Start, tmp_path: Path) -> None:
@@ -274,6 +274,6 @@ def test_up_lists_members_that_others_started(start: Start, tmp_path: Path) -> N
 
     (tmp_path / "base" / "n5" / "fake.tmp").rename(tmp_path / "base" / "n5" / "fake.json")
 
-    up.read_until(r"n5  +01HF7YAT00J5H9TKGZ2Q3W8X45  127.0.0.1:7945  +-  +not ours  alive 2/2")
+    up.read_until(r"n5  +01HF7YAT00J5H9TKGZ2Q3W8X45  127.0.0.1:7945  +-  +external  alive 2/2")
     up.process.send_signal(signal.SIGINT)
     assert up.end() == 0
