@@ -32,9 +32,10 @@ READ_WAIT_S: Final = 3.0
 GIVE_UP_S: Final = 30.0
 """How long the node waits for a sync before it serves its local view."""
 ABSENT_WAIT_S: Final = 5.0
-"""After a sync with a peer that has just started: how long to wait for remembered members that neither side lists."""
+"""After a sync with a peer that has just started: how long to wait for a remembered member that neither side lists,
+and then for a sync with that member."""
 SPREAD_WAIT_S: Final = 1.0
-"""After such a sync: how long to wait for the facts of remembered members that are live."""
+"""After such a sync: how long to wait for the facts of a remembered member that the peer lists as live."""
 
 _log = logging.getLogger("shoal.catalog")
 
@@ -70,7 +71,7 @@ class CatalogSync:
         self.state = SyncState.SYNCED
         self._context = context
         self._on_change = on_change
-        self._remembered: set[MemberId] = set()
+        self._remembered = context.awaited
         """Members of an earlier run that this node has not synced with."""
         self._give_up_at = inf
         self._first_sync_at = inf
@@ -95,7 +96,7 @@ class CatalogSync:
     @property
     def unready_reason(self) -> str:
         """Why clients should be sent elsewhere; empty once a sync is imminent, because reads wait for that."""
-        has_everyone = all(self._wait_for_s(id) < ABSENT_WAIT_S for id in self._remembered)
+        has_everyone = not any(map(self._is_absent, self._remembered))
         is_imminent = self.state is SyncState.WAITING and self._context.membership.live_count > 1 and has_everyone
         return "" if is_imminent else self.unreadable_reason
 
@@ -119,7 +120,7 @@ class CatalogSync:
 
     def expect_peers(self, remembered: Iterable[MemberId]) -> None:
         """Start waiting for a sync: the node has seeds or remembered members, or returns after a leave."""
-        self._remembered = set(remembered)
+        self._remembered.update(remembered)
         self._give_up_at, self._first_sync_at = trio.current_time() + GIVE_UP_S, inf
         self._enter(SyncState.WAITING)
 
@@ -130,7 +131,7 @@ class CatalogSync:
             return
         self._remembered.discard(peer)
         self._first_sync_at = min(self._first_sync_at, trio.current_time())
-        # An incarnation starts at the Unix time in ms. Clock skew only makes the wait a few seconds shorter or longer.
+        # An incarnation is at least the Unix time of the start in ms, so this errs toward waiting.
         is_established = unix_ms() - member.record.incarnation > GIVE_UP_S * 1000
         if is_established:
             self._remembered.clear()
@@ -164,7 +165,7 @@ class CatalogSync:
         if self.state in (SyncState.SYNCED, SyncState.STOPPING):
             return inf
         now = trio.current_time()
-        synced_at = self._first_sync_at + max(map(self._wait_for_s, self._remembered), default=0.0)
+        synced_at = max(map(self._expected_until, self._remembered), default=self._first_sync_at)
         if now >= synced_at:
             self._enter(SyncState.SYNCED)
             return inf
@@ -173,12 +174,17 @@ class CatalogSync:
             self._enter(SyncState.LOCAL)
         return min(synced_at, self._give_up_at) if self.state is SyncState.WAITING else synced_at
 
-    def _wait_for_s(self, id: MemberId) -> float:
-        """Return how long after the first sync the facts of a remembered member may still arrive."""
+    def _expected_until(self, id: MemberId) -> float:
+        """Return until when the facts of a remembered member may still arrive."""
         member = self._context.membership.get(id)
-        if member is None:
-            return 0.0 if self._context.book.get(id) is None else ABSENT_WAIT_S
-        return SPREAD_WAIT_S if member.is_live else 0.0
+        if member is not None and member.is_live:
+            is_unheard = member.first_seen > self._first_sync_at and not self._context.membership.facts.of(id)
+            return max(self._first_sync_at, member.first_seen) + (ABSENT_WAIT_S if is_unheard else SPREAD_WAIT_S)
+        return self._first_sync_at + (ABSENT_WAIT_S if self._is_absent(id) else 0.0)
+
+    def _is_absent(self, id: MemberId) -> bool:
+        """Return whether a remembered member is neither listed nor known to be gone."""
+        return self._context.membership.get(id) is None and self._context.book.get(id) is not None
 
     def _enter(self, state: SyncState) -> None:
         self._timer.cancel()
@@ -187,7 +193,8 @@ class CatalogSync:
         self.state = state
         self._context.reports_syncs = state in (SyncState.WAITING, SyncState.LOCAL)
         if state is SyncState.SYNCED:
-            self._remembered, self._first_sync_at = set(), inf
+            self._remembered.clear()
+            self._first_sync_at = inf
         self._changed.set()
         self._changed = trio.Event()
         self._on_change()

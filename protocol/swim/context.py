@@ -93,6 +93,8 @@ class Context:
         """Whether routine steps are emitted as `Traced`: while the shell logs them."""
         self.reports_syncs = False
         """Whether `Synced` is emitted: while the shell waits for its first sync."""
+        self.awaited: set[MemberId] = set()
+        """Members of an earlier run whose facts the shell waits for. While there are any, syncs start at once."""
         self.silent = False
         """True once this node has left: it neither probes nor gossips."""
         self.stalled_at = float("-inf")

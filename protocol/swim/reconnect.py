@@ -58,12 +58,14 @@ class Reconnector:
             self.seek(now)
 
     def handle_alive(self, now: float, id: MemberId) -> None:
-        """Store the address of a live member, and stop trying it."""
+        """Store the address of a live member, and stop trying it; sync with it if its facts are awaited."""
         self.stop_waiting(now)
         member = self._context.membership.get(id)
         if member is not None:
             self._store(member.record)
         self._book.rest(id)
+        if id in self._context.awaited:
+            self._streams.dial_sync(now, id)
         self.arm(now)
 
     def _store(self, record: Record, member_s: float = 0.0) -> None:

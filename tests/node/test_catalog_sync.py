@@ -13,7 +13,7 @@ from shoal.node import catalog_sync
 from shoal.node.agent.view import AgentView
 from shoal.node.catalog_sync import ABSENT_WAIT_S, GIVE_UP_S, SPREAD_WAIT_S, CatalogSync, SyncState
 from shoal.node.embedding.cluster import list_instances
-from shoal.protocol.swim.effects import Contact
+from shoal.protocol.swim.effects import Contact, Dial
 from shoal.simulations.processes.port_block import free_port
 from tests.api.http_client import RawClient, serving
 from tests.node.node_harness import START_MS, NodeHarness
@@ -159,7 +159,13 @@ async def test_indexes_grow_across_a_quick_restart(start):
 
 @pytest.mark.parametrize(
     ("peer_age_s", "third", "wait_s"),
-    [(3600, "absent", 0), (1, "absent", ABSENT_WAIT_S), (1, "live", SPREAD_WAIT_S), (1, "unknown", 0)],
+    [
+        (3600, "absent", 0),
+        (1, "absent", ABSENT_WAIT_S),
+        (1, "live", SPREAD_WAIT_S),
+        (1, "late", 3 + ABSENT_WAIT_S),
+        (1, "unknown", 0),
+    ],
 )
 async def test_peer_that_just_started_does_not_vouch_for_others(autojump_clock, monkeypatch, peer_age_s, third, wait_s):
     monkeypatch.setattr(catalog_sync, "unix_ms", lambda: START_MS + 1000 * peer_age_s)
@@ -168,18 +174,31 @@ async def test_peer_that_just_started_does_not_vouch_for_others(autojump_clock, 
     a.meet(b)
     if third == "live":
         a.meet(c)
-    elif third == "absent":
+    elif third != "unknown":
         a.engine.context.book.put(Contact.of(c.engine.local.record))
     sync = CatalogSync(a.engine.context, lambda: None)
     sync.expect_peers(a.engine.context.book.ids())
     async with trio.open_nursery() as nursery:
         nursery.start_soon(sync.run)
         await trio.sleep(2)
-        assert bool(sync.unready_reason) == (third == "absent")
+        assert bool(sync.unready_reason) == (third in ("absent", "late"))
         sync.handle_synced(b.identity.id)
+        if third == "late":
+            await trio.sleep(3)
+            a.meet(c)
+            sync.handle_member_change()
         await sync.wait_readable()
         assert (sync.state, trio.current_time()) == (SyncState.SYNCED, 2 + wait_s)
         nursery.cancel_scope.cancel()
+
+
+async def test_remembered_member_that_appears_late_is_synced_at_once():
+    a = NodeHarness("a", 1)
+    b, c = NodeHarness("b", 2, a.keyring), NodeHarness("c", 3, a.keyring)
+    CatalogSync(a.engine.context, lambda: None).expect_peers([c.identity.id])
+    a.meet(b)
+    a.meet(c)
+    assert [effect.to for effect in a.effects if isinstance(effect, Dial)] == [c.identity.id]
 
 
 async def test_node_gives_up_when_nobody_answers(autojump_clock):

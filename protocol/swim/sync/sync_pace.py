@@ -102,7 +102,7 @@ class SyncPace:
         quiet = not len(self._gossip.queue) and now - self._gossip.quiet_since >= MISMATCH_QUIET_S
         if quiet and len(self._gossip.fact_queue):  # facts may change without end: claims about members must not wait
             quiet = now - self._last_at >= FACTS_SYNC_PAUSE_S
-        if quiet or self._gossip.queued_size > CONGESTED_SIZE:
+        if quiet or self._context.awaited or self._gossip.queued_size > CONGESTED_SIZE:
             return True
         self._waits_since = now if self._waits_since is None else self._waits_since
         return now - self._waits_since >= UNQUIET_LONGEST_S
