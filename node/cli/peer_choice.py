@@ -65,7 +65,7 @@ def confirm_id(link: AgentLink, text: str, answer: str | None) -> str:
     """
     if is_id(text):
         if answer is not None and answer.upper() != text.upper():
-            raise Failure(f"--yes {answer} is another id than {text}: nothing was done")
+            raise Failure(f"--yes {answer} does not match {text}: nothing was done")
         return text
     members = _Members.fetch(link)
     peer, shown = _find(link, text, members), escape(text)
@@ -100,12 +100,12 @@ def check_joined_since(link: AgentLink, id: str, without: Sequence[str], *, is_a
     if not later:
         return
     names = ", ".join(f"{row.get('name')} ({row.get('id')})" for row in later)
-    print_text(f"joined after that peer, and get the new key: {escape(names)}", err=True)
+    print_text(f"these members joined after that peer and will get the new key: {escape(names)}", err=True)
     if not (is_asked and _is_interactive()):
         print_text("to take the new key from one of them, run `shoal peers delete ID --rotate` for it next", err=True)
         return
     print_text("to keep the new key from one of them, answer no and add `--without ID`", err=True)
-    if not click.confirm("Go on?", err=True):
+    if not click.confirm("Continue?", err=True):
         raise Failure("nothing was done")
 
 

@@ -52,6 +52,8 @@ def test_page_shows_a_cluster_live(page: Page, tmp_path: Path) -> None:
         cluster.agent("n4").kill()
         page.wait(f"{ROWS}[0].innerText.startsWith('n4') && {ROWS}[0].innerText.includes('failed')")
         assert cluster.seed.sees("n4", "failed")
+        _, in_sync, live = page.evaluate("document.getElementById('facts').innerText.match(/([0-9]+) of ([0-9]+)/)")
+        assert int(in_sync) <= int(live)
         page.evaluate(f"{ROWS}[0].click()")
         page.wait("document.getElementById('details').innerText.includes('connection refused')")
         for name in ("services", "timeline", "distances"):

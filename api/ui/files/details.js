@@ -85,7 +85,7 @@ function facts(member) {
     ["status", statusMark(member.status)],
     ["last change", member.since ? `${ago(member.since)} ago` : ""],
     ["address", member.address],
-    ["round-trip time", member.is_local ? "" : roundTrip(member.rtt_s)],
+    ["RTT", member.is_local ? "" : roundTrip(member.rtt_s)],
     ["ID", member.id],
     ["incarnation", member.incarnation],
     ["version", `${member.version}, protocol ${member.protocol.current}`],

@@ -49,7 +49,8 @@ function showFacts() {
     ...terms([["this node", own?.name], ["cluster", cluster.shortId]]),
     make("div", {}, make("dt", {}, "members"), make("dd", {}, Object.keys(counts).filter((status) => counts[status] || status === "alive").map(count))),
     ...terms([
-      ["in sync", `${about.agreeing} of ${live}`],
+      // Events update the live count at once, but `agreeing` changes only when the list is fetched again.
+      ["in sync", `${Math.min(about.agreeing, live)} of ${live}`],
       ["awareness", about.awareness ? `${about.awareness} (degraded)` : "0 (healthy)"],
     ]),
   );
