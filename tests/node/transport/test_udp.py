@@ -108,7 +108,7 @@ async def test_socket_bound_to_all_addresses_of_ipv6_receives_ipv4(host: str) ->
 
 async def test_unsent_datagram_is_counted(datagrams: DatagramSocket) -> None:
     """A datagram that the kernel refuses is counted, without an exception."""
-    datagrams.send(b"x", Address("255.255.255.255", 9))
+    datagrams.send(b"x", Address("127.255.255.255", 9))
     datagrams.send(bytes(70_000), datagrams.address)
     assert datagrams.traffic.unsent == 2
     assert datagrams.traffic.datagrams_out == 0
