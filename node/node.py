@@ -343,13 +343,13 @@ class Node:
         await self._state.flush("that member is off the list" if prune else "that member is listed as left")
         return True
 
-    def publish(self, key: bytes, value: bytes | None) -> None:
+    def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         """Publish a value under a key of this node to all members; None deletes the key.
 
         Raises:
             InvalidRequest: out of bounds; nothing changed.
         """
-        self.driver.perform(self.engine.put_fact(self.driver.now, unix_ms(), key, value))
+        self.driver.perform(self.engine.put_fact(self.driver.now, unix_ms(), key, value, metadata))
 
     async def set_tags(self, changed: dict[str, str], deleted: Sequence[str] = ()) -> dict[str, str]:
         """Change this node's tags, for all members and across restarts; return the tags as they are now.

@@ -46,6 +46,7 @@ from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.twin import TwinCheck
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.key_change import KeyChange, KeyStep
 from shoal.protocol.wire.message import Claim, Packet, StreamMessage
 from shoal.protocol.wire.statement import Record, Revocation
@@ -76,7 +77,7 @@ class Engine:
         self.gossip = gossip = Gossiper(context, room or fixed_room, credit)
         self.local = local = OwnRecord(context, gossip, profile, incarnation, sign)
         self.pinger = pinger = Pinger(context, gossip)
-        self.facts = facts = FactPublisher(context, gossip, local, sign)
+        self.facts = facts = FactPublisher(context, gossip, local, sign, self._push_fact)
         self.keys = keys = KeySharing(context, gossip)
         self.key_repair = KeyRepair(context, keys)
         self.coordinates = CoordinateTracker(context, gossip, facts)
@@ -150,6 +151,9 @@ class Engine:
     def _publish(self, now: float, event: MemberEvent, id: MemberId) -> None:
         for react in self.reactions[event]:
             react(now, id)
+
+    def _push_fact(self, now: float, fact: Fact) -> None:
+        self.streams.push.record_fact(now, fact)
 
     def _observe(self, now: float) -> None:
         """Notice a stall of this process, at the head of every input; after a long one the probe begins anew."""
@@ -289,14 +293,16 @@ class Engine:
         self.updates.take_answers()
         return self.context.drain()
 
-    def put_fact(self, now: float, unix_ms: int, key: bytes, value: bytes | None) -> list[Effect]:
+    def put_fact(
+        self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes = b""
+    ) -> list[Effect]:
         """Publish a fact under a key, or, with None, remove it.
 
         Raises:
             InvalidRequest: out of bounds; nothing changed.
         """
         self._observe(now)
-        self.facts.put(now, unix_ms, key, value)
+        self.facts.put(now, unix_ms, key, value, metadata)
         return self.context.drain()
 
     def change_terms(self, terms: Terms) -> None:

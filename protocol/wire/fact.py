@@ -24,6 +24,7 @@ WATERMARK_KEY = b""
 FactId = MemberId
 """16 bytes that name an owner's key, as ids name members: listings and buckets treat both alike."""
 _ID_PERSON = b"shoal-fact-id"
+_FIELD_COUNT = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +38,8 @@ class Fact:
     """Unix ms when it was written, or one more than the owner's fact before; of one owner no two are equal."""
     value: bytes
     """Empty: nothing stands there any more (a tombstone)."""
+    metadata: bytes = b""
+    """An optional fifth field that describes the value without counting toward its size. Older nodes only relay it."""
 
 
 def fact_id(owner: MemberId, key: bytes) -> FactId:
@@ -44,9 +47,10 @@ def fact_id(owner: MemberId, key: bytes) -> FactId:
     return FactId(blake2b(owner + key, digest_size=ULID_SIZE, person=_ID_PERSON).digest())
 
 
-def encode_fact(owner: MemberId, key: bytes, version: int, value: bytes) -> bytes:
+def encode_fact(owner: MemberId, key: bytes, version: int, value: bytes, metadata: bytes = b"") -> bytes:
     """Return kind and body of a fact."""
-    return bytes((KIND_FACT,)) + pack((owner, key, version, value))
+    fields = (owner, key, version, value)
+    return bytes((KIND_FACT,)) + pack((*fields, metadata) if metadata else fields)
 
 
 def read_fact(raw: bytes, body: Any) -> Fact:
@@ -55,7 +59,8 @@ def read_fact(raw: bytes, body: Any) -> Fact:
     Raises:
         MalformedMessage: any field of another type or beyond its bound.
     """
-    owner, key, version, value = take_fields(body, "fact", 4)
+    owner, key, version, value = take_fields(body, "fact", _FIELD_COUNT)
+    metadata = body[_FIELD_COUNT] if len(body) > _FIELD_COUNT else b""
     if key == WATERMARK_KEY and value:
         raise MalformedMessage("a watermark with a value")
     return Fact(
@@ -64,4 +69,5 @@ def read_fact(raw: bytes, body: Any) -> Fact:
         take_blob(key, "key", FACT_KEY_SIZE_MAX),
         take_int(version, "version", FACT_VERSION_MAX),
         take_blob(value, "value", FACT_SIZE_MAX),
+        metadata if type(metadata) is bytes else b"",
     )

@@ -1,5 +1,6 @@
 """Facts as they come and go: this node's own, which it alone writes, and what follows from others'."""
 
+from collections.abc import Callable
 from itertools import chain
 
 from shoal.protocol.budget import Budget
@@ -51,11 +52,14 @@ WATERMARKS_PERIOD = WATERMARK_INTERVALS / 4
 class FactPublisher:
     """Owned by one Engine; `now` in seconds of its clock, `unix_ms` by the wall."""
 
-    def __init__(self, context: Context, gossip: Gossiper, local: OwnRecord, sign: Sign) -> None:
+    def __init__(
+        self, context: Context, gossip: Gossiper, local: OwnRecord, sign: Sign, push: Callable[[float, Fact], None]
+    ) -> None:
         self._context = context
         self._gossip = gossip
         self._local = local
         self._sign = sign
+        self._push = push
         self._version = local.incarnation
         """The largest that this node has used, or met as its own; incarnations begin at the unix time in ms, too."""
         self._standing = 0
@@ -76,7 +80,7 @@ class FactPublisher:
 
     # --- this node's own ------------------------------------------------------------------------
 
-    def put(self, now: float, unix_ms: int, key: bytes, value: bytes | None) -> None:
+    def put(self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         """Publish a value under a key, or that nothing stands there; the same value again publishes nothing.
 
         Raises:
@@ -88,10 +92,10 @@ class FactPublisher:
         if not 1 <= len(key) <= FACT_KEY_SIZE_MAX or not value:
             raise InvalidRequest(f"a fact has a key of 1 to {FACT_KEY_SIZE_MAX} bytes, and a value")
         held = self._context.membership.facts.get(self._context.own_id, key)
-        if held is not None and held.value == value:
+        if held is not None and (held.value, held.metadata) == (value, metadata):
             return
         stands = held is not None and bool(held.value)
-        fact = self._compose(unix_ms, key, value)
+        fact = self._compose(unix_ms, key, value, metadata)
         grown = len(fact.raw) - (len(held.raw) if held is not None and stands else 0)
         if (not stands and self._standing >= OWN_FACTS_MAX) or self._size + grown > OWN_FACTS_SIZE_MAX:
             raise InvalidRequest(
@@ -102,7 +106,7 @@ class FactPublisher:
             self._compact(now, unix_ms)
             self._republish(now, unix_ms, len(self._stale_keys))
             self.handle_timer(now)
-            fact = self._compose(unix_ms, key, value)
+            fact = self._compose(unix_ms, key, value, metadata)
         self._publish(now, fact)
 
     def _is_crowded(self, fact: Fact) -> bool:
@@ -142,7 +146,7 @@ class FactPublisher:
         for _ in range(min(count, len(self._stale_keys))):
             fact = context.membership.facts.get(context.own_id, self._stale_keys.pop())
             if fact is not None and fact.value and fact.version <= self._below:
-                self._publish(now, self._compose(unix_ms, fact.key, fact.value))
+                self._publish(now, self._compose(unix_ms, fact.key, fact.value, fact.metadata))
         intervals = REPUBLISH_PAUSE if self._stale_keys else WATERMARK_INTERVALS
         context.timers.arm(now + intervals * context.settings.probe_interval_s, Timer.WATERMARK)
 
@@ -154,11 +158,11 @@ class FactPublisher:
         self._context.timers.disarm(Timer.WATERMARK)
         self._publish(now, self._sign_fact(WATERMARK_KEY, self._below, b""))
 
-    def _compose(self, unix_ms: int, key: bytes, value: bytes) -> Fact:
-        return self._sign_fact(key, min(max(unix_ms, self._version + 1), FACT_VERSION_MAX), value)
+    def _compose(self, unix_ms: int, key: bytes, value: bytes, metadata: bytes = b"") -> Fact:
+        return self._sign_fact(key, min(max(unix_ms, self._version + 1), FACT_VERSION_MAX), value, metadata)
 
-    def _sign_fact(self, key: bytes, version: int, value: bytes) -> Fact:
-        body = encode_fact(self._context.own_id, key, version, value)
+    def _sign_fact(self, key: bytes, version: int, value: bytes, metadata: bytes = b"") -> Fact:
+        body = encode_fact(self._context.own_id, key, version, value, metadata)
         size = (
             SIGNATURE_SIZE + len(body) + VERSION_SIZE_MAX - len(pack(version))
         )  # it may have to be published again, above
@@ -177,8 +181,12 @@ class FactPublisher:
             if said is not None and said.value:
                 self._standing += sign
                 self._size += sign * len(said.raw)
+        self._spread(now, fact)
+
+    def _spread(self, now: float, fact: Fact) -> None:
         self._context.emit(FactTaken(fact.owner, fact))
         self._gossip.broadcast_fact(now, fact)
+        self._push(now, fact)
 
     def _merge(self, now: float, fact: Fact) -> FactOutcome:
         """Merge a fact, and emit which others were dropped for it."""
@@ -239,8 +247,7 @@ class FactPublisher:
             return None
         outcome = self._merge(now, fact)
         if outcome is FactOutcome.NEWS:
-            context.emit(FactTaken(fact.owner, fact))
-            self._gossip.broadcast_fact(now, fact)
+            self._spread(now, fact)
         elif outcome is FactOutcome.STALE:
             better = context.membership.facts.beats(fact)
             return None if better is None else Claim(better)
@@ -264,10 +271,10 @@ class FactPublisher:
         self._version = max(self._version, fact.version)
         if fact.key == WATERMARK_KEY:
             for old in [old for old in facts.of(fact.owner).values() if old.value and old.version <= fact.version]:
-                self._publish(now, self._compose(0, old.key, old.value))
+                self._publish(now, self._compose(0, old.key, old.value, old.metadata))
             self._publish(now, fact)
         elif held is not None and held.value:
-            self._publish(now, self._compose(0, held.key, held.value))
+            self._publish(now, self._compose(0, held.key, held.value, held.metadata))
         else:
             self._publish(now, self._compose(0, fact.key, b"") if fact.value else fact)
             self._compact_if_worth(now, 0)

@@ -42,7 +42,7 @@ FACT_RETRANSMITS = 6
 """Times each member sends a fact, in clusters of any size: what that misses, a sync finds. At memberlist's 12 one
 change a second in a hundred members cost each of them 5,400 B/s."""
 FACT_BROADCAST_SIZE_MAX = 1_150
-"""Bytes. A larger fact does not fit one datagram: a sync brings it."""
+"""Bytes. A larger fact does not fit one datagram and is pushed by sync (`fact_push`)."""
 PIGGYBACKS_BURST = 3
 """How many pings and acks in a burst may carry one of a claim's last `RETRANSMITS_MIN` transmissions; after that, one
 per gossip round. Without this limit, a member that pings continuously would receive every copy."""

@@ -13,6 +13,7 @@ from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.effects import Dial, JoinEnded, StreamClose, StreamSend, Synced
+from shoal.protocol.swim.gossip.fact_push import FactPush
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.key_sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
@@ -82,6 +83,7 @@ class Streams:
         self._keys = keys
         self._streams: dict[int, Conversation] = {}
         self.pace = SyncPace(context, gossip)
+        self.push = FactPush(context, self._dial_push)
         self.id_refusal = IdRefusal(context, pinger)
         self._agreed_at = self._disagreed_at = float("-inf")
         """When an ack last showed this node's own view, and another."""
@@ -123,6 +125,16 @@ class Streams:
         self.pace.begin(now, self._dial(Purpose.SYNC, peer, address), peer, pair)
         context.counters.syncs += 1
         context.trace("sync", peer, result="begun", why="periodic" if pair is None else "views differ")
+
+    def _dial_push(self, peer: MemberId) -> int | None:
+        """Open a sync for `FactPush`, which has its own limits and takes no slot from the other syncs."""
+        context = self._context
+        address = context.address(peer)
+        if context.silent or address is None:
+            return None
+        context.counters.syncs += 1
+        context.trace("sync", peer, result="begun", why="large facts")
+        return self._dial(Purpose.SYNC, peer, address)
 
     def _dial(self, purpose: Purpose, to: MemberId | None, address: Address) -> int:
         stream = self._context.new_stream()
@@ -233,6 +245,7 @@ class Streams:
             held.turn = Expecting.JOIN_ANSWER
             context.emit(StreamSend(stream, Join(Claim(self._local.record))))
         elif held.purpose is Purpose.SYNC:
+            self.push.handle_opened(stream)
             self._open_sync(now, stream, held)
         else:
             self._close(stream)
@@ -429,6 +442,7 @@ class Streams:
         self._context.emit(StreamClose(stream))
 
     def _end_sync(self, now: float, stream: int, *, finished: bool) -> None:
+        self.push.handle_ended(now, stream, finished=finished)
         sync = self.pace.end(now, stream, finished=finished)
         if sync is None:
             return

@@ -1,0 +1,89 @@
+"""Pushing facts that are too large for gossip: a sync with each child in a tree that is rooted at their owner.
+
+Gossip carries one datagram per peer and round, and a larger fact not at all. So a node that receives more than a
+datagram's worth of one owner's facts within a gossip interval starts a sync with its children. The tree is a heap over
+the live members in the order of their IDs, starting at the owner. Every member computes the same one, so each is synced
+once and the depth is log4 n. Below a member that is down or runs an older release, facts spread by the usual syncs.
+"""
+
+from bisect import bisect_left
+from collections import OrderedDict
+from collections.abc import Callable
+
+from shoal.protocol.budget import Budget
+from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.gossip.gossiper import FACT_BROADCAST_SIZE_MAX
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.fact import Fact
+
+PUSH_FANOUT = 4
+"""Children per member: two hops reach 20 members, and five hops 1,364."""
+PUSHES_MAX = 2 * PUSH_FANOUT
+"""Syncs in flight."""
+PUSHES_BURST = 8 * PUSH_FANOUT
+"""Syncs allowed in a burst; after that, one per gossip interval."""
+
+DialSync = Callable[[MemberId], int | None]
+"""Opens a sync with a member and returns its stream; None if it cannot be opened."""
+
+
+class FactPush:
+    """Decides when to sync with whom; `Streams` runs the syncs and reports their end."""
+
+    def __init__(self, context: Context, dial: DialSync) -> None:
+        self._context = context
+        self._dial = dial
+        self._window_s = context.settings.gossip_interval_s
+        self._budget = Budget(self._window_s, PUSHES_BURST)
+        self._recent: OrderedDict[MemberId, tuple[float, int]] = OrderedDict()
+        """By owner: when its current window began, and the bytes of its new facts since then."""
+        self._ring: list[MemberId] = []
+        self._ring_at = float("-inf")
+        """The sorted live members, which are reused for one window, and when they were sorted."""
+        self._in_flight: dict[int, MemberId] = {}
+        self._repeats: set[MemberId] = set()
+        """Peers whose sync may be past the point where it would include the latest facts."""
+
+    def record_fact(self, now: float, fact: Fact) -> None:
+        """Count a new fact, and push once its owner's recent facts exceed a datagram."""
+        owner, recent = fact.owner, self._recent
+        while recent and next(iter(recent.values()))[0] <= now - self._window_s:
+            recent.popitem(last=False)
+        member = self._context.membership.get(owner)
+        if member is None or now - member.first_seen < self._window_s:  # these facts come with a join
+            return
+        since, size = recent.get(owner, (now, 0))
+        size += len(fact.raw)
+        recent[owner] = (since, size)
+        if size > FACT_BROADCAST_SIZE_MAX:
+            for child in self._children(now, owner):
+                self._push(now, child)
+
+    def handle_opened(self, stream: int) -> None:
+        """Record that a sync is about to begin, so it includes all facts so far."""
+        if stream in self._in_flight:
+            self._repeats.discard(self._in_flight[stream])
+
+    def handle_ended(self, now: float, stream: int, *, finished: bool) -> None:
+        """Record the end of a sync, and repeat it if more facts arrived while it ran."""
+        peer = self._in_flight.pop(stream, None)
+        if peer in self._repeats:
+            self._repeats.remove(peer)
+            if finished:
+                self._push(now, peer)
+
+    def _children(self, now: float, owner: MemberId) -> list[MemberId]:
+        if now - self._ring_at >= self._window_s:
+            self._ring, self._ring_at = sorted(self._context.membership.live_ids()), now
+        ring = self._ring
+        if not ring:
+            return []
+        root = bisect_left(ring, owner)
+        first = (bisect_left(ring, self._context.own_id) - root) % len(ring) * PUSH_FANOUT + 1
+        return [ring[(root + index) % len(ring)] for index in range(first, min(first + PUSH_FANOUT, len(ring)))]
+
+    def _push(self, now: float, peer: MemberId) -> None:
+        if peer in self._in_flight.values():
+            self._repeats.add(peer)
+        elif len(self._in_flight) < PUSHES_MAX and self._budget.take(now) and (stream := self._dial(peer)) is not None:
+            self._in_flight[stream] = peer
