@@ -175,7 +175,7 @@ def available(
     """Return those of a node's services that may receive traffic."""
     if node.is_failed or not services:
         return ()
-    withheld = {listed.check.service_id for listed in catalog.checks_of(node) if listed.check.is_maintenance}
+    withheld = {listed.check.service_id for listed in catalog.checks_of(node) if listed.check.may_be_maintenance}
     return () if "" in withheld else [service for service in services if service.value.id not in withheld]
 
 

@@ -9,6 +9,9 @@ by member, and what shows beside all services of a node has one topic for all of
 
 External nodes, which run no agent, are held as members are, under an id made of their name, in which only the case of A
 to Z is ignored. An external node that has the name of a member is not shown.
+
+An instance whose checks have not all arrived is listed with a stand-in check (`node.services.completeness`), so every
+reader of the catalog gets its status right without knowing about manifests.
 """
 
 import logging
@@ -19,13 +22,23 @@ from functools import partial
 from typing import TypeVar
 
 from shoal.node.clock import unix_ms
+from shoal.node.services.completeness import Completeness
 from shoal.node.services.external_entries import AHEAD_MAX_MS, ExternalEntries
 from shoal.node.services.removal_queue import Removal, RemovalQueue
 from shoal.node.services.topic_index import Topic, TopicIndex
-from shoal.protocol.catalog.check import Check
+from shoal.protocol.catalog.check import Check, CheckStatus, is_pending_id
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id
 from shoal.protocol.catalog.key import CatalogKind, check_key, read_key, service_key
 from shoal.protocol.catalog.listed import Indexed
+from shoal.protocol.catalog.manifest import (
+    NODE_MANIFEST_KEY,
+    NODE_SCOPE,
+    Manifest,
+    decode_token,
+    external_token,
+    pending_check,
+    pending_id,
+)
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
@@ -42,6 +55,8 @@ NODES: Topic = ("nodes", "")
 SERVICES: Topic = ("services", "")
 ALL_CHECKS: Topic = ("checks", "")
 COORDINATES: Topic = ("coordinates", "")
+AVAILABILITY: Topic = ("availability", "")
+"""Changes when a node fails or returns, and when maintenance begins or ends."""
 
 T = TypeVar("T")
 
@@ -54,6 +69,9 @@ class NodeFacts:
 
     services: dict[str, Indexed[Service]] = field(default_factory=dict)
     checks: dict[str, Indexed[Check]] = field(default_factory=dict)
+    """Including the stand-ins for checks that have not arrived."""
+    completeness: Completeness | None = None
+    """Created with the first service, check or manifest."""
     coordinate: Coordinate | None = None
     create_index: int = 0
     modify_index: int = 0
@@ -64,7 +82,12 @@ class NodeFacts:
     @property
     def is_empty(self) -> bool:
         """Whether it publishes nothing."""
-        return not (self.services or self.checks or self.coordinate)
+        return not (self.services or self.checks or self.coordinate or self.has_manifest)
+
+    @property
+    def has_manifest(self) -> bool:
+        """Whether it publishes a manifest of its node checks."""
+        return self.completeness is not None and self.completeness.has_node_manifest
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,7 +253,7 @@ class Catalog:
             if before.details != now.details:
                 topics.append(NODES)
             if before.is_failed != now.is_failed:
-                topics.append(ALL_CHECKS)
+                topics += [ALL_CHECKS, AVAILABILITY]
         for one, sign in ((before, -1), (now, 1)):
             if one is not None:
                 self._count_name(one.name.lower(), sign)
@@ -263,10 +286,13 @@ class Catalog:
             self.removals.add(self._removals_of(owner))
             return
         self.removals.keep_pace()
-        self._put(owner, fact.key, fact.value)
+        self._put(owner, fact.key, fact.value, fact.metadata)
 
-    def _put(self, owner: MemberId, key: bytes, value: bytes) -> None:
-        """Show a value under a member's key. A malformed one shows nothing, as on a node that never had the former."""
+    def _put(self, owner: MemberId, key: bytes, value: bytes, metadata: bytes = b"", *, is_lost: bool = False) -> None:
+        """Show a value under a member's key. A malformed one shows nothing, as on a node that never had the former.
+
+        `is_lost` means that the fact was dropped without a tombstone, so its owner may still publish it.
+        """
         facts = self._nodes.get(owner)
         if facts is None:
             facts = self._nodes[owner] = NodeFacts(create_index=self.topics.newest, modify_index=self.topics.newest)
@@ -278,14 +304,18 @@ class Catalog:
         if key == COORDINATE_KEY:
             facts.coordinate = _read(value, Coordinate.decode)
             self.topics.touch((COORDINATES,))
+        elif key == NODE_MANIFEST_KEY:
+            self._put_manifests(owner, facts, NODE_SCOPE, _read_manifests(value), is_unknown=is_lost)
         elif external is not None:
-            self._put_external(owner, external, value)
+            self._put_external(owner, external, value, metadata, is_lost=is_lost)
         elif own is None:  # a watermark, or a kind of a later version
             return
         elif own.kind is CatalogKind.SERVICE:
-            self._put_service(owner, facts, own.id, _read(value, partial(Service.decode, own.id)))
+            service = _read(value, partial(Service.decode, own.id))
+            self._put_service(owner, facts, own.id, service, _read_manifests(metadata))
         else:
-            self._put_check(owner, facts, own.id, _read(value, partial(Check.decode, own.id)))
+            check = _read(value, partial(Check.decode, own.id))
+            self._put_check(owner, facts, own.id, check, decode_token(metadata), is_lost=is_lost)
 
     def node_topic(self, owner: MemberId) -> Topic:
         """Return the answer that shows a member, or an external node, with all its services."""
@@ -294,7 +324,43 @@ class Catalog:
         member = self._membership.get(owner)
         return ("node", "" if member is None else self._membership.shown_name(member).lower())
 
-    def _put_service(self, owner: MemberId, facts: NodeFacts, id: str, service: Service | None) -> None:
+    def _put_service(
+        self, owner: MemberId, facts: NodeFacts, id: str, service: Service | None, manifests: tuple[Manifest, ...]
+    ) -> None:
+        held = facts.services.get(id)
+        if held is None or held.value != service:
+            self._show_service(owner, facts, id, service)
+        self._put_manifests(owner, facts, id, () if service is None else manifests, is_unknown=held is None)
+
+    def _put_manifests(
+        self, owner: MemberId, facts: NodeFacts, scope: str, manifests: tuple[Manifest, ...], *, is_unknown: bool
+    ) -> None:
+        scopes = self._completeness(owner, facts).put_manifests(scope, manifests, is_unknown=is_unknown)
+        self._show_pending(owner, facts, scopes)
+
+    def _put_check(
+        self, owner: MemberId, facts: NodeFacts, id: str, check: Check | None, token: int, *, is_lost: bool
+    ) -> None:
+        if not is_pending_id(id):
+            self._show_check(owner, facts, id, check)
+        self._show_pending(owner, facts, self._completeness(owner, facts).put_check(id, check, token, is_lost=is_lost))
+
+    def _completeness(self, owner: MemberId, facts: NodeFacts) -> Completeness:
+        if facts.completeness is None:
+            facts.completeness = Completeness(is_external=owner in self._external_names)
+        return facts.completeness
+
+    def _show_pending(self, owner: MemberId, facts: NodeFacts, scopes: list[str]) -> None:
+        """Add, change or remove the stand-in checks of some scopes."""
+        for scope in scopes:
+            id, status = pending_id(scope), self._completeness(owner, facts).pending_status(scope)
+            shown = facts.checks[id].value.status if id in facts.checks else CheckStatus.PASSING
+            if status is not shown:
+                self._show_check(
+                    owner, facts, id, None if status is CheckStatus.PASSING else pending_check(scope, status)
+                )
+
+    def _show_service(self, owner: MemberId, facts: NodeFacts, id: str, service: Service | None) -> None:
         held = facts.services.get(id)
         topics: list[Topic] = [SERVICES, self.node_topic(owner)]
         for one in (service, held.value if held else None):
@@ -325,11 +391,13 @@ class Catalog:
             return ()
         return [(kind, owner) for owner in self._by_name.get(name, ())]
 
-    def _put_check(self, owner: MemberId, facts: NodeFacts, id: str, check: Check | None) -> None:
+    def _show_check(self, owner: MemberId, facts: NodeFacts, id: str, check: Check | None) -> None:
         held = facts.checks.get(id)
         topics: list[Topic] = [ALL_CHECKS, self.node_topic(owner)]
         sources: tuple[Topic, ...] = ()
         for one in (check, held.value if held else None):
+            if one is not None and one.may_be_maintenance:
+                topics.append(AVAILABILITY)
             if one is not None and not one.service_id:  # a node's check shows beside each of its services
                 sources = _all_services_of(owner)
             elif one is not None and one.service_id in facts.services:
@@ -340,14 +408,15 @@ class Catalog:
         else:
             facts.checks[id] = Indexed(check, held.create_index if held else index, index)
 
-    def _put_external(self, owner: MemberId, key: ExternalKey, value: bytes) -> None:
+    def _put_external(self, owner: MemberId, key: ExternalKey, value: bytes, metadata: bytes, *, is_lost: bool) -> None:
         entry = _read(value, ExternalEntry.decode)
         if entry is not None and entry.written_at > self._unix_ms() + AHEAD_MAX_MS:
             entry = None
-        if self.external.put(owner, key, entry):
-            self._show_external(key)
+        is_changed = self.external.put(owner, key, entry, _read(metadata, Manifest.decode))
+        if is_changed or (key.part is Part.SERVICE and self.external.body(key)):  # its manifests may have changed
+            self._show_external(key, is_lost=is_lost)
 
-    def _show_external(self, key: ExternalKey) -> None:
+    def _show_external(self, key: ExternalKey, *, is_lost: bool) -> None:
         """Show the newest entry under a key of an external node."""
         id, body = external_id(key.node), self.external.body(key)
         self._external_names[id] = key.node
@@ -359,9 +428,11 @@ class Catalog:
                 is_named_so = node is not None and fold_name(node.name) == key.node
                 self._show_external_node(id, facts, node if is_named_so else None)
             case Part.SERVICE:
-                self._put_service(id, facts, key.id, _read(body, partial(Service.decode, key.id)))
+                service = _read(body, partial(Service.decode, key.id))
+                self._put_service(id, facts, key.id, service, self.external.manifests(key))
             case Part.CHECK:
-                self._put_check(id, facts, key.id, _read(body, partial(Check.decode, key.id)))
+                check = _read(body, partial(Check.decode, key.id))
+                self._put_check(id, facts, key.id, check, external_token(check), is_lost=is_lost)
             case Part.COORDINATE:
                 facts.coordinate = _read(body, Coordinate.decode)
                 self.topics.touch((COORDINATES,))
@@ -397,6 +468,8 @@ class Catalog:
         facts = self.of(owner)
         yield from (remove(service_key(id)) for id in tuple(facts.services))
         yield from (remove(check_key(id)) for id in tuple(facts.checks))
+        if facts.has_manifest:
+            yield remove(NODE_MANIFEST_KEY)
         if facts.coordinate is not None:
             yield remove(COORDINATE_KEY)
         yield partial(self._forget, owner)
@@ -405,7 +478,7 @@ class Catalog:
         """Remove an entry, unless its owner publishes under that key now: it may be back on the list."""
         held = self._membership.facts.get(owner, key)
         if held is None or not held.value:
-            self._put(owner, key, b"")
+            self._put(owner, key, b"", is_lost=True)
             self._forget(owner)
 
     def _forget(self, owner: MemberId) -> None:
@@ -427,6 +500,11 @@ def _read(data: bytes, decode: Callable[[bytes], T]) -> T | None:
     except MalformedMessage as error:
         _log.debug("dropped a malformed fact: %s", error)
         return None
+
+
+def _read_manifests(data: bytes) -> tuple[Manifest, ...]:
+    manifest = _read(data, Manifest.decode)
+    return () if manifest is None else (manifest,)
 
 
 def _labels(service: Service | None) -> tuple[str, tuple[str, ...]] | None:

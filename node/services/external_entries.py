@@ -7,9 +7,14 @@ same.
 
 from bisect import bisect_left, insort
 from collections.abc import Hashable, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
 from typing import TypeVar
 
+from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
+from shoal.protocol.catalog.manifest import CheckDigests, Manifest, external_token
+from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.text import fold_name
 
@@ -17,6 +22,8 @@ K = TypeVar("K", bound=Hashable)
 
 AHEAD_MAX_MS = 100 * 365 * 86_400 * 1_000
 """A century: an entry dated further ahead is ignored, so that each can be followed by a later one."""
+MANIFESTS_MAX = 8
+"""Holders of one service whose manifests are considered. There is one more with each takeover."""
 
 
 class ExternalEntries:
@@ -29,12 +36,18 @@ class ExternalEntries:
         self._keys: dict[MemberId, set[ExternalKey]] = {}
         self._nodes: dict[str, set[ExternalKey]] = {}
         """The keys of a node's entries, by its name in lower case."""
+        self._manifests: dict[tuple[ExternalKey, MemberId], Manifest] = {}
+        """What each holder of a service publishes about its checks."""
+        self._digests: dict[str, CheckDigests] = {}
+        """Of the checks that count, by node."""
 
     def __bool__(self) -> bool:
         """Return whether any member publishes an entry."""
         return bool(self._held)
 
-    def put(self, owner: MemberId, key: ExternalKey, entry: ExternalEntry | None) -> bool:
+    def put(
+        self, owner: MemberId, key: ExternalKey, entry: ExternalEntry | None, manifest: Manifest | None = None
+    ) -> bool:
         """Set what a member holds under a key, None: nothing. Return whether another body counts than before."""
         before = self.body(key)
         self._remove(owner, key)
@@ -43,13 +56,28 @@ class ExternalEntries:
             insort(self._ranks.setdefault(key, []), (entry.written_at, owner))
             self._keys.setdefault(owner, set()).add(key)
             self._nodes.setdefault(key.node, set()).add(key)
-        return self.body(key) != before
+            if manifest is not None:
+                self._manifests[key, owner] = manifest
+        is_changed = self.body(key) != before
+        if is_changed and key.part is Part.CHECK:
+            self._update_digests(key)
+        return is_changed
+
+    def _update_digests(self, key: ExternalKey) -> None:
+        check = None
+        with suppress(MalformedMessage):
+            check = Check.decode(key.id, self.body(key))
+        digests = self._digests.setdefault(key.node, CheckDigests())
+        digests.put(key.id, check, external_token(check))
+        if not digests:
+            del self._digests[key.node]
 
     def _remove(self, owner: MemberId, key: ExternalKey) -> None:
         held = self._held.get(key, {})
         entry = held.pop(owner, None)
         if entry is None:
             return
+        self._manifests.pop((key, owner), None)
         ranks = self._ranks[key]
         del ranks[bisect_left(ranks, (entry.written_at, owner))]
         _discard(self._keys, owner, key)
@@ -83,6 +111,16 @@ class ExternalEntries:
                 return
             if self._held[key][owner] == newest:
                 yield owner
+
+    def compute_manifest(self, key: ExternalKey) -> Manifest:
+        """Return the manifest of a service from the checks that this node knows."""
+        digests = self._digests.get(key.node) or CheckDigests()
+        return Manifest(digests.external_digest(key.id), digests.status(key.id))
+
+    def manifests(self, key: ExternalKey) -> tuple[Manifest, ...]:
+        """Return the manifests that the holders of a service publish; none if one of them runs an older release."""
+        found = [self._manifests.get((key, owner)) for owner in islice(self.holders(key), MANIFESTS_MAX)]
+        return () if None in found else tuple(filter(None, found))
 
     def standing(self, node: str) -> list[ExternalKey]:
         """Return the keys of a node under which something is registered, the node's own among them."""

@@ -5,6 +5,9 @@ member takes it over; where another member has a newer one, this node drops its 
 
 A deregistration is kept for thirty days, since a member that was away meanwhile brings its entries back. One that was
 away for longer brings back what was deregistered, too.
+
+Each service is published with a manifest of the checks that this node knows for it, whichever member holds them
+(`protocol.catalog.manifest`), and is published again when they change.
 """
 
 import logging
@@ -18,7 +21,8 @@ from shoal.node.services.publisher import Publish
 from shoal.node.services.quota import FACT_OVERHEAD
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.external import ExternalStore
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
+from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
@@ -67,12 +71,14 @@ class ExternalRegistry:
         self._own_id = own_id
         self._unix_ms = unix_ms
         self._own = store.load()
+        self._manifests: dict[ExternalKey, Manifest] = {}
+        """As last published, for each service that this node holds."""
         self._turn = trio.Lock()
         self._changed = trio.Event()
 
     def publish_all(self) -> None:
         """Publish every entry that this node holds."""
-        for key, entry in self._own.items():
+        for key, entry in sorted(self._own.items(), key=lambda item: item[0].part is Part.SERVICE):  # checks first
             self._publish_entry(key, entry)
 
     async def save(self, bodies: Mapping[ExternalKey, bytes]) -> None:
@@ -104,6 +110,14 @@ class ExternalRegistry:
                 else:
                     self._own[key] = entry
                 self._publish_entry(key, entry)
+            await self._refresh_manifests()
+
+    async def _refresh_manifests(self) -> None:
+        """Publish again the services whose checks have changed."""
+        for key, published in tuple(self._manifests.items()):
+            if self._entries.compute_manifest(key) != published:
+                await take_turn()
+                self._publish_entry(key, self._own[key])
 
     def _check_room(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:
         """Check that all entries fit. A deregistration is always allowed.
@@ -127,8 +141,13 @@ class ExternalRegistry:
         return dict.fromkeys(sorted(held, key=lambda key: held[key].written_at)[:count])
 
     def _publish_entry(self, key: ExternalKey, entry: ExternalEntry | None) -> None:
+        self._manifests.pop(key, None)
+        metadata = b""
+        if key.part is Part.SERVICE and entry is not None and entry.body:
+            self._manifests[key] = self._entries.compute_manifest(key)
+            metadata = self._manifests[key].encode()
         try:
-            self._publish(key.encode(), None if entry is None else entry.encode())
+            self._publish(key.encode(), None if entry is None else entry.encode(), metadata)
         except InvalidRequest as error:  # it is stored: that it cannot be published must not undo it
             _log.warning("an entry of the external node %r cannot be published: %s", key.node, error)
 
@@ -151,10 +170,13 @@ class ExternalRegistry:
             if self._entries:
                 await self.settle()
                 await trio.sleep(SETTLE_PAUSE_S)
+                async with self._turn:  # the entries of a removed member go over several loop iterations
+                    await self._refresh_manifests()
 
     async def settle(self) -> None:
         """Drop entries that others have replaced, and take over those that no live member holds."""
         async with self._turn:
+            await self._refresh_manifests()
             outdated = self._outdated()
             edit = {**await self._find_orphans({**self._own, **outdated}), **outdated}
             try:

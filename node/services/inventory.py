@@ -8,6 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+import trio
+
 from shoal.node.services.checks.result import clip_text
 from shoal.node.services.checks.threshold import Threshold
 from shoal.node.services.naming import maintenance_check, maintenance_id
@@ -27,11 +29,17 @@ class HeldCheck:
     definition: CheckDefinition | None
     """None: nothing runs it (maintenance)."""
     critical_since: float | None
-    """Seconds of Trio's clock; None: it is not critical."""
+    """When the current series of critical results began, on Trio's clock. None if there has been no such result since
+    the check was registered or last recovered: being critical before the first result does not count."""
     last_output: str = ""
     """Of a TTL check: as its owner sent it, since it was registered."""
     threshold: Threshold | None = None
     """How many runs in a row change it; None: each result counts, as nothing is run (TTL, alias, maintenance)."""
+
+    @property
+    def critical_s(self) -> float:
+        """Seconds since `critical_since`, or 0."""
+        return 0.0 if self.critical_since is None else trio.current_time() - self.critical_since
 
 
 class Inventory:

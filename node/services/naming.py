@@ -4,7 +4,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from shoal.node.services.checks.result import clip_text
-from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, Check, CheckStatus
+from shoal.protocol.catalog.check import (
+    NODE_MAINTENANCE_ID,
+    SERVICE_MAINTENANCE_PREFIX,
+    Check,
+    CheckStatus,
+    is_pending_id,
+)
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
@@ -56,7 +62,7 @@ def check_definition(definition: CheckDefinition) -> CheckDefinition:
     if not definition.name:
         raise InvalidRequest("a check must have a name")
     named = replace(definition, id=definition.id or definition.name)
-    if named.id == SERF_HEALTH_ID or Check(named.id, named.name).is_maintenance:
+    if named.id == SERF_HEALTH_ID or Check(named.id, named.name).is_maintenance or is_pending_id(named.id):
         raise InvalidRequest(f"the node itself makes the check {named.id!r}: give this one another id")
     named.begin()
     return named.checked()

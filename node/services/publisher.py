@@ -1,20 +1,35 @@
 """When the services and checks of this node are published to other members.
 
-A registration, a definition or a status is published at once. Where only a check's output changed, it is published at
-most every 10 s: a check whose output has a time or a load in it would else send gossip to every member at every run.
-Consul defers these by 5 minutes because each is a write to its Raft log; here it is a few hundred bytes of gossip, and
-an operator who reads a failing check from another machine wants the output of now.
+A check or its status is published at once. Where only a check's output changed, it is published at most every 10 s: a
+check whose output has a time or a load in it would else send gossip to every member at every run. Consul defers these
+by 5 minutes because each is a write to its Raft log; here it is a few hundred bytes of gossip, and an operator who
+reads a failing check from another machine wants the output of now.
+
+A service is published at the end of a change, with the manifest of its checks (`protocol.catalog.manifest`), and again
+when it gains or loses a check. A new status republishes only the check, unless it recovers while others still fail.
 """
 
 import logging
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from functools import partial
+from typing import Protocol
 
 import trio
 
 from shoal.node.services.checks.schedule import DueTimes
-from shoal.protocol.catalog.check import Check
+from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.key import check_key, service_key
+from shoal.protocol.catalog.manifest import (
+    NODE_MANIFEST_KEY,
+    NODE_SCOPE,
+    CheckDigests,
+    Manifest,
+    encode_token,
+    make_token,
+    worst,
+)
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 
@@ -22,40 +37,60 @@ OUTPUT_EVERY_S = 10.0
 
 _log = logging.getLogger("shoal.service")
 
-Publish = Callable[[bytes, bytes | None], None]
-"""Publishes the value that stands under a key now; None: nothing any more (`protocol.catalog`)."""
+
+class Publish(Protocol):
+    """Where facts go (`protocol.catalog`)."""
+
+    def __call__(self, key: bytes, value: bytes | None, metadata: bytes = b"", /) -> None:
+        """Publish the current value of a key; None deletes the key."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Published:
     check: Check
     value: bytes
+    token: int
     at: float
 
 
 class ServicePublisher:
     """Calls `publish` once for each change."""
 
-    def __init__(self) -> None:
+    def __init__(self, unix_time: Callable[[], float] = time.time) -> None:
         self.publish: Publish = _publish_nowhere
+        self._unix_time = unix_time
         self._services: dict[str, bytes] = {}
         self._checks: dict[str, _Published] = {}
         self._waiting: dict[str, Check] = {}
         self._schedule = DueTimes()
+        self._stamp = 0
+        self._digests = CheckDigests()
+        self._node_manifest: Manifest | None = None
+        self._outdated: dict[str, None] = {}
+        """The scopes that `flush` has to publish."""
+        self._renewals: dict[str, dict[str, None]] = {}
+        """By scope, the checks that get a new token with the next manifest if they are failing then."""
 
     def publish_all(self) -> None:
         """Publish everything, published before or not: `publish` is new, or its facts were dropped."""
         for id in list(self._checks):
             self._publish_check(self._waiting.get(id, self._checks[id].check))
-        for id, value in self._services.items():
-            self._publish_value(service_key(id), value)
+        if self._node_manifest is not None:
+            self._publish_value(NODE_MANIFEST_KEY, self._node_manifest.encode())
+        self._outdated |= dict.fromkeys(self._services)
+        for step in self.flush():
+            step()
 
     def put_service(self, service: Service) -> None:
-        """Publish a service if it changed."""
-        value = service.encode()
-        if self._services.get(service.id) != value:
-            self._services[service.id] = value
-            self._publish_value(service_key(service.id), value)
+        """Have the next `flush` publish a service if it changed."""
+        before, value = self._services.get(service.id), service.encode()
+        if before == value:
+            return
+        self._services[service.id] = value
+        self._outdated[service.id] = None
+        if before is not None and self._digests.status(service.id) is not CheckStatus.PASSING:
+            own = (id for id, published in self._checks.items() if published.check.service_id == service.id)
+            self._renewals[service.id] = dict.fromkeys(own)  # their recovery says nothing about the old address
 
     def drop_service(self, id: str) -> None:
         """Publish the removal of a service."""
@@ -63,9 +98,13 @@ class ServicePublisher:
             self._publish_value(service_key(id), None)
 
     def put_check(self, check: Check) -> None:
-        """Publish a check if it changed, a change of its output alone later."""
+        """Publish a check if it changed, a change of its output alone later. A new check needs a `flush`."""
         published = self._checks.get(check.id)
-        if published is None or replace(published.check, output=check.output) != check:
+        if published is None or published.check.service_id != check.service_id:
+            self._publish_with_new_token(check)
+        elif published.check.status is not check.status:
+            self._publish_status(check, published.check.status)
+        elif replace(published.check, output=check.output) != check:
             self._publish_check(check)
         elif published.value == check.encode():
             self._forget_waiting(check.id)
@@ -76,32 +115,101 @@ class ServicePublisher:
             self._schedule.arm(check.id, published.at + OUTPUT_EVERY_S)
 
     def drop_check(self, id: str) -> None:
-        """Publish the removal of a check."""
-        self._forget_waiting(id)
-        if self._checks.pop(id, None) is not None:
+        """Publish the removal of a check; needs a `flush`."""
+        if self._forget_check(id):
             self._publish_value(check_key(id), None)
+
+    def flush(self) -> Iterator[Callable[[], None]]:
+        """Yield the steps that end a change: they publish the services and manifests that it has outdated."""
+        for scope in list(self._outdated):
+            yield partial(self._publish_scope, scope)
 
     async def run(self) -> None:
         """Publish outputs once they are due, until cancelled."""
         while True:
             self._publish_check(self._waiting[await self._schedule.next_due()])
 
-    def _publish_check(self, check: Check) -> None:
-        self._forget_waiting(check.id)
-        value = check.encode()
-        self._checks[check.id] = _Published(check, value, trio.current_time())
-        self._publish_value(check_key(check.id), value)
+    def _publish_status(self, check: Check, before: CheckStatus) -> None:
+        """Publish a new status. A reader that missed the failure of another check must not act on a recovery alone."""
+        self._digests.put(check.id, None)
+        is_recovery = worst((before, check.status)) is before
+        if is_recovery and self._digests.status(check.service_id) is not CheckStatus.PASSING:
+            self._publish_with_new_token(check)
+            self._publish_scope(check.service_id)
+            return
+        if check.status is not CheckStatus.PASSING:
+            self._renewals.setdefault(check.service_id, {})[check.id] = None
+        self._publish_check(check)
 
-    def _publish_value(self, key: bytes, value: bytes | None) -> None:
+    def _publish_scope(self, id: str) -> None:
+        """Publish a service with its manifest, or the manifest of the node."""
+        if id == NODE_SCOPE:
+            self._publish_node_manifest()
+        elif id in self._services:
+            self._publish_node_manifest()
+            self._renew_tokens(id)
+            node = self._node_manifest
+            node_stamp = node.node_stamp if node is not None and node.digest else 0
+            manifest = Manifest(self._digests.digest(id), self._digests.status(id), node_stamp)
+            self._publish_value(service_key(id), self._services[id], manifest.encode())
+        self._outdated.pop(id, None)
+
+    def _publish_node_manifest(self) -> None:
+        """Publish the manifest of the node's checks if it is outdated."""
+        self._renew_tokens(NODE_SCOPE)
+        if NODE_SCOPE in self._outdated:
+            del self._outdated[NODE_SCOPE]
+            digest, status = self._digests.digest(NODE_SCOPE), self._digests.status(NODE_SCOPE)
+            self._node_manifest = Manifest(digest, status, self._next_stamp())
+            self._publish_value(NODE_MANIFEST_KEY, self._node_manifest.encode())
+
+    def _renew_tokens(self, scope: str) -> None:
+        """Give failing checks new tokens, so that a copy from when they still passed matches no new manifest."""
+        for id in self._renewals.pop(scope, ()):
+            check = self._waiting.get(id, self._checks[id].check)
+            if check.status is not CheckStatus.PASSING:
+                self._publish_with_new_token(check)
+
+    def _next_stamp(self) -> int:
+        self._stamp = max(self._stamp + 1, int(self._unix_time() * 1_000_000))
+        return self._stamp
+
+    def _publish_with_new_token(self, check: Check) -> None:
+        self._forget_check(check.id)
+        self._outdated[check.service_id] = None
+        self._publish_check(check, make_token(check.id, self._next_stamp()))
+
+    def _publish_check(self, check: Check, new_token: int | None = None) -> None:
+        self._forget_waiting(check.id)
+        value, token = check.encode(), self._checks[check.id].token if new_token is None else new_token
+        self._checks[check.id] = _Published(check, value, token, trio.current_time())
+        self._digests.put(check.id, check, token)
+        self._publish_value(check_key(check.id), value, encode_token(token))
+
+    def _publish_value(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         try:
-            self.publish(key, value)
+            self.publish(key, value, metadata)
         except InvalidRequest as error:  # the change is made and stored: that it cannot be published must not undo it
             _log.warning("%s cannot be published: %s", ascii(key.decode(errors="replace")), error)
+
+    def _forget_check(self, id: str) -> bool:
+        """Take a check out of its scope; return whether it was published."""
+        self._forget_waiting(id)
+        published = self._checks.pop(id, None)
+        if published is None:
+            return False
+        scope = published.check.service_id
+        self._digests.put(id, None)
+        self._outdated[scope] = None
+        self._renewals.get(scope, {}).pop(id, None)
+        if not self._renewals.get(scope):
+            self._renewals.pop(scope, None)
+        return True
 
     def _forget_waiting(self, id: str) -> None:
         self._waiting.pop(id, None)
         self._schedule.disarm(id)
 
 
-def _publish_nowhere(key: bytes, value: bytes | None) -> None:
+def _publish_nowhere(key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
     """Stand in where nothing publishes, as in tests of a node's parts."""

@@ -16,7 +16,7 @@ CHECKS_MAX = 4_096
 PUBLISHED_SIZE_MAX = 3_500 * 1_024
 """Bytes of their facts; a node publishes at most 4 MiB of facts of all kinds."""
 FACT_OVERHEAD = 128
-"""Bytes of a fact beside key and value: owner, version, signature, heads."""
+"""Bytes of a fact beside key and value: owner, version, signature, metadata, heads."""
 DEFINITION_SIZE_MAX = 16 * 1_024
 """Bytes of a check's definition as JSON: its arguments and headers stay on this node."""
 DEFINITIONS_SIZE_MAX = 16 * 1_024 * 1_024

@@ -58,7 +58,7 @@ class ServiceRegistry:
         self.scripts_enabled = scripts_enabled
         self._store = store
         self._inventory = Inventory()
-        self._publisher = ServicePublisher()
+        self._publisher = ServicePublisher(unix_time)
         self._ttl = TtlChecks(store, self._expire, unix_time)
         self._runner = CheckRunner(self._handle_result, rng, perform)
         self._turn = trio.Lock()
@@ -125,7 +125,7 @@ class ServiceRegistry:
                 named_service, named_checks, replace_checks=replace_checks, token_id=token_id
             )
             await self._apply(edit)
-            self._restart_ttls(named_checks)
+            self._restart_timers(named_checks)
 
     async def register_check(self, definition: CheckDefinition, *, token_id: str = "") -> None:
         """Register a check of a service or of the node, or replace it; it keeps status and output.
@@ -138,13 +138,14 @@ class ServiceRegistry:
         self.check_scripts([named])
         async with self._turn:
             await self._apply(self._inventory.plan_check(named, token_id=token_id))
-            self._restart_ttls([named])
+            self._restart_timers([named])
 
     async def configure(self, definitions: Definitions) -> tuple[str, ...]:
         """Register what the configuration's files define, and remove what only they defined before.
 
         What was registered over HTTP stays, unless a file has the same id. Checks keep their status; those that are
-        defined as before also keep their time. Return a line for each change.
+        defined as before also keep their schedule and their TTL, but like any registration this restarts the time until
+        their service is deregistered. Return a line for each change.
 
         Raises:
             InvalidRequest: too many, or programs are to be run since `enable_script_checks` was set after the start.
@@ -155,6 +156,8 @@ class ServiceRegistry:
             edit = self._inventory.plan_configured(definitions.services, definitions.checks)
             changes = tuple(self._inventory.describe(edit))
             await self._apply(edit)
+            for definition in definitions.checks:
+                self._restart_deregistration(definition)
         return changes
 
     async def deregister_service(self, service_id: str) -> bool:
@@ -226,7 +229,7 @@ class ServiceRegistry:
 
     def _steps(self, edit: Edit) -> Iterator[Callable[[], None]]:
         """Yield what changes memory, publisher and runner, in order."""
-        for definition in filter(None, edit.checks.values()):  # a service published before them would seem to pass
+        for definition in filter(None, edit.checks.values()):
             yield partial(self._put_check, definition)
         for service_id, reason in edit.maintenance.items():
             if reason is not None:
@@ -241,6 +244,7 @@ class ServiceRegistry:
         ended = [maintenance_id(id or None) for id, reason in edit.maintenance.items() if reason is None]
         for id in dropped + ended:
             yield partial(self._drop_check, id)
+        yield from self._publisher.flush()
 
     def _put_service(self, service: Service, *, is_logged: bool) -> None:
         is_new = service.id not in self._inventory.services
@@ -267,31 +271,35 @@ class ServiceRegistry:
         self._ttl.disarm(id)
         self._publisher.drop_check(id)
 
-    def _restart_ttls(self, definitions: Iterable[CheckDefinition]) -> None:
-        """Restart the time of TTL checks that were registered again, also of those that are as they were."""
+    def _restart_timers(self, definitions: Iterable[CheckDefinition]) -> None:
+        """Restart the TTL and the deregistration timer of checks that were registered, even if nothing changed."""
         for definition in definitions:
             if definition.kind is CheckKind.TTL:
-                self._inventory.checks[definition.id].last_output = ""
+                held = self._inventory.checks[definition.id]
+                held.last_output, held.critical_since = "", None
                 self._ttl.arm(definition.id, definition.ttl_s)
+            else:
+                self._restart_deregistration(definition)
+
+    def _restart_deregistration(self, definition: CheckDefinition) -> None:
+        """Count from the check's next critical result; from now for an alias or expired TTL, which do not repeat it."""
+        held = self._inventory.checks[definition.id]
+        if held.critical_since is not None:
+            held.critical_since = trio.current_time() if definition.is_awaited else None
 
     def hold_token_ids(self, token_ids: Mapping[Registered, str]) -> None:
         """Store in memory with which tokens services and checks that are on the disk were registered."""
         self._inventory.put_token_ids(token_ids)
 
     def hold_service(self, service: Service) -> None:
-        """Publish a service that is on the disk."""
+        """Add a service that is on the disk; it is published at the end of the change, or by `publish_all`."""
         self._inventory.put_service(service)
         self._publisher.put_service(service)
 
     def hold_check(self, check: Check, definition: CheckDefinition | None, last_output: str = "") -> None:
         """Publish a check that is on the disk, and run it from now on."""
         before = self._inventory.checks.get(check.id)
-        since = before.critical_since if before is not None else None
-        if check.status is not CheckStatus.CRITICAL:
-            since = None
-        elif since is None:
-            since = trio.current_time()
-        self._inventory.put_check(HeldCheck(check, definition, since, last_output, _threshold(definition, before)))
+        self._inventory.put_check(HeldCheck(check, definition, None, last_output, _threshold(definition, before)))
         self._run_check(definition, None if before is None else before.definition)
         self._publisher.put_check(check)
 
@@ -303,7 +311,8 @@ class ServiceRegistry:
             self._ttl.arm(definition.id, definition.ttl_s)
             return
         self._ttl.disarm(definition.id)
-        if before is None or not definition.runs_like(before):  # else one registered again and again would never run
+        is_same = before is not None and definition.runs_like(before)
+        if not is_same or definition.kind is CheckKind.ALIAS:  # else one registered again and again would never run
             self._runner.start(definition)
 
     # --- running --------------------------------------------------------------------------------
@@ -335,14 +344,15 @@ class ServiceRegistry:
         self._set_state(held, CheckStatus.CRITICAL, output if held.last_output else "TTL expired")
 
     def _set_state(self, held: HeldCheck, status: CheckStatus, output: str) -> None:
-        check = held.check
-        if (check.status, check.output) == (status, output):
-            return
-        held.check = replace(check, status=status, output=output)
+        """Apply a result: a run, a report or the expiry of a TTL."""
         if status is not CheckStatus.CRITICAL:
             held.critical_since = None
         elif held.critical_since is None:
             held.critical_since = trio.current_time()
+        check = held.check
+        if (check.status, check.output) == (status, output):
+            return
+        held.check = replace(check, status=status, output=output)
         self._publisher.put_check(held.check)
         if status is not check.status:
             level = logging.WARNING if status is CheckStatus.CRITICAL else logging.INFO
@@ -352,26 +362,28 @@ class ServiceRegistry:
         """Deregister services that were critical for too long, where their checks want it, until cancelled."""
         while True:
             await sleep_until_due(REAP_EVERY_S)
-            for service_id, (check_id, critical_s) in self._find_overdue().items():
-                name, check, duration = ascii(service_id), ascii(check_id), show_duration(critical_s)
-                try:
-                    if await self.deregister_service(service_id):
-                        _log.info("deregistered service %s: check %s critical for %s", name, check, duration)
-                except StoreError as error:
-                    _log.warning("service %s cannot be deregistered: %s", name, error)
+            for id in [id for id, held in self._inventory.checks.items() if _is_overdue(held)]:
+                async with self._turn:
+                    await self._deregister_if_overdue(id)
 
-    def _find_overdue(self) -> dict[str, tuple[str, int]]:
-        """Return the services to be deregistered, each with its critical check, and for how many seconds it was."""
-        now = trio.current_time()
-        return {
-            held.check.service_id: (held.check.id, round(now - held.critical_since))
-            for held in self._inventory.checks.values()
-            if held.definition is not None
-            and held.definition.deregister_after_s
-            and held.check.service_id
-            and held.critical_since is not None
-            and now - held.critical_since > held.definition.deregister_after_s
-        }
+    async def _deregister_if_overdue(self, check_id: str) -> None:
+        """Deregister the service of a check, unless it recovered or was registered again while others were removed."""
+        held = self._inventory.checks.get(check_id)
+        if held is None or not _is_overdue(held):
+            return
+        name, duration = ascii(held.check.service_id), show_duration(round(held.critical_s))
+        try:
+            if await self._apply(self._inventory.plan_removal(held.check.service_id)):
+                _log.info("deregistered service %s: check %s critical for %s", name, ascii(check_id), duration)
+        except StoreError as error:
+            _log.warning("service %s cannot be deregistered: %s", name, error)
+
+
+def _is_overdue(held: HeldCheck) -> bool:
+    """Return whether a check has been critical for so long that its service is to be deregistered."""
+    if held.definition is None or not held.check.service_id:
+        return False
+    return 0 < held.definition.deregister_after_s < held.critical_s
 
 
 def _threshold(definition: CheckDefinition | None, before: HeldCheck | None) -> Threshold | None:

@@ -7,6 +7,7 @@ registration  both, read from JSON as Consul has it: `fields`, with `duration`, 
 unsupported   the fields of a registration that are rejected
 external      ExternalNode: a machine without an agent, and the entries that describe it; with `external_definition`
 listed        Indexed, ListedCheck: these values as catalog and API list them
+manifest      Manifest: how a reader knows that it holds all checks of a service
 key           the keys of their facts
 bounds        how large each may be
 

@@ -26,6 +26,8 @@ from shoal.protocol.wire.field import FIELDS_MAX, pack, take_fields, take_int, u
 NODE_MAINTENANCE_ID = "_node_maintenance"
 SERVICE_MAINTENANCE_PREFIX = "_service_maintenance:"
 """Followed by the id of the service."""
+PENDING_ID = "_pending_checks"
+"""The ID of the check that stands in for missing checks of a node; for a service, a colon and its ID follow."""
 CHECK_KIND_MAX = 255
 """Of all versions."""
 _FIELD_COUNT = 6
@@ -81,6 +83,11 @@ class Check:
     def is_maintenance(self) -> bool:
         """Whether it stands while a service or the node is in maintenance: only its id shows that."""
         return self.id == NODE_MAINTENANCE_ID or self.id.startswith(SERVICE_MAINTENANCE_PREFIX)
+
+    @property
+    def may_be_maintenance(self) -> bool:
+        """Whether it is maintenance, or stands in for missing checks that could include maintenance."""
+        return self.is_maintenance or (self.status is CheckStatus.CRITICAL and is_pending_id(self.id))
 
     @property
     def type_name(self) -> str:
@@ -140,6 +147,11 @@ class Check:
         except MalformedMessage as error:
             raise InvalidRequest(f"check {self.id[:CHECK_ID_LENGTH_MAX]!r}: {error}") from None
         return self
+
+
+def is_pending_id(id: str) -> bool:
+    """Return whether an ID is reserved for the check that stands in for missing ones."""
+    return id.partition(":")[0] == PENDING_ID
 
 
 def clip_output(text: str) -> str:

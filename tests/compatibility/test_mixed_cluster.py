@@ -5,6 +5,9 @@ import sys
 import pytest
 
 from shoal.client import Client
+from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
+from shoal.protocol.catalog.key import service_key
+from shoal.protocol.catalog.service import Service
 from shoal.simulations.processes.agent_process import COMMAND, wait_until
 from tests.compatibility.write_data import STRANGER
 from tests.end_to_end.cluster import Cluster
@@ -79,5 +82,29 @@ def test_mixed_cluster_shares_state_and_upgrades(released, tmp_path, is_seed_rel
             agent.command = COMMAND
             agent.start(join=[seed.gossip])
         wait_agreed()
+    finally:
+        cluster.take_down()
+
+
+def test_released_agent_reads_the_largest_service(released, tmp_path):
+    """Manifests take nothing from the size of a service, and an agent that does not know them still lists it."""
+    tags = ["t" * 1_000] * 3 + ["t" * 300]
+    tags[-1] += "t" * (FACT_SIZE_MAX - len(service_key("web") + Service("web", "web", tuple(tags)).encode()))
+    cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
+    try:
+        for name, command in (("old", released), ("new", COMMAND), ("other", COMMAND)):
+            cluster.make(name).command = command
+        cluster.start_made()
+        owner = consul(cluster.agent("new"))
+        check = {"TTL": "1h", "Status": "passing"}
+        assert owner.exchange("PUT", "/v1/agent/check/register", {}, {"Name": "disk", **check}).status == 200
+        service = {"Name": "web", "Tags": tags, "Check": check}
+        assert owner.exchange("PUT", "/v1/agent/service/register", {}, service).status == 200
+
+        def listed(agent):
+            found = consul(agent).get("/v1/health/service/web", {"passing": "1"})
+            return [(one["Service"]["Tags"], len(one["Checks"])) for one in found]
+
+        wait_until("all list it", lambda: all(listed(agent) == [(tags, 3)] for agent in cluster.agents), 60)
     finally:
         cluster.take_down()

@@ -98,7 +98,7 @@ class ServiceFixture:
         self.runs.append(definition.id)
         return self.outcomes.get(definition.id, CheckResult(CheckStatus.PASSING, "fine"))
 
-    def publish(self, key: bytes, value: bytes | None) -> None:
+    def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         """Note what the node publishes."""
         self.news.append((key, value))
         if value is None:

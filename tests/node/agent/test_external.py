@@ -32,9 +32,9 @@ async def test_deregistration_is_bounded_and_signed_in_turns(tmp_path: Path, mon
         publish = node.external._publish
         with counting_rounds() as rounds:
 
-            def counted(key: bytes, value: bytes | None) -> None:
+            def counted(key: bytes, value: bytes | None, metadata: bytes) -> None:
                 rounds.note()
-                publish(key, value)
+                publish(key, value, metadata)
 
             monkeypatch.setattr(node.external, "_publish", counted)
             assert await AgentExternalNodes(node).deregister("x")
@@ -46,7 +46,7 @@ async def test_checks_are_published_before_their_service(tmp_path: Path, monkeyp
     """Others may read between two entries, and a service without its critical check would seem to pass."""
     keys: list[bytes] = []
     async with bring_up(Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")) as node:
-        monkeypatch.setattr(node.external, "_publish", lambda key, value: keys.append(key))
+        monkeypatch.setattr(node.external, "_publish", lambda key, value, metadata: keys.append(key))
         service, checks = Service("s", "s"), [Check("c", "c", service_id="s")]
         await AgentExternalNodes(node).register(ExternalNode("x", "host"), service, checks, replace_node=True)
     assert keys[1:] == [ExternalKey("x", Part.CHECK, "c").encode(), ExternalKey("x", Part.SERVICE, "s").encode()]

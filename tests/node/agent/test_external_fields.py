@@ -53,7 +53,7 @@ async def test_definition_is_returned_after_a_restart_and_on_other_nodes(tmp_pat
     other = CatalogHarness()
     async with running(tmp_path) as (node, call):
         here = await call("health/node/db")
-        monkeypatch.setattr(node.external, "_publish", lambda key, value: other._apply_fact(1, key, value))
+        monkeypatch.setattr(node.external, "_publish", lambda key, value, metadata: other._apply_fact(1, key, value))
         other.put_member(1, "n2")
         node.external.publish_all()
     there = (await fetch_app(other.apps()[0], "GET", "/v1/health/node/db")).json

@@ -38,7 +38,7 @@ class RegistryHarness:
         )
         self.registry.publish_all()
 
-    def _apply_fact(self, key: bytes, value: bytes | None) -> None:
+    def _apply_fact(self, key: bytes, value: bytes | None, metadata: bytes) -> None:
         read = ExternalKey.decode(key)
         assert read is not None
         self.entries.put(OWN, read, None if value is None else ExternalEntry.decode(value))

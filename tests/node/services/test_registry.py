@@ -8,12 +8,14 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from shoal.node.config.config import Definitions
 from shoal.node.services import quota
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.storage.services import encode_definition
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition, NotTtl
 from shoal.protocol.catalog.key import check_key, service_key
+from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY
 from shoal.protocol.catalog.service import NoSuchService, Service
 from shoal.protocol.error import InvalidRequest
 from tests.node.service_fixture import WEB, ServiceFixture, tcp, ttl
@@ -98,7 +100,7 @@ async def test_deregistration_removes_the_checks_too(autojump_clock: MockClock, 
     assert await registry.deregister_service("web1") is True
     assert await registry.deregister_service("web1") is False
     assert (list(registry.services()), list(registry.checks())) == ([], ["own"])
-    assert set(fixture.published) == {check_key("own")}
+    assert set(fixture.published) == {check_key("own"), NODE_MANIFEST_KEY}
     await trio.sleep(100)
     assert "t" not in fixture.runs[1:]
 
@@ -251,9 +253,12 @@ async def test_output_alone_is_published_every_ten_seconds(autojump_clock: MockC
     fixture.news.clear()
     start = trio.current_time()
     received: list[tuple[float, str]] = []
-    registry.publish = lambda key, value: received.append(
-        (round(trio.current_time() - start), Check.decode("c", value or b"").output)
-    )
+
+    def receive(key, value, metadata):
+        if key == check_key("c"):
+            received.append((round(trio.current_time() - start), Check.decode("c", value).output))
+
+    registry.publish = receive
     for second in range(1, 26):
         await trio.sleep(1)
         await registry.update_ttl("c", PASSING, str(second))
@@ -279,7 +284,7 @@ async def test_publish_that_refuses_changes_nothing_here(
     """A change that cannot be published is logged, and the service stays registered."""
     registry = await fixture.start()
 
-    def refuse(key: bytes, value: bytes | None) -> None:
+    def refuse(key: bytes, value: bytes | None, metadata: bytes) -> None:
         raise InvalidRequest("too much")
 
     registry.publish = refuse
@@ -345,12 +350,97 @@ async def test_service_that_is_critical_for_too_long_goes(autojump_clock: MockCl
     await registry.update_ttl("c", CRITICAL, "")
     await trio.sleep(55)
     assert "web1" in registry.services()  # 1 s is raised to 60
-    await registry.register_service(WEB, [ttl("c", 5_000.0, deregister_after_s=60.0)])
     await trio.sleep(36)
     assert registry.services() == {}
     assert list(registry.checks()) == ["own"]
     await trio.sleep(500)
     assert list(registry.checks()) == ["own"]
+
+
+SLOW = {"interval_s": 1e7, "deregister_after_s": 60.0}
+"""The first run comes after a random part of the interval: in these tests, never."""
+NEVER_RUN = {
+    "ttl": ttl("c", 1e7, deregister_after_s=60.0),
+    "ttl registered as critical": ttl("c", 1e7, deregister_after_s=60.0, status=CRITICAL),
+    "tcp": tcp("c", **SLOW),
+    "http": CheckDefinition("c", "c", http="http://10.0.0.1/", **SLOW),
+    "grpc": CheckDefinition("c", "c", grpc="10.0.0.1:80", **SLOW),
+    "script": CheckDefinition("c", "c", args=("true",), **SLOW),
+    "docker": CheckDefinition("c", "c", args=("true",), docker_container="d", **SLOW),
+    "alias": CheckDefinition("c", "c", alias_service="db", deregister_after_s=60.0),
+}
+
+
+@pytest.mark.parametrize("definition", NEVER_RUN.values(), ids=NEVER_RUN.keys())
+async def test_check_without_a_result_deregisters_nothing(autojump_clock, fixture, definition) -> None:
+    """A check is critical before its first result, but that does not count: after registration, restart or reload."""
+    fixture.scripts_enabled = True
+    registry = await fixture.start()
+    await registry.register_service(WEB, [definition])
+    await trio.sleep(200)
+    assert registry.checks()["c"].status is CRITICAL
+    registry = await fixture.start()
+    await trio.sleep(200)
+    assert "web1" in registry.services()
+    await registry.configure(Definitions((WEB,), (replace(definition, service_id="web1", notes="new"),)))
+    await trio.sleep(200)
+    assert "web1" in registry.services()
+
+
+class MissingService:
+    """A source for alias checks in which nothing is ever registered."""
+
+    def checks(self, node, service_id):
+        """Find no service."""
+
+    async def wait(self, node, service_id):
+        """Wait for a change that never comes."""
+        await trio.sleep_forever()
+
+
+FAILING = {
+    "ttl": ttl("c", 5.0, deregister_after_s=60.0, service_id="web1"),
+    "run": tcp("c", interval_s=5.0, deregister_after_s=60.0, service_id="web1", failures_before_critical=2),
+    "alias": replace(NEVER_RUN["alias"], service_id="web1"),
+}
+REGISTER = {
+    "service": lambda registry, definition: registry.register_service(WEB, [definition]),
+    "check": lambda registry, definition: registry.register_check(definition),
+    "reload": lambda registry, definition: registry.configure(Definitions((WEB,), (definition,))),
+}
+
+
+@pytest.mark.parametrize("register", REGISTER.values(), ids=REGISTER.keys())
+@pytest.mark.parametrize("definition", FAILING.values(), ids=FAILING.keys())
+async def test_registration_restarts_the_deregistration_timer(autojump_clock, fixture, definition, register) -> None:
+    """A failing service stays while it is registered again and again, and is deregistered once that stops."""
+    fixture.outcomes["c"] = CheckResult(CRITICAL, "")
+    registry = await fixture.start()
+    registry.mirror_from(MissingService())
+    await registry.register_service(WEB)
+    for _ in range(4):
+        await register(registry, definition)
+        await trio.sleep(55)
+        assert "web1" in registry.services()
+    await trio.sleep(45)
+    assert registry.services() == {}
+
+
+async def test_critical_report_that_changes_nothing_starts_the_timer(autojump_clock, fixture) -> None:
+    """The first report counts, even if its status and output are those that the check began with."""
+    registry = await fixture.start()
+    await registry.register_service(WEB, [NEVER_RUN["ttl"]])
+    await trio.sleep(100)
+    await registry.update_ttl("c", CRITICAL, "")
+    await trio.sleep(95)
+    assert registry.services() == {}
+
+
+async def test_initial_status_does_not_survive_a_restart(autojump_clock, fixture) -> None:
+    """As in Consul 1.8.7, a TTL check that was registered as passing and never updated restarts as critical."""
+    registry = await fixture.start()
+    await registry.register_service(WEB, [ttl("c", 600.0, status=PASSING)])
+    assert (await fixture.start()).checks()["c"].status is CRITICAL
 
 
 # --- thresholds -------------------------------------------------------------------------------------

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.security.datagram import DATAGRAM_SIZE_MAX
 from shoal.protocol.security.hello import HELLO_SIZE_MAX
 from shoal.protocol.security.identity import StatementSigner
@@ -77,6 +79,12 @@ def test_protocol_page_shows_a_fact_with_its_id_and_mark() -> None:
     buckets = [blake2b(b"", digest_size=16, person=b"shoal-bucket").digest()] * 256
     buckets[shown("fact-id")[-1]] = blake2b(mark, digest_size=16, person=b"shoal-bucket").digest()
     assert hash.digest == blake2b(b"".join(buckets), digest_size=16, person=b"shoal-view").digest()
+
+
+def test_protocol_page_shows_a_manifest() -> None:
+    """The example of a manifest is encoded and decoded as shown."""
+    manifest = Manifest(0x0102030405060708, CheckStatus.CRITICAL, 7)
+    assert (manifest.encode(), Manifest.decode(shown("manifest"))) == (shown("manifest"), manifest)
 
 
 def test_protocol_page_has_the_limits_of_the_code() -> None:

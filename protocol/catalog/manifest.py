@@ -1,0 +1,145 @@
+"""Manifests: how a reader knows that it holds all checks of an instance.
+
+A service and its checks are separate facts, which arrive in any order. So each check has a 64-bit *token*, and each
+service a *manifest* with the XOR of its checks' tokens. A reader whose tokens add up to another digest lacks a check,
+or holds one of an earlier registration. Both travel in the metadata of their facts, which older nodes relay and ignore.
+
+The checks of the node itself have one manifest, a fact under `NODE_MANIFEST_KEY`. A service names the oldest one that
+it accepts, so a change of the node's checks republishes no service.
+
+Any member may change the checks of an external node, so their tokens follow from ID and status alone, and the digest of
+an external service covers the checks of its node, too.
+"""
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from hashlib import blake2b
+from typing import Final, NamedTuple, Self
+
+from shoal.protocol.catalog.check import PENDING_ID, Check, CheckStatus
+from shoal.protocol.wire.field import FIELDS_MAX, U63_MAX, pack, take_bytes, take_fields, take_int, unpack
+
+NODE_MANIFEST_KEY: Final = b"n"
+NODE_SCOPE: Final = ""
+"""A scope is what a check belongs to: the ID of a service, or this for the node."""
+TOKEN_SIZE: Final = 8
+
+_STATUSES: Final = tuple(CheckStatus)
+_TOKEN_PERSON: Final = b"shoal-check"
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    """The checks of one scope at the moment when the manifest was published."""
+
+    digest: int
+    status: CheckStatus
+    """The worst among them and the checks of the node."""
+    node_stamp: int = 0
+    """In the node's manifest, a number that grows with each one. In a service's, the least that the node's must have;
+    0 if the node had no checks."""
+
+    def encode(self) -> bytes:
+        """Return the metadata of a service's fact, or the value of the node's manifest."""
+        return pack((encode_token(self.digest), _STATUSES.index(self.status), self.node_stamp))
+
+    @classmethod
+    def decode(cls, data: bytes) -> Self:
+        """Decode a manifest.
+
+        Raises:
+            MalformedMessage: a field has another type or is out of range.
+        """
+        digest, status, node_stamp = take_fields(unpack(data, FIELDS_MAX), "manifest", 3)
+        return cls(
+            decode_token(take_bytes(digest, "digest of checks", TOKEN_SIZE)),
+            _STATUSES[take_int(status, "status of checks", len(_STATUSES) - 1)],
+            take_int(node_stamp, "stamp of a manifest", U63_MAX),
+        )
+
+
+class _Summary(NamedTuple):
+    scope: str
+    token: int
+    status: CheckStatus
+
+
+class CheckDigests:
+    """The digest and the worst status of each scope of one node, updated in constant time."""
+
+    __slots__ = ("_checks", "_counts", "_digests")
+
+    def __init__(self) -> None:
+        self._checks: dict[str, _Summary] = {}
+        self._digests: dict[str, int] = {}
+        self._counts: Counter[tuple[str, CheckStatus]] = Counter()
+        """Checks that do not pass, by scope and status."""
+
+    def __len__(self) -> int:
+        return len(self._checks)
+
+    def put(self, id: str, check: Check | None, token: int = 0) -> _Summary | None:
+        """Add or replace a check, or remove it with None. Return what was there before."""
+        before = self._checks.pop(id, None)
+        if before is not None:
+            self._count(before, -1)
+        if check is not None:
+            self._checks[id] = _Summary(check.service_id, token, check.status)
+            self._count(self._checks[id], 1)
+        return before
+
+    def _count(self, summary: _Summary, change: int) -> None:
+        scope, token, status = summary
+        if digest := self._digests.pop(scope, 0) ^ token:
+            self._digests[scope] = digest
+        if status is not CheckStatus.PASSING and (count := self._counts.pop((scope, status), 0) + change):
+            self._counts[scope, status] = count
+
+    def digest(self, scope: str) -> int:
+        """Return the XOR of the tokens in a scope; 0 if it has no checks."""
+        return self._digests.get(scope, 0)
+
+    def external_digest(self, service_id: str) -> int:
+        """Return the digest of an external service, which covers the checks of its node."""
+        return self.digest(service_id) ^ self.digest(NODE_SCOPE)
+
+    def status(self, scope: str) -> CheckStatus:
+        """Return the worst status among the checks of a scope and those of the node."""
+        return worst(one for one in _STATUSES if (scope, one) in self._counts or (NODE_SCOPE, one) in self._counts)
+
+
+def worst(statuses: Iterable[CheckStatus]) -> CheckStatus:
+    """Return the worst of some statuses; passing if there are none."""
+    return max(statuses, key=_STATUSES.index, default=CheckStatus.PASSING)
+
+
+def make_token(check_id: str, stamp: int) -> int:
+    """Return the token for a check and a number that its owner uses only once."""
+    return decode_token(blake2b(pack((check_id, stamp)), digest_size=TOKEN_SIZE, person=_TOKEN_PERSON).digest())
+
+
+def external_token(check: Check | None) -> int:
+    """Return the token of an external node's check."""
+    return 0 if check is None else make_token(check.id, _STATUSES.index(check.status))
+
+
+def encode_token(token: int) -> bytes:
+    """Return the metadata of a check's fact."""
+    return token.to_bytes(TOKEN_SIZE, "big")
+
+
+def decode_token(metadata: bytes) -> int:
+    """Return the token in the metadata of a check's fact; 0 if it has none."""
+    return int.from_bytes(metadata[:TOKEN_SIZE], "big")
+
+
+def pending_id(scope: str) -> str:
+    """Return the ID of the check that stands in for the missing checks of a scope."""
+    return f"{PENDING_ID}:{scope}" if scope else PENDING_ID
+
+
+def pending_check(scope: str, status: CheckStatus) -> Check:
+    """Return the check that a reader lists in place of the missing checks of a scope."""
+    output = f"Some health checks of this {'service' if scope else 'node'} have not reached this agent yet."
+    return Check(pending_id(scope), "Pending Health Checks", status, output=output, service_id=scope)
