@@ -23,6 +23,11 @@ class ServicesView(Protocol):
         """Whether checks may run programs (`enable_script_checks`)."""
         ...
 
+    @property
+    def result_count(self) -> int:
+        """How often the status or output of a check has changed. A new output alone moves no index at first."""
+        ...
+
     def services(self) -> Mapping[str, Service]:
         """Return the services by id."""
         ...

@@ -22,6 +22,11 @@ class AgentServices:
         """Whether checks may run programs."""
         return self._registry.scripts_enabled
 
+    @property
+    def result_count(self) -> int:
+        """How often the status or output of a check has changed."""
+        return self._registry.result_count
+
     def services(self) -> Mapping[str, Service]:
         """Return the services by id."""
         return self._registry.services()

@@ -56,6 +56,8 @@ class ServiceRegistry:
         perform: Perform = perform,
     ) -> None:
         self.scripts_enabled = scripts_enabled
+        self.result_count = 0
+        """How often the status or output of a check has changed."""
         self._store = store
         self._inventory = Inventory()
         self._publisher = ServicePublisher(unix_time)
@@ -353,6 +355,7 @@ class ServiceRegistry:
         if (check.status, check.output) == (status, output):
             return
         held.check = replace(check, status=status, output=output)
+        self.result_count += 1
         self._publisher.put_check(held.check)
         if status is not check.status:
             level = logging.WARNING if status is CheckStatus.CRITICAL else logging.INFO

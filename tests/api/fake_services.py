@@ -19,6 +19,7 @@ class FakeServices:
 
     def __init__(self, calls: list[tuple[object, ...]], changed: Callable[[str], None]) -> None:
         """`changed` is called with the name of each service whose answers change."""
+        self.result_count = 0
         self._calls = calls
         self._changed = changed
         self._services: dict[str, Service] = {}

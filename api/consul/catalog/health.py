@@ -61,7 +61,7 @@ class HealthRoutes:
             return JsonList(map(check_shape, () if node is None else directory.checks_of(node)), options.keep)
 
         watches = node_watches(self._view.catalog, name)
-        listing = Listing(Scope.SERVICE_READ, watches, ("health node", name), build, [])
+        listing = Listing(Scope.SERVICE_READ, watches, ("health node", name), build, [], shows_checks=True)
         return listing, options
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
@@ -75,7 +75,7 @@ class HealthRoutes:
             return JsonList(map(check_shape, (yield from directory.service_checks(name))), options.keep)
 
         watches = (TopicWatch("checks", name), *choice_watches(options))
-        listing = Listing(Scope.SERVICE_READ, watches, ("health checks", name.lower()), build, [])
+        listing = Listing(Scope.SERVICE_READ, watches, ("health checks", name.lower()), build, [], shows_checks=True)
         return listing, options
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
@@ -90,7 +90,7 @@ class HealthRoutes:
             return JsonList(map(check_shape, found), options.keep)
 
         watches = (TopicWatch("checks"), *choice_watches(options))
-        listing = Listing(Scope.SERVICE_READ, watches, ("health state", state), build, [])
+        listing = Listing(Scope.SERVICE_READ, watches, ("health state", state), build, [], shows_checks=True)
         return listing, options
 
     @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, PEER, CACHED, *LISTING, answer=HealthEntries)
@@ -112,7 +112,7 @@ class HealthRoutes:
         key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_elsewhere)
         # every node offers `consul`, so any node's checks may show beside it
         watches = (*service_watches(name), *((TopicWatch("checks"),) if name.lower() == OWN_SERVICE else ()))
-        listing = Listing(Scope.SERVICE_READ, watches, key, build, [], may_be_cached=True)
+        listing = Listing(Scope.SERVICE_READ, watches, key, build, [], may_be_cached=True, shows_checks=True)
         return listing, options
 
 

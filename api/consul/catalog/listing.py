@@ -68,6 +68,8 @@ class Listing:
     """Whether a Consul would answer it from its agent's cache, for requests with `cached`."""
     shows_places: bool = False
     """Whether it shows coordinates."""
+    shows_checks: bool = False
+    """Whether it shows checks: those of this node appear with their current output, before that is published."""
 
 
 Version = tuple[float, ...]
@@ -177,6 +179,8 @@ class Lister:
         if options.near or listing.shows_places:
             places = self._view.catalog.index(PLACES)
             version = (index, places, self._view.generation, trio.current_time() // RECENT_S)
+        if listing.shows_checks:
+            version += (self._view.services.result_count,)
         content = self._kept.find(key, version)
         if content is not None:
             return index, content

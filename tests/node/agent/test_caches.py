@@ -215,7 +215,7 @@ class History:
             case 6:
                 self.rig.receive(WITNESS.accuse(node.local.id, node.engine.local.incarnation))
             case _:
-                await services.update_ttl("c", rng.choice(list(CheckStatus)), "")
+                await services.update_ttl("c", rng.choice(list(CheckStatus)), f"output {next(self.versions)}")
 
 
 def find_targets(apps, rng):
@@ -363,6 +363,14 @@ async def test_left_member_hides_no_node_whose_name_differs_in_case(rig, mock_cl
     rig.fail(B)
     rig.receive(record(A, 1, "a", has_left=True))
     assert (await fetch_app(rig.apps["consul"], "GET", "/v1/catalog/node/a")).json["Node"]["Node"] == "A"
+
+
+@pytest.mark.parametrize("path", ["node/me", "checks/web", "service/web", "state/any"])
+async def test_health_shows_the_latest_output_of_a_local_check(rig, mock_clock, path):
+    await rig.node.services.register_service(Service("s1", "web"), [CheckDefinition("c", "c", ttl_s=600)])
+    for output in ("first", "second"):
+        await rig.node.services.update_ttl("c", CheckStatus.PASSING, output)
+        assert output in (await fetch_app(rig.apps["consul"], "GET", f"/v1/health/{path}")).text
 
 
 async def test_health_of_the_consul_service_shows_a_failed_node(rig, mock_clock):
