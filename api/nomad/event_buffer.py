@@ -30,7 +30,7 @@ NODE: Final = "Node"
 
 EVENTS_MAX: Final = 4_096
 """Events kept for readers that resume or fall behind. The newest batch is kept whole, whatever its size."""
-WATCHES: Final = (TopicWatch("nodes"), TopicWatch("services"), TopicWatch("checks"))
+WATCHES: Final = (TopicWatch("nodes"), TopicWatch("services"), TopicWatch("availability"))
 
 
 class Entry(NamedTuple):

@@ -38,8 +38,8 @@ NAMESPACE_ANY: Final = "*"
 WAIT_MAX_S: Final = 300.0
 """Nomad's maximum, and its default."""
 
-NAMES_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
-"""What the list of names depends on: failures and maintenance show as checks."""
+NAMES_WATCHES: Final = (TopicWatch("services"), TopicWatch("availability"))
+"""What the list of names depends on."""
 
 NEXT_TOKEN_HEADER: Final = "X-Nomad-NextToken"
 

@@ -52,7 +52,8 @@ Offer = tuple[CatalogNode, Sequence[Indexed[Service]]]
 class TopicWatch:
     """What an answer shows, so that only changes of that wake the tasks that wait for it."""
 
-    kind: Literal["nodes", "services", "service", "node", "checks", "coordinates"]
+    kind: Literal["nodes", "services", "service", "node", "checks", "coordinates", "availability"]
+    """`availability` changes when a node fails or returns, and when maintenance begins or ends."""
     name: str = ""
     """Of `service` and `checks` a service's name ("" in `checks`: all checks), of `node` a node's; in any case."""
 

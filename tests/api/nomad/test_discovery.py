@@ -101,6 +101,7 @@ async def test_failing_check_and_maintenance_of_another_service_change_nothing(h
     app = harness.apps()[1]
     before = await fetch_app(app, "GET", "/v1/services")
     harness.put_check(1, "c", CRITICAL, "w")
+    assert (await fetch_app(app, "GET", "/v1/services")).headers["x-nomad-index"] == before.headers["x-nomad-index"]
     harness.put_service(1, "d", "db")
     harness.put_check(1, "_service_maintenance:d", CRITICAL, "d")
     assert (await fetch_app(app, "GET", "/v1/services")).json == before.json
