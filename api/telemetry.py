@@ -15,7 +15,7 @@ PROMETHEUS: Final = "prometheus"
 
 
 class GoGauge(TypedDict):
-    """One value, as it is now."""
+    """The current value of a gauge."""
 
     Name: str
     Labels: Mapping[str, str]
@@ -23,7 +23,7 @@ class GoGauge(TypedDict):
 
 
 class GoSample(TypedDict):
-    """What was counted since the start."""
+    """Totals since the agent started."""
 
     Name: str
     Labels: Mapping[str, str]
@@ -38,7 +38,7 @@ class GoSample(TypedDict):
 
 
 class GoMetrics(TypedDict):
-    """Every measurement, as go-metrics writes them."""
+    """All metrics, in go-metrics format."""
 
     Timestamp: str
     Gauges: Sequence[GoGauge]

@@ -20,7 +20,7 @@ def add_acl_routes(app: QuartTrio, access: Access) -> None:
 
     @operation(status=401)
     async def refuse(rest: str) -> Response:
-        """Refuse as a Consul without access control lists; with them, as one that has not this kind.
+        """Not supported: Shoal does not implement Consul's ACL API. Use /v1/cluster/tokens instead.
 
         Raises:
             Problem: 401 or 404.

@@ -10,7 +10,7 @@ class ConsulMember(TypedDict):
     Addr: str
     Port: int
     Tags: dict[str, str]
-    """The member's own, and those that a server of Consul would have."""
+    """The member's tags, plus those that a Consul server would have."""
     Status: int
     """1 alive, 2 leaving, 3 left, 4 failed; a suspect is alive."""
     ProtocolMin: int
@@ -22,7 +22,7 @@ class ConsulMember(TypedDict):
 
 
 class ConsulCoordinate(TypedDict):
-    """A point; the distance of two predicts their round trip, in seconds."""
+    """A network coordinate. The distance between two coordinates estimates the round-trip time in seconds."""
 
     Vec: list[float]
     Error: float
@@ -31,7 +31,7 @@ class ConsulCoordinate(TypedDict):
 
 
 class ConsulSelf(TypedDict):
-    """The node that answers."""
+    """The responding node."""
 
     Config: dict[str, Any]
     """All keys of Consul's configuration; what Shoal does not have is zero or empty."""
@@ -43,7 +43,7 @@ class ConsulSelf(TypedDict):
 
 
 class ConsulHost(TypedDict):
-    """The machine of the node."""
+    """Information about the node's host."""
 
     Memory: dict[str, Any]
     CPU: list[dict[str, Any]]
@@ -55,7 +55,7 @@ class ConsulHost(TypedDict):
 
 
 class ConsulWeights(TypedDict):
-    """How much traffic an instance gets from DNS."""
+    """An instance's relative load-balancing weights, for clients to use."""
 
     Passing: int
     Warning: int
@@ -78,7 +78,7 @@ class ConsulService(TypedDict):
     Meta: dict[str, str]
     Port: int
     Address: str
-    """Empty: that of its node."""
+    """If empty, use the node's address."""
     Weights: ConsulWeights
     EnableTagOverride: bool
     TaggedAddresses: NotRequired[dict[str, ConsulTaggedAddress]]
@@ -105,7 +105,7 @@ class ConsulCheck(TypedDict):
     Notes: str
     Output: str
     ServiceID: str
-    """Empty: it is a check of the node."""
+    """Empty for a node check."""
     ServiceName: str
     ServiceTags: list[str]
     Type: str
@@ -145,7 +145,7 @@ class ConsulNodeServices(TypedDict):
 
 
 class ConsulNodeServiceList(TypedDict):
-    """A node with a list of its services; both are null where there is none."""
+    """A node and a list of its services. Both are null for an unknown node."""
 
     Node: ConsulNode | None
     Services: list[ConsulService] | None
@@ -167,7 +167,7 @@ class ConsulInstance(TypedDict):
     ServiceName: str
     ServiceTags: list[str]
     ServiceAddress: str
-    """Empty: that of its node."""
+    """If empty, use the node's address."""
     ServiceWeights: ConsulWeights
     ServiceMeta: dict[str, str]
     ServicePort: int
@@ -178,7 +178,7 @@ class ConsulInstance(TypedDict):
 
 
 class ConsulHealthEntry(TypedDict):
-    """An instance of a service with its node and the checks that count for it."""
+    """A service instance with its node and the checks that apply to it."""
 
     Node: ConsulNode
     Service: ConsulService
@@ -194,7 +194,7 @@ class ConsulPlace(TypedDict):
 
 
 class ConsulDatacenterPlaces(TypedDict):
-    """The coordinates of a data centre's nodes."""
+    """The coordinates of a datacenter's nodes."""
 
     Datacenter: str
     AreaID: str

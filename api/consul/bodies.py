@@ -31,7 +31,7 @@ class ConsulConnectBody(TypedDict, total=False):
 
 
 class ConsulWeightsBody(TypedDict, total=False):
-    """How much traffic an instance gets from DNS."""
+    """An instance's relative load-balancing weights, for clients to use."""
 
     Passing: int
     Warning: int
@@ -45,7 +45,7 @@ class ConsulAddressBody(TypedDict, total=False):
 
 
 class ConsulServiceCheckBody(ConsulTenancyBody, total=False):
-    """A check; the first of TTL, HTTP, TCP, GRPC, Docker and Args that is given counts."""
+    """A check. Its type is the first of TTL, HTTP, TCP, GRPC, Docker and Args that is set."""
 
     ID: str
     CheckID: str
@@ -53,43 +53,43 @@ class ConsulServiceCheckBody(ConsulTenancyBody, total=False):
     Name: str
     Notes: str
     Status: str
-    """`passing`, `warning` or `critical`, until the first result."""
+    """Initial status: `passing`, `warning` or `critical`."""
     Interval: Duration
     Timeout: Duration
     TTL: Duration
-    """How long a report counts; the service reports itself."""
+    """The check turns critical if the service does not update it within this time."""
     HTTP: str
-    """A URL to ask."""
+    """URL to request."""
     Method: str
     Header: dict[str, list[str]]
     Body: str
     DisableRedirects: bool
-    """The first answer counts, also where it leads elsewhere."""
+    """Use the first response instead of following redirects."""
     TLSServerName: str
-    """The name that the certificate must have; left out, the host that is asked."""
+    """Name to verify the certificate against. The default is the target host."""
     TLSSkipVerify: bool
     TCP: str
     """host:port to connect to."""
     TCPUseTLS: bool
     GRPC: str
-    """host:port, with `/service` behind it for one service."""
+    """host:port, optionally followed by `/service` to check one gRPC service."""
     GRPCUseTLS: bool
     Args: list[str]
-    """A command to run, where the node has `--enable-script-checks`."""
+    """Command to run. Requires `--enable-script-checks`."""
     ScriptArgs: list[str]
     """The same as Args."""
     Script: str
-    """The same, as a line for a shell."""
+    """Like Args, but as a shell command line."""
     Shell: str
     DockerContainerID: str
     UDP: str
-    """Refused, as H2PING and OSService: no node here runs such a check."""
+    """Rejected, like H2PING and OSService: these check types are not supported."""
     H2PING: str
     OSService: str
     AliasNode: str
-    """As well as that node is."""
+    """Mirror the health of this node."""
     AliasService: str
-    """As well as that service is."""
+    """Mirror the health of this service."""
     DeregisterCriticalServiceAfter: Duration
     SuccessBeforePassing: int
     FailuresBeforeWarning: int
@@ -102,17 +102,17 @@ class ConsulCheckBody(ConsulServiceCheckBody, total=False):
     """A check of this node, or of one of its services."""
 
     ServiceID: str
-    """Empty: it is a check of the node."""
+    """Empty for a node check."""
 
 
 class ConsulInstanceBody(ConsulTenancyBody, total=False):
     """What services of this node and of external nodes have in common."""
 
     ID: str
-    """Left out: its name."""
+    """Defaults to the service name."""
     Tags: list[str]
     Address: str
-    """Left out: that of the node."""
+    """Defaults to the node's address."""
     Port: int
     Meta: dict[str, str]
     Weights: ConsulWeightsBody
@@ -140,7 +140,7 @@ class ConsulServiceBody(ConsulInstanceBody, total=False):
 
 
 class ConsulReportBody(ConsulTenancyBody, total=False):
-    """A report of a check with a TTL."""
+    """A status update for a TTL check."""
 
     Status: str
     """`passing`, `warning` or `critical`."""
@@ -186,7 +186,7 @@ class ConsulDefinitionBody(TypedDict, total=False):
 
 
 class ConsulExternalCheckBody(ConsulTenancyBody, total=False):
-    """A check of an external node: nobody runs it, so it stays as it is given."""
+    """A check of an external node. No agent runs it, so its status changes only when it is registered again."""
 
     Node: str
     CheckID: str
@@ -225,7 +225,7 @@ class ConsulDeregistrationBody(ConsulTenancyBody, total=False):
 
 
 class ConsulCoordinateBody(TypedDict, total=False):
-    """A point, in seconds but the error."""
+    """A network coordinate. All values except the error are in seconds."""
 
     Vec: list[float]
     Error: float

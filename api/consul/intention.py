@@ -48,7 +48,7 @@ class IntentionRoutes:
 
     @operation(None, BY, SERVICES, *BLOCKING, answer=Intentions)
     def match(self, request: RawRequest) -> RawResponse:
-        """List the intentions of some services: none of each."""
+        """Return an empty list of intentions for each service."""
         query = self._read_query(request)
         if _read_one(query, "by") not in SIDES:
             raise failed(SIDE_BAD)
@@ -59,7 +59,7 @@ class IntentionRoutes:
 
     @operation(None, SOURCE, DESTINATION, SOURCE_KIND, *BLOCKING, answer=ConsulAllowed)
     def check(self, request: RawRequest) -> RawResponse:
-        """Return whether one service may connect to another: without access control lists all may, with them none."""
+        """Report whether one service may connect to another: always true without `--acl`, and always false with it."""
         query = self._read_query(request)
         kind = query.first("source-type") or SOURCE_TYPE
         source, destination = (_read_one(query, side) for side in SIDES)
@@ -71,7 +71,7 @@ class IntentionRoutes:
 
     @operation(None, *BLOCKING, status=404)
     async def show(self, id: str) -> NoReturn:
-        """Answer that there is no intention.
+        """Report that the intention does not exist.
 
         Raises:
             Problem: 404; 400 for a malformed id.

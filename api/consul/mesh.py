@@ -53,7 +53,7 @@ def add_mesh_routes(app: QuartTrio, view: NodeView, lister: Lister, fast_path: F
 
 @operation(status=500)
 async def refuse_mesh(**_parts: str) -> Response:
-    """Refuse what needs the mesh.
+    """Not supported: Shoal has no service mesh.
 
     Raises:
         Problem: 500, always.
@@ -69,17 +69,17 @@ class MeshRoutes:
 
     @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=Empty)
     def list_no_entry(self, request: RawRequest, name: str) -> Plan:
-        """List nothing, now or after a wait, as for a service without instances."""
+        """Return an empty list, as for a service without instances. Blocking queries still wait."""
         return self._list_nothing(request, name, ENTRY)
 
     @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=Empty)
     def list_no_instance(self, request: RawRequest, name: str) -> Plan:
-        """List nothing, as `list_no_entry`."""
+        """Return an empty list; Shoal has no service mesh."""
         return self._list_nothing(request, name, INSTANCE)
 
     @operation(Scope.SERVICE_READ, *CHOICE, answer=Empty)
     def list_no_gateway(self, request: RawRequest, name: str) -> Plan:
-        """List nothing, as `list_no_entry`; this list has no filter."""
+        """Return an empty list; Shoal has no gateways. This route takes no filter."""
         return self._list_nothing(request, name, None)
 
     def _list_nothing(self, request: RawRequest, name: str, schema: Schema | None) -> Plan:

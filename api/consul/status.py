@@ -35,7 +35,7 @@ class StatusRoutes:
 
     @operation(None, DC, PRETTY, answer=Texts)
     def peers(self, request: RawRequest) -> RawResponse:
-        """List the gossip addresses of the alive members of a data centre."""
+        """List the gossip addresses of the alive members in a datacenter."""
         query = request.query()
         require_sync(request, self._view.catalog)
         datacenter = read_datacenter(self._view.catalog, query)

@@ -130,7 +130,7 @@ class VacancyRoutes:
 
     @operation(None, KEYS, RECURSE, *BLOCKING, answer=Empty)
     def key(self, request: RawRequest, key: str) -> Plan:
-        """Answer that there is no key: 404 with an empty body; for the root of all keys, an empty list of names."""
+        """Return 404 with an empty body, or an empty list when listing the root's keys."""
         options = read_block_options(self._view.catalog, request.query())
         check_readable(key, request)
         lists_keys = options.query.first("keys") is not None
@@ -140,17 +140,17 @@ class VacancyRoutes:
 
     @operation(None, *BLOCKING, answer=Empty)
     def nothing(self, request: RawRequest) -> Plan:
-        """List nothing."""
+        """Return an empty list."""
         return _hold([]), read_block_options(self._view.catalog, request.query())
 
     @operation(None, *LISTING, answer=Empty)
     def intentions(self, request: RawRequest) -> Plan:
-        """List nothing; the filter is checked all the same."""
+        """Return an empty list. The filter is still validated."""
         return _hold([]), read_options(self._view.catalog, INTENTION, request.query())
 
     @operation(None, *BLOCKING, answer=Empty)
     def sessions_of_node(self, request: RawRequest, node: str) -> Plan:
-        """List no sessions of a node."""
+        """Return an empty list of sessions."""
         options = read_block_options(self._view.catalog, request.query())
         if not check_readable(node, request):
             raise InvalidRequest(NODE_NAME_MISSING)
@@ -158,7 +158,7 @@ class VacancyRoutes:
 
     @operation(None, *BLOCKING, answer=Empty)
     def session(self, request: RawRequest, id: str) -> Plan:
-        """List no session of this id."""
+        """Return an empty result, as for an unknown session."""
         options = read_block_options(self._view.catalog, request.query())
         if not check_readable(id, request):
             raise InvalidRequest(SESSION_MISSING)
@@ -167,7 +167,7 @@ class VacancyRoutes:
 
     @operation(None, *BLOCKING, status=404)
     async def query(self, id: str) -> Response:
-        """Answer that there is no query, to show, to explain or to execute: 404 at once, as in Consul."""
+        """Return 404 immediately, as Consul does for an unknown prepared query."""
         read_block_options(self._view.catalog, current_query())
         name, slash, verb = check_readable(id).rpartition("/")
         if not (name and slash and verb in ("execute", "explain")):
@@ -177,7 +177,7 @@ class VacancyRoutes:
 
     @operation(None, *BLOCKING, answer=Empty)
     def config_entry(self, request: RawRequest, entry: str) -> Plan:
-        """List no entries of a kind, or answer that there is none of a name."""
+        """Return an empty list for a kind of config entry, or "not found" for a named entry."""
         options = read_block_options(self._view.catalog, request.query())
         kind, slash, name = check_readable(entry, request).partition("/")
         if kind and kind not in CONFIG_KINDS:
@@ -212,5 +212,5 @@ def _refusal(name: str, sentence: str) -> Any:
         raise InvalidRequest(sentence)
 
     refuse.__name__ = name
-    refuse.__doc__ = f"Refuse: {sentence}."
+    refuse.__doc__ = f"Not supported: {sentence}."
     return refuse

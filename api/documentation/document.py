@@ -18,14 +18,14 @@ from shoal.api.view.tokens import Scope
 OPENAPI_VERSION: Final = "3.1.0"
 
 GROUPS: Final = (
-    ("shoal.api.native.", "Cluster", "Shoal's own routes, on every listener. Their refusals are JSON."),
-    ("shoal.api.peers.", "Peers", "The Peers API."),
+    ("shoal.api.native.", "Cluster", "Shoal's native routes, served on every listener. Errors are JSON."),
+    ("shoal.api.peers.", "Peers", "List, invite, rename and revoke peers."),
     ("shoal.api.nomad.", "Nomad", "Nomad's agent API and its service discovery."),
     ("shoal.api.consul.agent.", "Consul agent", "Consul's agent API: this node, its services and checks."),
     ("shoal.api.consul.catalog.", "Consul catalog", "The services, checks and coordinates of the whole cluster."),
     ("shoal.api.consul.status", "Consul catalog", ""),
-    ("shoal.api.consul.", "Consul, without effect", "What a Consul stores and Shoal does not."),
-    ("shoal.api.", "Pages", "What a person opens in a browser."),
+    ("shoal.api.consul.", "Consul, without effect", "Stubs for Consul features that Shoal does not have."),
+    ("shoal.api.", "Pages", "The dashboard and this API reference."),
 )
 """Modules of handlers by prefix, the first that fits; the group, and what it is."""
 
@@ -120,14 +120,14 @@ def _responses(route: Route, schemas: _Schemas) -> dict[str, Any]:
     operation = route.operation
     native = is_native(route.path)
     refusal = {JSON_TYPE: {"schema": schemas.refusal}} if native else {TEXT_TYPE: {"schema": {"type": "string"}}}
-    answered: dict[str, Any] = {"description": "Refused, always." if operation.status >= 400 else "Done."}
+    answered: dict[str, Any] = {"description": "Always rejected." if operation.status >= 400 else "Success."}
     if operation.answer is not None:
         answered["content"] = {operation.content_type: {"schema": schemas.answer}}
     elif operation.status >= 400:
         answered["content"] = refusal
     either = answered | {"content": refusal | answered.get("content", {})}  # one status stands for both
     others = {str(status): either if status >= 400 else answered for status in operation.also}
-    return {str(operation.status): answered, **others, "default": {"description": "Refused.", "content": refusal}}
+    return {str(operation.status): answered, **others, "default": {"description": "Error.", "content": refusal}}
 
 
 def _security(scope: Scope | None) -> list[dict[str, list[str]]]:

@@ -39,7 +39,7 @@ class Documentation:
 
     @operation(answer=str, content_type=HTML_TYPE)
     def show_page(self, request: RawRequest) -> RawResponse:
-        """Describe all routes of this listener for a person."""
+        """Show this listener's API reference as a web page."""
         del request
         return self._page
 

@@ -18,23 +18,23 @@ UnixMilliseconds = Annotated[int, Meta(extra_json_schema=Deprecated)]
 
 
 class RefusalAnswer(TypedDict):
-    """Why a request was refused; nothing was changed then."""
+    """An error response. A rejected request changes nothing."""
 
     error: str
-    """One sentence for a person."""
+    """Human-readable message."""
     code: str
-    """The same for a program."""
+    """Machine-readable error code."""
 
 
 class HealthAnswer(TypedDict):
-    """Whether the node is well."""
+    """The result of a health probe."""
 
     ok: bool
     error: NotRequired[str]
-    """Why not."""
+    """The reason, if the node is unhealthy."""
     code: NotRequired[str]
     warnings: NotRequired[Sequence[str]]
-    """What an operator of a healthy node should know."""
+    """Problems that need attention but do not make the node unhealthy."""
 
 
 # --- members -----------------------------------------------------------------------------------
@@ -49,7 +49,7 @@ class ProtocolAnswer(TypedDict):
 
 
 class CoordinateAnswer(TypedDict):
-    """A point; the distance of two predicts their round trip. All in seconds but the error."""
+    """A network coordinate, for estimating round-trip times. All values except the error are in seconds."""
 
     vec: Sequence[float]
     error: float
@@ -61,17 +61,17 @@ class MemberAnswer(TypedDict):
     """One member, as this node sees it now."""
 
     id: str
-    """26 letters; it never changes."""
+    """Permanent ID, 26 characters long."""
     name: str
-    """Of two live members with one name the younger is shown as `name~` and the end of its id."""
+    """If two live members share a name, the newer one is shown as `name~` followed by the end of its ID."""
     region: str
     datacenter: str
     address: str
-    """Of its gossip."""
+    """Gossip address."""
     status: Status
     tags: Mapping[str, str]
     incarnation: int
-    """Rises with each change that the member makes to its own record."""
+    """Version of the member's record. It increases whenever the member changes the record."""
     public_key: bytes
     protocol: ProtocolAnswer
     version: str
@@ -79,13 +79,13 @@ class MemberAnswer(TypedDict):
     display_name: str
     is_local: bool
     changed_at: Moment
-    """When this node saw the present status begin."""
+    """When this node observed the last status change."""
     first_seen_at: Moment
     created_at: Moment
     rtt_s: float | None
-    """A recent round trip of a probe; null: none was measured."""
+    """Round-trip time of a recent probe in seconds, or null if none was measured."""
     coordinate: CoordinateAnswer | None
-    """null: the member never published one, as all are near."""
+    """Network coordinate, or null if the member has not published one, as is usual when latencies are low."""
     since: UnixTime
     """`changed_at`, in unix seconds."""
     first_seen: UnixTime
@@ -99,21 +99,21 @@ class MembersAnswer(TypedDict):
 
     cluster_id: str
     local_id: str
-    """The id of the node that answers."""
+    """The ID of the responding node."""
     index: int
-    """A stream of events that begins here continues this list without a hole."""
+    """Start an event stream at this index to receive every later change."""
     generation: int
-    """Rises with each change of the list."""
+    """Increases whenever the list changes."""
     is_leaving: bool
     awareness: int
-    """How much this node doubts its own health: 0 is well."""
+    """This node's awareness score. It is 0 when healthy, and rises when the node misses responses."""
     agreeing: int
-    """How many live members hold what this node holds, itself included."""
+    """Number of live members whose state matches this node's, including this node."""
     members: Sequence[MemberAnswer]
 
 
 class IdentityAnswer(TypedDict):
-    """What a stranger needs to introduce itself to this node."""
+    """The node's public identity, which another node needs in order to invite it."""
 
     peer_id: str
     public_key: bytes
@@ -134,7 +134,7 @@ class LeaveAnswer(TypedDict):
 
     left: bool
     stay: bool
-    """Whether the process goes on."""
+    """Whether the agent keeps running."""
 
 
 class ReloadAnswer(TypedDict):
@@ -143,7 +143,7 @@ class ReloadAnswer(TypedDict):
     changes: Sequence[str]
     """One line for each change, as in the log: `tags.role: web -> api`, `service web: removed`."""
     restart: Sequence[str]
-    """Settings that differ from those in force, and take a restart."""
+    """Changed settings that take effect only after a restart."""
 
 
 class EvictionAnswer(TypedDict):
@@ -154,14 +154,14 @@ class EvictionAnswer(TypedDict):
 
 
 class MaintenanceAnswer(TypedDict):
-    """Whether this node is in maintenance: all its services are critical then."""
+    """Whether this node is in maintenance mode, which makes all its services critical."""
 
     enabled: bool
     reason: str
 
 
 class EvidenceAnswer(TypedDict):
-    """The reason for one change of a member."""
+    """The evidence for one event in a member's history."""
 
     time: Moment
     at: UnixTime
@@ -169,19 +169,19 @@ class EvidenceAnswer(TypedDict):
     change: str
     """`member-suspect` and the like, or `accusation`, `confirmation`, `refutation`."""
     status: Status
-    """After the change."""
+    """The member's status after the event."""
     incarnation: int
     by: Sequence[str]
     """Who accused it, or evicted it."""
     paths: Sequence[str]
-    """Each way on which it was probed, with the result."""
+    """Each path that was probed, and its result."""
     rtt_s: float | None
     awareness: int
-    """How much this node doubted its own health then."""
+    """This node's awareness score at the time; 0 is healthy."""
     stall_s: float
-    """How late this node's own timers were then."""
+    """How long this node had stalled at the time, in seconds."""
     text: str
-    """All of it in one sentence."""
+    """A human-readable summary."""
 
 
 class ExplanationAnswer(TypedDict):
@@ -196,7 +196,7 @@ class ExplanationAnswer(TypedDict):
 
 
 class EventAnswer(TypedDict):
-    """One change of the list of members."""
+    """One membership change."""
 
     index: int
     time: Moment
@@ -209,16 +209,16 @@ class EventAnswer(TypedDict):
     address: str
     incarnation: int
     status: Status | None
-    """null: it is off the list."""
+    """Null if the member was removed from the list."""
 
 
 class HistoryAnswer(TypedDict):
     """The changes since a time, the oldest first."""
 
     whole_since: Moment
-    """Since when none is missing: the node has just started, or had too many changes to keep."""
+    """The history is complete from this time on. Earlier changes predate the node's start or were discarded."""
     index: int
-    """A stream of events that begins here continues this list without a hole."""
+    """Start an event stream at this index to receive every later change."""
     events: Sequence[EventAnswer]
 
 
@@ -226,18 +226,18 @@ class HistoryAnswer(TypedDict):
 
 
 class KeyAnswer(TypedDict):
-    """One cluster key, never its bytes."""
+    """A cluster key's ID and state. The key itself is never returned."""
 
     id: str
     state: Literal["held", "primary"]
-    """`primary`: members encrypt with it."""
+    """`primary` for the active key, and `held` for any other installed key."""
     shown_count: int
-    """How many live members have shown that they hold it."""
+    """Number of live members that have confirmed the key."""
     member_count: int
 
 
 class KeyChangeAnswer(TypedDict, total=False):
-    """The key that a change was about; of one that a signed change retired, `retired` alone."""
+    """The affected key. If a signed change retired the key, only `retired` is present."""
 
     id: str
     state: Literal["held", "primary"]
@@ -247,7 +247,7 @@ class KeyChangeAnswer(TypedDict, total=False):
 
 
 class KeysAnswer(TypedDict):
-    """The cluster keys that this node holds."""
+    """The cluster keys installed on this node."""
 
     keys: Sequence[KeyAnswer]
 
@@ -259,27 +259,27 @@ class RetiredKeyAnswer(TypedDict):
 
 
 class RotationAnswer(TypedDict):
-    """A cluster key that replaced the others."""
+    """The result of a key rotation."""
 
     key: str
-    """The id of the new one."""
+    """The ID of the new key."""
     retired: Sequence[str]
     added: Sequence[str]
-    """Ids of keys that members added meanwhile."""
+    """IDs of keys that members added during the rotation."""
     missing: Sequence[str]
-    """Live members that have not shown it yet."""
+    """Live members that have not yet confirmed the new key."""
     away: Sequence[str]
-    """Failed members, which get it when they return."""
+    """Failed members, which receive the new key when they return."""
     left_out: Sequence[str]
-    """Members that joined since a node was revoked, and do not get it."""
+    """Members that joined after the revocation and do not receive the new key."""
 
 
 class RevocationAnswer(TypedDict):
-    """What counts for one id."""
+    """The current revocation state of one ID."""
 
     id: str
     revoked: bool
-    """false: it may join again."""
+    """False if the ID was reinstated."""
     version: int
     issuer: str
     """The id of the member that signed it, or of the operator's key."""
@@ -306,10 +306,10 @@ class LicenseTermsAnswer(TypedDict):
 
 
 class LicenseAnswer(TypedDict):
-    """The license in force."""
+    """The current license."""
 
     license: LicenseTermsAnswer | None
-    """null: the open license, for any number of members."""
+    """Null for the open license, which has no seat limit."""
 
 
 class TokenAnswer(TypedDict):
@@ -355,7 +355,7 @@ class CodeAnswer(TypedDict):
 
 
 class SignedInAnswer(TypedDict):
-    """A token that reads, for a browser."""
+    """A read-only token for the dashboard."""
 
     token: str
     expires_in_s: float
@@ -385,7 +385,7 @@ class ServicesAnswer(TypedDict):
 
 
 class InstanceCheckAnswer(TypedDict):
-    """A check that counts for an instance."""
+    """A check that applies to an instance."""
 
     id: str
     name: str
@@ -393,7 +393,7 @@ class InstanceCheckAnswer(TypedDict):
     notes: str
     output: str
     service_id: str
-    """Empty: it is a check of the node."""
+    """Empty for a node check."""
     kind: str
 
 

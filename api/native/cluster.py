@@ -60,7 +60,7 @@ def add_cluster_routes(app: QuartTrio, view: NodeView, access: Access, fast_path
 
 
 class TagChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The body of PUT /v1/cluster/tags; an unknown field is refused, as a misspelt one would change nothing."""
+    """The body of PUT /v1/cluster/tags. Unknown fields are rejected, so that typos are not silently ignored."""
 
     set: dict[str, str] = {}
     delete: list[str] = []
@@ -72,7 +72,7 @@ class EvictionRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     node: str
     """The member's name, `name.region` or id."""
     prune: bool = False
-    """Whether it is off the list at once, not after a day."""
+    """Whether to remove the member from the list immediately instead of after `reap_after`."""
 
 
 class MaintenanceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -93,7 +93,7 @@ class ClusterRoutes:
 
     @operation(None, PRETTY, answer=IdentityAnswer)
     def identity(self, request: RawRequest) -> RawResponse:
-        """Show the node's identity. It needs no right: a stranger must know it to be introduced."""
+        """Show the node's public identity. No token is needed, so that another node can invite this one."""
         local = self._view.local()
         answer: IdentityAnswer = {
             "peer_id": local.id,
@@ -107,7 +107,7 @@ class ClusterRoutes:
 
     @operation(Scope.NODE_READ, STATUS, NAME, MEMBER_TAG, PRETTY, answer=MembersAnswer)
     def members(self, request: RawRequest) -> Steps[RawResponse]:
-        """List the members, all or as filtered; a stream of events can start at the `index` of this list."""
+        """List the members. To follow later changes, start an event stream at the returned `index`."""
         self._access.require(Scope.NODE_READ, request)
         view, query = self._view, request.query()
         is_wanted = read_filter(query)
@@ -126,13 +126,13 @@ class ClusterRoutes:
 
     @operation(Scope.NODE_READ, PRETTY, answer=TagsAnswer)
     def own_tags(self, request: RawRequest) -> RawResponse:
-        """Show the node's own tags, configured and set."""
+        """Show this node's tags, both those from its configuration and those set at run time."""
         self._access.require(Scope.NODE_READ, request)
         return RawResponse(encode_json({"tags": dict(self._view.local().tags)}, request.query().is_pretty))
 
     @operation(Scope.NODE_READ, PRETTY, answer=ExplanationAnswer)
     def explain(self, request: RawRequest, node: str) -> RawResponse:
-        """Show the evidence about a member by name, name.region or id."""
+        """Explain the status of a member, given its name, name.region or ID."""
         self._access.require(Scope.NODE_READ, request)
         return RawResponse(encode_json(log_answer(self._find(node)), request.query().is_pretty))
 
@@ -145,7 +145,7 @@ class ClusterRoutes:
 
     @operation(Scope.ADMIN, PRETTY, body=EvictionRequest, answer=EvictionAnswer)
     async def force_leave(self) -> Response:
-        """Remove a member that has failed; one that is alive would refute it, and is refused."""
+        """Mark a failed member as left. The request is rejected if the member is alive."""
         self._access.require(Scope.ADMIN)
         body = await read_body(EvictionRequest)
         found = self._find(body.node)
@@ -164,7 +164,7 @@ class ClusterRoutes:
 
     @operation(Scope.ADMIN, PRETTY, body=MaintenanceChange, answer=MaintenanceAnswer)
     async def set_maintenance(self) -> Response:
-        """Put this node into maintenance, or out of it: clients then use other instances of its services."""
+        """Turn maintenance mode on or off. While it is on, this node's services are critical."""
         token_id = self._access.require(Scope.ADMIN)
         change = await read_body(MaintenanceChange)
         with trio.CancelScope(shield=True):
@@ -180,7 +180,7 @@ class ClusterRoutes:
 
     @operation(Scope.ADMIN, STAY, PRETTY, answer=LeaveAnswer)
     async def leave(self) -> Response:
-        """Leave the cluster; with `stay` the process goes on and can join again."""
+        """Leave the cluster and exit. With `stay`, the agent keeps running and can rejoin."""
         by = describe_caller(self._access.require(Scope.ADMIN))
         stay = current_query().flag("stay")
         await complete(self._view.leave(stay, by))  # a leave once begun is finished
@@ -188,7 +188,7 @@ class ClusterRoutes:
 
     @operation(Scope.ADMIN, PRETTY, answer=ReloadAnswer)
     async def reload(self) -> Response:
-        """Read the node's configuration again, as at SIGHUP: all of it is applied, or none."""
+        """Reload the configuration, like SIGHUP. If it has an error, none of it is applied."""
         self._access.require(Scope.ADMIN)
         try:
             with trio.CancelScope(shield=True):

@@ -62,7 +62,7 @@ def add_event_routes(
 
     @operation(Scope.NODE_READ, SINCE, PRETTY, answer=HistoryAnswer)
     def history(request: RawRequest) -> Steps[RawResponse]:
-        """List the changes of the last hour, or since another time, as far as they are held: some 4,000."""
+        """List recent membership changes, by default for the last hour. The node retains about 4,000."""
         access.require(Scope.NODE_READ, request)
         query = request.query()
         found = view.history(read_moment(query.first("since") or "1h"))
@@ -103,7 +103,7 @@ class EventStreams:
 
     @operation(Scope.NODE_READ, EVENTS_INDEX, answer=EventAnswer, content_type=EVENTS_TYPE)
     async def open(self) -> Response:
-        """Stream the changes of the list of members, as server-sent events."""
+        """Stream membership changes as server-sent events."""
         self._access.require(Scope.NODE_READ)
         index = self._begin()
         if request.method == "HEAD":

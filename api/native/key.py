@@ -34,10 +34,10 @@ def add_key_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: Fa
 
 
 class NewKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The body of POST /v1/cluster/keys: base64 of 32 bytes; without it the node makes a key.
+    """The body of POST /v1/cluster/keys: a 32-byte key in base64. If it is omitted, the node generates one.
 
-    Or base64 of a change that the operator's key signed, of any kind: a cluster with such a key has its nodes sign
-    none. An unknown field is refused: a misspelt one would get the cluster a random key in place of the given one.
+    A cluster with an operator key instead needs `statement`: any key change signed with that key, in base64. Unknown
+    fields are rejected, so that a typo cannot result in a random key.
     """
 
     key: str | None = None
@@ -53,7 +53,7 @@ class KeyRoutes:
 
     @operation(Scope.ADMIN, PRETTY, answer=KeysAnswer)
     def list(self, request: RawRequest) -> RawResponse:
-        """List the keys, and how many members have shown each."""
+        """List the cluster keys, and how many members have confirmed each."""
         self._access.require(Scope.ADMIN, request)
         keys = self._view.keys()
         return RawResponse(encode_json({"keys": [key_answer(key) for key in keys]}, request.query().is_pretty))
@@ -63,7 +63,7 @@ class KeyRoutes:
         body=NewKey, is_body_optional=True, answer=KeyChangeAnswer, status=201, also=(200,),
     )  # fmt: skip
     async def add(self) -> Response:
-        """Add a key and spread it."""
+        """Add a cluster key and distribute it to all members."""
         self._access.require(Scope.ADMIN)
         body = await read_body(NewKey, NewKey())
         if body.statement is not None:
@@ -86,7 +86,7 @@ class KeyRoutes:
 
     @operation(Scope.ADMIN, FORCE, PRETTY, answer=KeyAnswer)
     async def use(self, key_id: str) -> Response:
-        """Encrypt with a key from now on; refused until all members have shown it, unless `force`."""
+        """Switch the cluster to a key. Without `force`, all live members must have confirmed it."""
         self._access.require(Scope.ADMIN)
         force = current_query().flag("force")
         with trio.CancelScope(shield=True):
@@ -97,7 +97,7 @@ class KeyRoutes:
 
     @operation(Scope.ADMIN, FORCE, PRETTY, answer=RetiredKeyAnswer)
     async def retire(self, key_id: str) -> Response:
-        """Remove a key from the whole cluster; refused until all members have shown the one in use, unless `force`."""
+        """Remove a key from the cluster. Without `force`, all live members must have confirmed the active key."""
         self._access.require(Scope.ADMIN)
         force = current_query().flag("force")
         with trio.CancelScope(shield=True):

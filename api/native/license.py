@@ -38,13 +38,13 @@ class LicenseRoute:
 
     @operation(Scope.NODE_READ, PRETTY, answer=LicenseAnswer)
     def show(self, request: RawRequest) -> RawResponse:
-        """Show the license in force; null is the open license."""
+        """Show the current license, or null if the cluster has none."""
         self._access.require(Scope.NODE_READ, request)
         return self._answer(self._licensing.current(), request)
 
     @operation(Scope.ADMIN, PRETTY, body=str, answer=LicenseAnswer)
     async def apply(self) -> Response:
-        """Apply a renewal: the body is the license file as it is. Once begun, it is finished."""
+        """Renew the license. The body is the license file; the renewal completes even if the client disconnects."""
         self._access.require(Scope.ADMIN)
         body = await current_body()
         if not body.strip():

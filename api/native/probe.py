@@ -24,12 +24,12 @@ def add_probe_routes(
 
     @operation(None, PRETTY, answer=HealthAnswer, also=(503,))
     def livez(request: RawRequest) -> RawResponse:
-        """Answer 200 while the engine's timers run."""
+        """Liveness probe: return 200 while the gossip engine is running."""
         return _health_answer(view.live(), "NOT_LIVE", request)
 
     @operation(None, PRETTY, answer=HealthAnswer, also=(503,))
     def readyz(request: RawRequest) -> RawResponse:
-        """Answer 200 while the node has joined its seeds, serves its catalog, is not leaving, and can write to disk."""
+        """Readiness probe: 200 if the node has joined, serves its catalog, can write to disk and is not leaving."""
         return _health_answer(view.health(), "NOT_READY", request)
 
     plain, openmetrics = (
@@ -39,7 +39,7 @@ def add_probe_routes(
 
     @operation(Scope.NODE_READ, answer=str, content_type=TEXT_TYPE)
     def metrics(request: RawRequest) -> RawResponse:
-        """Return every measurement in Prometheus' text format, or that of OpenMetrics where a client prefers it."""
+        """Return all metrics in Prometheus text format, or in OpenMetrics format if the client prefers it."""
         access.require(Scope.NODE_READ, request)
         return (openmetrics if wants_openmetrics(request) else plain).response()
 

@@ -54,7 +54,7 @@ class SignedRevocation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class RotationRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The body of POST /v1/cluster/keys/rotate: changes of keys signed with the operator's key, in base64, if any."""
+    """The body of POST /v1/cluster/keys/rotate: optional key changes, signed with the operator key, in base64."""
 
     statements: tuple[str, ...] = ()
 
@@ -68,14 +68,14 @@ class RevocationRoutes:
 
     @operation(Scope.NODE_READ, PRETTY, answer=RevocationsAnswer)
     def list(self, request: RawRequest) -> RawResponse:
-        """List the revocations, those of reinstated ids too, ordered by id."""
+        """List revocations and reinstatements, sorted by ID."""
         self._access.require(Scope.NODE_READ, request)
         revocations = [revocation_answer(one) for one in self._view.peers.revocations()]
         return RawResponse(encode_json({"revocations": revocations}, request.query().is_pretty))
 
     @operation(Scope.ADMIN, PRETTY, body=SignedRevocation, answer=RevocationAnswer)
     async def add(self) -> Response:
-        """Revoke or reinstate an id; the answer is the revocation that counts now."""
+        """Revoke or reinstate an ID, and return its resulting revocation record."""
         self._access.require(Scope.ADMIN)
         body = await read_body(SignedRevocation)
         peers = self._view.peers
@@ -90,7 +90,7 @@ class RevocationRoutes:
 
     @operation(Scope.ADMIN, PRETTY, body=RotationRequest, is_body_optional=True, answer=RotationAnswer)
     async def rotate(self) -> Response:
-        """Replace the cluster key; the new one is sent to the members, and never to a revoked node."""
+        """Rotate the cluster key. The new key is sent to all members, but never to a revoked node."""
         self._access.require(Scope.ADMIN)
         body = await read_body(RotationRequest, RotationRequest())
         if len(body.statements) > STATEMENTS_MAX:

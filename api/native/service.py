@@ -57,7 +57,7 @@ class ServiceListRoutes:
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=ServicesAnswer)
     def list(self, request: RawRequest) -> Steps[RawResponse]:
-        """List each service once, by name."""
+        """List the cluster's services, sorted by name."""
         self._access.require(Scope.SERVICE_READ, request)
         index, is_pretty = self._index_when_due(request, LIST_WATCHES), request.query().is_pretty
         if is_pretty not in self._lists or self._lists[is_pretty][0] != index:
@@ -67,7 +67,7 @@ class ServiceListRoutes:
 
     @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, INDEX, WAIT, PRETTY, answer=InstancesAnswer)
     def instances(self, request: RawRequest, name: str) -> Steps[RawResponse]:
-        """List the instances of a service by node and id; none of an unknown one.
+        """List a service's instances, sorted by node and ID. The list is empty for an unknown service.
 
         If no service has exactly this name, those that differ in case are listed.
         """

@@ -58,7 +58,7 @@ class SignInRoutes:
 
     @operation(Scope.ADMIN, PRETTY, answer=CodeAnswer, status=201)
     async def create_code(self) -> Response:
-        """Create a code with which a browser signs in, once and within a minute."""
+        """Create a single-use sign-in code for the dashboard. It expires after a minute."""
         self._access.require(Scope.ADMIN)
         code = secrets.token_urlsafe(16)
         while len(self._codes) >= CODES_MAX:
@@ -68,7 +68,7 @@ class SignInRoutes:
 
     @operation(None, PRETTY, body=CodeExchange, answer=SignedInAnswer, status=201)
     async def exchange(self) -> Response:
-        """Exchange a code for a token that reads; a code works once."""
+        """Exchange a single-use sign-in code for a read-only token."""
         body = await read_body(CodeExchange)
         if self._codes.pop(_hash(body.code), 0.0) <= time.monotonic():
             sentence = "this code was used already, or is older than a minute: `shoal ui` makes another"

@@ -33,7 +33,7 @@ def add_token_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: 
 
 
 class TokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The body of POST /v1/cluster/tokens; an unknown field is refused: a misspelt `expires_in` would never expire."""
+    """The body of POST /v1/cluster/tokens. Unknown fields are rejected, so that a typo cannot drop the expiry."""
 
     name: str
     scopes: list[str]
@@ -49,7 +49,7 @@ class TokenRoutes:
 
     @operation(Scope.ADMIN, PRETTY, answer=TokensAnswer)
     def list(self, request: RawRequest) -> RawResponse:
-        """List the tokens, expired ones too, the oldest first; never a secret."""
+        """List all tokens, including expired ones, oldest first. Secrets are not included."""
         self._access.require(Scope.ADMIN, request)
         now = time.time()
         tokens = [token_answer(token, now) for token in self._view.tokens.list()]

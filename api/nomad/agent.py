@@ -106,7 +106,7 @@ class NomadAgent:
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=NomadSelf)
     def self(self, request: RawRequest) -> RawResponse:
-        """Show configuration, member and statistics of the node."""
+        """Show the node's configuration, member record and statistics."""
         self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
         return self._self[query.is_pretty].response()
@@ -126,7 +126,7 @@ class NomadAgent:
 
     @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers)
     def members(self, request: RawRequest) -> RawResponse | Steps[RawResponse]:
-        """List the members; the most frequent request, so its bytes are cached."""
+        """List the members. The encoded response is cached, because clients poll this route."""
         self._access.require(Scope.NODE_READ, request)
         query = request.query()
         query.check_options()
@@ -135,14 +135,14 @@ class NomadAgent:
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=Texts)
     def servers(self, request: RawRequest) -> RawResponse:
-        """List the addresses this node joins through and heals by."""
+        """List the addresses that this node uses to join the cluster and to recover from partitions."""
         self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
         return RawResponse(encode_json(sorted(self._view.servers()), query.is_pretty))
 
     @operation(Scope.AGENT_WRITE, ADDRESS, REGION)
     async def replace_servers(self) -> Response:
-        """Replace the servers as a whole."""
+        """Replace the list of addresses that this node joins through."""
         addresses = _addresses("missing server address")
         self._access.require(Scope.AGENT_WRITE)
         check_region(self._view, current_query())
@@ -151,7 +151,7 @@ class NomadAgent:
 
     @operation(None, ADDRESS, *NOMAD_READ, answer=NomadJoin)
     async def join(self) -> Response:
-        """Join through the addresses; always 200, with the count and the error in the answer.
+        """Join through the given addresses. Failures are reported in the body of a 200 response.
 
         This node's own address counts in `num_joined`, as in Nomad; `num_self` counts this node alone.
         """
@@ -172,7 +172,7 @@ class NomadAgent:
 
     @operation(Scope.AGENT_WRITE, NODE, PRUNE, REGION)
     async def force_leave(self) -> Response:
-        """Evict a member; 200 also for one unknown, or alive (which refutes and stays)."""
+        """Mark a member as left. Returns 200 even if the member is unknown, or is alive and refutes this."""
         self._access.require(Scope.AGENT_WRITE)
         query = current_query()
         node = query.first("node")
@@ -190,7 +190,7 @@ class NomadAgent:
 
     @operation(None, HALF, *NOMAD_READ, answer=NomadHealth, also=(500,))
     def health(self, request: RawRequest) -> RawResponse:
-        """Show the health of both halves: the client while the engine's timers run, the server while it is ready."""
+        """Report the node's liveness as `client` and its readiness as `server`."""
         query = request.query()
         query.check_options()
         check_region(self._view, query)
@@ -234,7 +234,7 @@ class NomadAgent:
 
     @operation(Scope.AGENT_READ, FORMAT, *NOMAD_READ, answer=GoMetrics)
     def metrics(self, request: RawRequest) -> RawResponse:
-        """Return every measurement, as JSON or in Prometheus' text format."""
+        """Return all metrics, as JSON or in Prometheus text format."""
         self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
         return self._telemetry.response(query.first("format"), query.is_pretty)

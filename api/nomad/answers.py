@@ -7,11 +7,11 @@ class NomadMember(TypedDict):
     """A member as Nomad lists its servers."""
 
     Name: str
-    """With the region behind a dot."""
+    """In the form `name.region`."""
     Addr: str
     Port: int
     Tags: dict[str, str]
-    """The member's own, and those that a server of Nomad would have."""
+    """The member's tags, plus those that a Nomad server would have."""
     Status: str
     """`alive`, `leaving`, `left` or `failed`; a suspect is alive."""
     ProtocolMin: int
@@ -32,7 +32,7 @@ class NomadMembers(TypedDict):
 
 
 class NomadSelf(TypedDict):
-    """The node that answers."""
+    """The responding node."""
 
     config: dict[str, Any]
     """All keys of Nomad's configuration; what Shoal does not have is zero or empty."""
@@ -41,14 +41,14 @@ class NomadSelf(TypedDict):
 
 
 class NomadHalf(TypedDict):
-    """The health of one half of an agent."""
+    """The result of the `client` or `server` health check."""
 
     ok: bool
     message: str
 
 
 class NomadHealth(TypedDict):
-    """The health of the node: `client` while its timers run, `server` while it is ready."""
+    """The node's health: `client` reports liveness, and `server` reports readiness."""
 
     client: NotRequired[NomadHalf]
     server: NotRequired[NomadHalf]

@@ -67,7 +67,7 @@ class NomadMonitor:
 
     @operation(Scope.AGENT_READ, *PARAMETERS, REGION, answer=NomadLogFrame)
     async def open(self) -> Response:
-        """Stream the log as it is written, until the client or the server ends it."""
+        """Stream the agent's log until the connection is closed."""
         self._access.require(Scope.AGENT_READ)
         query = current_query()
         wanted = query.first("log_level") or "info"

@@ -60,7 +60,7 @@ class DeletedAnswer(TypedDict):
 
 
 class DepartureAnswer(TypedDict):
-    """The leave of this node."""
+    """Confirmation that this node has left."""
 
     peer_id: str
     version: int
@@ -78,7 +78,7 @@ class PeerRequest(msgspec.Struct, frozen=True):
 
 
 class PeerChange(msgspec.Struct, frozen=True):
-    """The body of PUT /v1/peers/{id}; without a name, or with null for it, it changes nothing.
+    """The body of PUT /v1/peers/{id}. If the name is missing or null, nothing changes.
 
     Other fields of a peer are ignored.
     """
@@ -102,7 +102,7 @@ class PeerRoutes:
 
     @operation(Scope.PEERS_READ, IS_LOCAL, PRETTY, answer=PeerListAnswer)
     def list(self, request: RawRequest) -> RawResponse | Steps[RawResponse]:
-        """List the peers, all or with `is_local` the local or the remote ones, ordered by id."""
+        """List the peers, sorted by ID. Use `is_local` to select only this node or only the others."""
         self._access.require(Scope.PEERS_READ, request)
         query = request.query()
         wanted = query.first("is_local")
@@ -125,7 +125,7 @@ class PeerRoutes:
 
     @operation(Scope.PEERS_WRITE, PRETTY, body=PeerRequest, answer=PeerAnswer, status=201)
     async def add(self) -> Response:
-        """Do a handshake with the peer at an address, and add it to the cluster."""
+        """Invite the node at an address into the cluster."""
         self._access.require(Scope.PEERS_WRITE)
         body = await read_body(PeerRequest)
         peer = await complete(self._view.peers.add(body.address))
@@ -133,7 +133,7 @@ class PeerRoutes:
 
     @operation(Scope.PEERS_WRITE, PRETTY, body=PeerChange, is_body_optional=True, answer=PeerAnswer)
     async def rename(self, peer_id: str) -> Response:
-        """Set the display name of a peer, as this node shows it, or the local peer's own."""
+        """Set a peer's display name. A name set for a remote peer is visible only on this node."""
         self._access.require(Scope.PEERS_WRITE)
         peers = self._view.peers
         if peers.get(peer_id) is None:
@@ -150,7 +150,7 @@ class PeerRoutes:
 
     @operation(Scope.PEERS_WRITE, PRETTY, answer=DeletedAnswer)
     async def delete(self, peer_id: str) -> Response:
-        """Revoke a peer in the whole cluster; it cannot return by itself."""
+        """Revoke a peer throughout the cluster. It cannot rejoin until it is reinstated."""
         self._access.require(Scope.PEERS_WRITE)
         with trio.CancelScope(shield=True):
             is_deleted = await self._view.peers.delete(peer_id)
@@ -160,7 +160,7 @@ class PeerRoutes:
 
     @operation(Scope.ADMIN, PRETTY, answer=DepartureAnswer)
     async def leave(self) -> Response:
-        """Leave the cluster; the process stays, and POST /v1/peers or a join makes it return."""
+        """Leave the cluster but keep running. A join or POST /v1/peers brings the node back."""
         by = describe_caller(self._access.require(Scope.ADMIN))
         departure = await complete(self._view.peers.leave(by))
         answer: DepartureAnswer = {

@@ -35,20 +35,20 @@ def add_ui_routes(app: QuartTrio, fast_path: FastPath) -> None:
 
 @operation(status=302)
 def lead_to_page(request: RawRequest) -> RawResponse:
-    """Lead to the page."""
+    """Redirect to the dashboard."""
     del request
     return TO_PAGE
 
 
 @operation(answer=str, content_type=HTML_TYPE)
 def show_page(request: RawRequest) -> RawResponse:
-    """Return the page; it is asked for anew each time, and names the present files."""
+    """Serve the dashboard's HTML. Browsers must refetch it, because it links to the current assets."""
     return _answer(request, load_bundle().files[PAGE], "no-cache")
 
 
 @operation(answer=bytes, content_type="text/javascript; charset=utf-8")
 def show_file(request: RawRequest, name: str) -> RawResponse:
-    """Return a file of the page, by the hash of all and its name."""
+    """Serve a dashboard asset. Its path includes a hash of all assets, so it can be cached."""
     version, _, name = name.partition("/")
     bundle = load_bundle()
     if version != bundle.version or name not in bundle.files or name == PAGE:

@@ -90,7 +90,7 @@ class ReloadReport:
     changes: tuple[str, ...] = ()
     """One line for each change, as in the log."""
     restart: tuple[str, ...] = ()
-    """Settings that differ from those in force, and take a restart."""
+    """Changed settings that take effect only after a restart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +111,7 @@ class ExplainedChange:
     change: str
     """The event's name (`member-suspect`), or `accusation`, `confirmation`, `refutation`."""
     status: Status
-    """After the change."""
+    """The member's status after the event."""
     incarnation: int
     by: tuple[str, ...] = ()
     """Shown names of the accusers, or of the evictor."""
@@ -122,9 +122,9 @@ class ExplainedChange:
     awareness: int = 0
     """This node's own local health score then; 0 is healthy."""
     stall_s: float = 0.0
-    """How late this node's own timers were then."""
+    """How long this node had stalled at the time, in seconds."""
     text: str = ""
-    """One sentence for a person."""
+    """Human-readable message."""
 
 
 @dataclass(frozen=True, slots=True)

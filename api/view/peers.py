@@ -55,7 +55,7 @@ class Rotation:
     """8 hex letters: the new key, in use."""
     retired: tuple[str, ...]
     added: tuple[str, ...]
-    """Ids of keys that members added meanwhile."""
+    """IDs of keys that members added during the rotation."""
     missing: tuple[str, ...]
     """Shown names of live members that have not shown the new key yet: they get it as soon as they answer."""
     away: tuple[str, ...]

@@ -24,10 +24,10 @@ T = TypeVar("T")
 
 
 class Cluster(BaseCluster):
-    """One node of a cluster. Its methods may be called in any task of any loop."""
+    """A cluster member for asyncio programs. Its methods can be called from any task or event loop."""
 
     async def start(self) -> Self:
-        """Start the node; it joins its seeds by itself, now and whenever it is alone.
+        """Start the node. It joins through its seeds in the background, and again whenever it is alone.
 
         Raises:
             InvalidRequest, StoreError, NodeEnded: as `shoal.open_node`.
@@ -41,7 +41,7 @@ class Cluster(BaseCluster):
         return self
 
     async def close(self) -> None:
-        """Stop without a leave: the others hold the node failed, unless it left before. Again, it does nothing."""
+        """Stop the node. Unless it has left, other members declare it failed. Calling this twice is safe."""
         await asyncio.to_thread(self._engine.stop)
 
     async def __aenter__(self) -> Self:
@@ -56,7 +56,7 @@ class Cluster(BaseCluster):
             await self.close()
 
     async def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:  # noqa: ASYNC109  # it names what was missing
-        """Wait until another member is known; a node without seeds is the first, and need not wait.
+        """Wait until another member is alive. Returns immediately if the node has no seeds and remembers no peers.
 
         Raises:
             TimeoutError: none is after so many seconds; the text says why.
@@ -64,7 +64,7 @@ class Cluster(BaseCluster):
         await self.ask(lambda node: asked.wait_joined(node, timeout))
 
     async def join(self, addresses: Sequence[str], timeout: float = JOIN_TIMEOUT_S) -> list[Attempt]:  # noqa: ASYNC109
-        """Join through each of some addresses; return the result of each, in their order."""
+        """Join through the given addresses, and return one result for each, in order."""
         return await self.ask(lambda node: asked.join(node, addresses, timeout))
 
     async def leave(self) -> None:
@@ -80,7 +80,7 @@ class Cluster(BaseCluster):
         return await self.ask(lambda node: asked.set_tags(node, changed, deleted))
 
     async def publish(self, service: Service, checks: Sequence[CheckDefinition] = ()) -> None:
-        """Offer a service, or replace it; the node runs its checks.
+        """Register a service, or replace it. The node runs its checks.
 
         Raises:
             InvalidRequest: out of bounds; nothing changed.
@@ -88,7 +88,7 @@ class Cluster(BaseCluster):
         await self.ask(lambda node: node.services.register_service(service, checks, replace_checks=True))
 
     async def withdraw(self, service_id: str) -> bool:
-        """Offer a service no more; False: there was none."""
+        """Deregister a service. Returns False if it was not registered."""
         return await self.ask(lambda node: node.services.deregister_service(service_id))
 
     async def services(self, name: str) -> list[Instance]:

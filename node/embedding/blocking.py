@@ -25,10 +25,10 @@ T = TypeVar("T")
 
 
 class Cluster(BaseCluster):
-    """One node of a cluster. Its methods may be called in any thread; those that ask the node wait for its answer."""
+    """A cluster member for synchronous programs. Its methods can be called from any thread."""
 
     def start(self) -> Self:
-        """Start the node; it joins its seeds by itself, now and whenever it is alone.
+        """Start the node. It joins through its seeds in the background, and again whenever it is alone.
 
         Raises:
             InvalidRequest, StoreError, NodeEnded: as `shoal.open_node`.
@@ -42,7 +42,7 @@ class Cluster(BaseCluster):
         return self
 
     def close(self) -> None:
-        """Stop without a leave: the others hold the node failed, unless it left before. Again, it does nothing."""
+        """Stop the node. Unless it has left, other members declare it failed. Calling this twice is safe."""
         self._engine.stop()
 
     def __enter__(self) -> Self:
@@ -57,7 +57,7 @@ class Cluster(BaseCluster):
             self.close()
 
     def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:
-        """Wait until another member is known; a node without seeds is the first, and need not wait.
+        """Wait until another member is alive. Returns immediately if the node has no seeds and remembers no peers.
 
         Raises:
             TimeoutError: none is after so many seconds; the text says why.
@@ -65,7 +65,7 @@ class Cluster(BaseCluster):
         self.ask(lambda node: asked.wait_joined(node, timeout))
 
     def join(self, addresses: Sequence[str], timeout: float = JOIN_TIMEOUT_S) -> list[Attempt]:
-        """Join through each of some addresses; return the result of each, in their order."""
+        """Join through the given addresses, and return one result for each, in order."""
         return self.ask(lambda node: asked.join(node, addresses, timeout))
 
     def leave(self) -> None:
@@ -81,7 +81,7 @@ class Cluster(BaseCluster):
         return self.ask(lambda node: asked.set_tags(node, changed, deleted))
 
     def publish(self, service: Service, checks: Sequence[CheckDefinition] = ()) -> None:
-        """Offer a service, or replace it; the node runs its checks.
+        """Register a service, or replace it. The node runs its checks.
 
         Raises:
             InvalidRequest: out of bounds; nothing changed.
@@ -89,7 +89,7 @@ class Cluster(BaseCluster):
         self.ask(lambda node: node.services.register_service(service, checks, replace_checks=True))
 
     def withdraw(self, service_id: str) -> bool:
-        """Offer a service no more; False: there was none."""
+        """Deregister a service. Returns False if it was not registered."""
         return self.ask(lambda node: node.services.deregister_service(service_id))
 
     def services(self, name: str) -> list[Instance]:

@@ -61,7 +61,7 @@ class BaseCluster:
         return self._config
 
     def members(self, *statuses: Status) -> list[Member]:
-        """Return all members, or those of some statuses, the oldest first. It never waits.
+        """Return all members, or those with the given statuses, oldest first. This never blocks.
 
         Raises:
             NodeEnded: the cluster is not started, or has ended, or belongs to the process that this was forked from.
@@ -70,7 +70,7 @@ class BaseCluster:
         return [member for member in self._engine.view.members() if not statuses or member.status in statuses]
 
     def member(self, name: str) -> Member | None:
-        """Return a member by name or id; None: there is none. Raises as `members`."""
+        """Return the member with this name or ID, or None. Raises the same errors as `members`."""
         return next((member for member in self.members() if name in (member.name, member.id)), None)
 
     @property

@@ -15,7 +15,7 @@ class Member:
     """One member at one moment; two are equal if all of their fields but `since` are."""
 
     id: str
-    """26 letters; it never changes."""
+    """Permanent ID, 26 characters long."""
     name: str = field(hash=False)
     address: str = field(hash=False)
     """host:port of its gossip."""

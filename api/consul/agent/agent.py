@@ -98,12 +98,12 @@ class AgentRoutes:
 
     @operation(None, answer=str, content_type=TEXT_TYPE)
     def root(self, request: RawRequest) -> RawResponse:
-        """Return the name of what answers here; a browser is led to the page."""
+        """Identify the agent, or redirect a browser to the dashboard."""
         return TO_PAGE if is_browser(request) else ROOT
 
     @operation(Scope.AGENT_READ, PRETTY, answer=ConsulSelf)
     def self(self, request: RawRequest) -> RawResponse:
-        """Show configuration, coordinate, member and statistics of the node."""
+        """Show the node's configuration, network coordinate, member record and statistics."""
         self._access.require(Scope.AGENT_READ, request)
         key = (_own_address(request), is_pretty(request.query()))
         recent = self._selves.get(key)
@@ -138,7 +138,7 @@ class AgentRoutes:
 
     @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members)
     def members(self, request: RawRequest) -> RawResponse | Steps[RawResponse]:
-        """List the members, those that have left too; without the right, none."""
+        """List the members, including those that have left. The result is empty if the token lacks the scope."""
         query = request.query()
         if query.first("segment") not in (None, "", SEGMENT_ALL):
             raise failed("there are no network segments here: leave segment out, or give _all")
@@ -153,7 +153,7 @@ class AgentRoutes:
 
     @operation(Scope.AGENT_WRITE)
     async def join(self, address: str) -> Response:
-        """Join through an address; 500 with the reasons if that fails. There is one pool, so `wan` changes nothing."""
+        """Join through an address, or return 500 with the reasons. `wan` is ignored, as there is one gossip pool."""
         self._access.require(Scope.AGENT_WRITE)
         check_readable(address)
         report = await join(self._view, [address])
@@ -164,7 +164,7 @@ class AgentRoutes:
 
     @operation(Scope.AGENT_WRITE, PRUNE, WAN)
     async def force_leave(self, node: str) -> Response:
-        """Evict a member; 200 also for one unknown, or alive (which refutes and stays)."""
+        """Mark a member as left. Returns 200 even if the member is unknown, or is alive and refutes this."""
         self._access.require(Scope.AGENT_WRITE)
         query = current_query()
         name = check_readable(node)
@@ -177,7 +177,7 @@ class AgentRoutes:
 
     @operation(Scope.ADMIN)
     async def leave(self) -> Response:
-        """Leave the cluster; the process ends after the answer. Always requires an admin's token, as our own route."""
+        """Leave the cluster and exit after responding. Like the native route, this always needs an admin token."""
         try:
             token_id = self._access.require(Scope.ADMIN)
         except Problem as refusal:
@@ -190,7 +190,7 @@ class AgentRoutes:
 
     @operation(Scope.AGENT_READ, FORMAT, PRETTY, answer=GoMetrics)
     def metrics(self, request: RawRequest) -> RawResponse:
-        """Return every measurement, as JSON or in Prometheus' text format."""
+        """Return all metrics, as JSON or in Prometheus text format."""
         self._access.require(Scope.AGENT_READ, request)
         query = request.query()
         wanted = query.first("format")
@@ -209,7 +209,7 @@ class AgentRoutes:
 
     @operation(Scope.AGENT_WRITE, status=404, also=(401,))
     async def set_token(self, kind: str) -> Response:
-        """Refuse: an agent here needs no token, as it calls nobody."""
+        """Not supported: Shoal agents do not call servers, so they need no token of their own."""
         if not self._access.enforces:
             raise Problem(401, "UNAUTHORIZED", "ACL support disabled")
         self._access.require(Scope.AGENT_WRITE)

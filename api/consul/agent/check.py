@@ -57,7 +57,7 @@ class CheckRoutes:
 
     @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalChecks)
     def list(self, request: RawRequest) -> Steps[RawResponse]:
-        """List the checks by id; without the right, none."""
+        """List this node's checks by ID. The result is empty if the token lacks the scope."""
         query = request.query()
         keep = read_late_filter(query.first("filter") or "", CHECK)
         checks = self._view.services.checks() if self._access.shows(Scope.SERVICE_READ, request) else {}
@@ -79,7 +79,7 @@ class CheckRoutes:
 
     @operation(Scope.SERVICE_WRITE)
     async def deregister(self, check_id: str) -> Response:
-        """Remove a check; 200 also if there is none."""
+        """Deregister a check. Returns 200 even if it does not exist."""
         self._access.require(Scope.SERVICE_WRITE)
         if not check_readable(check_id):
             raise failed("CheckID missing")
@@ -89,7 +89,7 @@ class CheckRoutes:
 
     @operation(Scope.SERVICE_WRITE, NOTE)
     async def set_passing(self, check_id: str) -> Response:
-        """Set a TTL check passing."""
+        """Set a TTL check to passing."""
         return await self._set_by_note(check_id, CheckStatus.PASSING)
 
     @operation(Scope.SERVICE_WRITE, NOTE)
@@ -99,7 +99,7 @@ class CheckRoutes:
 
     @operation(Scope.SERVICE_WRITE, NOTE)
     async def set_critical(self, check_id: str) -> Response:
-        """Set a TTL check critical."""
+        """Set a TTL check to critical."""
         return await self._set_by_note(check_id, CheckStatus.CRITICAL)
 
     @operation(Scope.SERVICE_WRITE, body=ConsulReportBody)

@@ -84,7 +84,7 @@ class HostRoute:
 
     @operation(Scope.AGENT_READ, PRETTY, answer=ConsulHost)
     async def show(self) -> Response:
-        """Show the machine; a thread reads its files."""
+        """Show information about the host."""
         self._access.require(Scope.AGENT_READ)
         return json_answer(encode_json(await trio.to_thread.run_sync(read_host), is_pretty(current_query())))
 

@@ -96,7 +96,7 @@ class LocalHealthRoutes:
 
     @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=ConsulLocalHealth, also=(404, 429, 503))
     def by_id(self, request: RawRequest, service_id: str) -> Steps[RawResponse]:
-        """Show one service with its health; 404 if there is none of exactly that id."""
+        """Show a local service and its health. Returns 404 if no service has this exact ID."""
         self._access.require(Scope.SERVICE_READ, request)
         if not check_readable(service_id, request):
             raise failed(SERVICE_ID_ABSENT)
@@ -114,7 +114,7 @@ class LocalHealthRoutes:
 
     @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=LocalHealthList, also=(404, 429, 503))
     def by_name(self, request: RawRequest, name: str) -> Steps[RawResponse]:
-        """List the services of exactly one name with their health; the worst is the answer's status."""
+        """List the local services with this name and their health. The HTTP status reflects the least healthy one."""
         self._access.require(Scope.SERVICE_READ, request)
         if not check_readable(name, request):
             raise failed(SERVICE_NAME_ABSENT)

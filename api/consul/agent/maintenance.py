@@ -39,7 +39,7 @@ class MaintenanceRoutes:
 
     @operation(Scope.AGENT_WRITE, ENABLE, REASON)
     async def set_node(self) -> Response:
-        """Put the node into maintenance, or out of it."""
+        """Turn maintenance mode on or off for this node."""
         query = current_query()
         is_enabled = _read_enable(query)
         token_id = self._access.require(Scope.AGENT_WRITE)
@@ -47,7 +47,7 @@ class MaintenanceRoutes:
 
     @operation(Scope.SERVICE_WRITE, ENABLE, REASON)
     async def set_service(self, service_id: str) -> Response:
-        """Put a service into maintenance, or out of it; 404 if there is none."""
+        """Turn maintenance mode on or off for a service. Returns 404 if it does not exist."""
         if not check_readable(service_id):
             raise InvalidRequest(SERVICE_ID_MISSING)
         query = current_query()

@@ -68,7 +68,7 @@ class MonitorRoute:
 
     @operation(Scope.AGENT_READ, LOG_LEVEL, LOG_JSON, answer=str, content_type=TEXT_TYPE)
     async def open(self) -> Response:
-        """Stream the log as it is written, until the client or the server ends it."""
+        """Stream the agent's log until the connection is closed."""
         self._access.require(Scope.AGENT_READ)
         query = current_query()
         wanted = query.first("loglevel") or "info"

@@ -59,7 +59,7 @@ class ServiceRoutes:
 
     @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalServices)
     def list(self, request: RawRequest) -> Steps[RawResponse]:
-        """List the services by id; without the right, none."""
+        """List this node's services by ID. The result is empty if the token lacks the scope."""
         query = request.query()
         keep = read_filter(query.first("filter") or "", NODE_SERVICE)
         is_shown = self._access.shows(Scope.SERVICE_READ, request)
@@ -69,7 +69,7 @@ class ServiceRoutes:
 
     @operation(Scope.SERVICE_READ, HASH, WAIT, PRETTY, answer=ConsulHashedService)
     def show(self, request: RawRequest, service_id: str) -> RawResponse:
-        """Show one service; with the `hash` of an earlier answer only once it has changed, or the wait is over."""
+        """Show a local service. With the `hash` of an earlier response, block until it changes or `wait` elapses."""
         check_readable(service_id, request)
         query = request.query()
         known, wait_s = query.first("hash") or "", read_wait_s(query)
@@ -110,7 +110,7 @@ class ServiceRoutes:
 
     @operation(Scope.SERVICE_WRITE)
     async def deregister(self, service_id: str) -> Response:
-        """Remove a service with its checks; 200 also if there is none."""
+        """Deregister a service and its checks. Returns 200 even if it does not exist."""
         self._access.require(Scope.SERVICE_WRITE)
         if not check_readable(service_id):
             raise failed("ServiceID missing")

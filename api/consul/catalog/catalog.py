@@ -58,7 +58,7 @@ class CatalogRoutes:
 
     @operation(None, PRETTY, answer=Texts)
     def datacenters(self, request: RawRequest) -> RawResponse:
-        """List the data centres, this node's own first."""
+        """List the datacenters, starting with this node's."""
         require_sync(request, self._view.catalog)
         return RawResponse(encode_json(self._view.catalog.datacenters(), is_pretty(request.query())))
 
@@ -107,7 +107,7 @@ class CatalogRoutes:
 
     @operation(Scope.NODE_READ, *LISTING, answer=NodeServices)
     def node(self, request: RawRequest, name: str) -> Plan:
-        """Show a node with its services; null if there is none."""
+        """Show a node and its services, or null for an unknown node."""
         options = read_options(self._view.catalog, NODE_SERVICE, request.query())
         if not check_readable(name, request):
             raise InvalidRequest(NODE_NAME_MISSING)
@@ -124,7 +124,7 @@ class CatalogRoutes:
 
     @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList)
     def node_services(self, request: RawRequest, name: str) -> Plan:
-        """Show a node with a list of its services; both are null if there is none."""
+        """Show a node and a list of its services. Both are null for an unknown node."""
         options = read_options(self._view.catalog, NODE_SERVICE, request.query())
         if not check_readable(name, request):
             raise InvalidRequest(NODE_NAME_MISSING)

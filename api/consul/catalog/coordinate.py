@@ -52,7 +52,7 @@ class CoordinateRoutes:
 
     @operation(Scope.NODE_READ, PRETTY, answer=DatacenterPlaces)
     def datacenters(self, request: RawRequest) -> Steps[RawResponse]:
-        """List the data centres, this node's own first, each with the coordinates of its nodes."""
+        """List the datacenters and their nodes' coordinates, starting with this node's datacenter."""
         is_shown = self._access.shows(Scope.NODE_READ, request)
         catalog = self._view.catalog
         require_sync(request, catalog)
@@ -82,7 +82,7 @@ class CoordinateRoutes:
 
     @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Places)
     def node(self, request: RawRequest, name: str) -> Plan:
-        """List one node's coordinate, in each segment: there is one."""
+        """Return a node's network coordinate, as a list of one entry."""
         options = read_block_options(self._view.catalog, request.query())
         check_readable(name, request)
         is_elsewhere = bool(options.query.first("segment"))

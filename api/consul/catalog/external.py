@@ -97,7 +97,7 @@ class ExternalRoutes:
 
     @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulDeregistrationBody, answer=bool)
     async def deregister(self) -> Response:
-        """Remove an external node, or a service or check of it; a member that has failed is evicted."""
+        """Deregister an external node, or one of its services or checks. A failed member is marked as left."""
         self._access.require(Scope.SERVICE_WRITE)
         async with body_fields() as fields:
             reject_unsupported(fields, TENANCY)

@@ -180,7 +180,7 @@ def test_fields_keep_their_order_and_sentences() -> None:
     assert schema == {"$ref": "#/components/schemas/MembersAnswer"}
     fields = components["MembersAnswer"]["properties"]
     assert list(fields)[:3] == ["cluster_id", "local_id", "index"]
-    assert fields["local_id"]["description"] == "The id of the node that answers."
+    assert fields["local_id"]["description"] == "The ID of the responding node."
 
 
 @pytest.mark.parametrize("path", ["/openapi.json", "/docs"])
