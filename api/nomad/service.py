@@ -83,7 +83,7 @@ class NomadServices:
 
     @operation(Scope.SERVICE_READ, *SELECTION, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadRegistrations)
     def show(self, request: RawRequest, name: str) -> Steps[RawResponse]:
-        """List a service's selected instances by id; none of an unknown one."""
+        """List a service's instances, sorted by ID. The list is empty for an unknown service."""
         query = self._begin(request)
         selection = Selection.read(query)
 
@@ -96,7 +96,7 @@ class NomadServices:
 
     @operation(Scope.SERVICE_READ, REGION, status=400)
     def refuse_unnamed(self, request: RawRequest) -> RawResponse:
-        """Refuse a service without a name.
+        """Reject the request, because the service name is missing.
 
         Raises:
             InvalidRequest: always.

@@ -80,7 +80,7 @@ class HealthRoutes:
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
     def state(self, request: RawRequest, state: str) -> Plan:
-        """List all checks of a status, or of any."""
+        """List the checks that have a given status, or all checks for `any`."""
         options = read_options(self._view.catalog, CHECK, request.query())
         if not check_readable(state, request):
             raise InvalidRequest(STATE_MISSING)
@@ -95,7 +95,7 @@ class HealthRoutes:
 
     @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, PEER, CACHED, *LISTING, answer=HealthEntries)
     def service(self, request: RawRequest, name: str) -> Plan:
-        """List a service's instances, each with its node, and its own and its node's checks."""
+        """List a service's instances, each with its node, service checks and node checks."""
         options = read_options(self._view.catalog, ENTRY, request.query())
         is_passing = _read_passing(options.query)
         if not check_readable(name, request):
