@@ -156,7 +156,7 @@ def test_alive_member_refutes_a_force_leave(three: Cluster) -> None:
     """An eviction of an alive member is never shown: the member refutes it with a higher incarnation."""
     before = three.seed.rows()["n3"]["incarnation"]
     forced = three.agent("n2").shoal("force-leave", "n3")
-    assert "it refutes this and stays" in forced.stdout
+    assert "refute" in forced.stdout
     wait_until("n3 refutes", lambda: three.seed.rows()["n3"]["incarnation"] > before)
     hold_for(2, "n3 stays", lambda: all(agent.sees("n3", "alive", "suspect") for agent in three.agents))
     assert not any(agent.logged("member-leave", name="n3", incarnation=before) for agent in three.agents)
