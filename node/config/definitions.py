@@ -3,9 +3,13 @@
 In TOML they are `[[service]]` and `[[check]]`, in Consul's own JSON `service`, `services`, `check` and `checks`. Both
 have the fields of /v1/agent/service/register and /v1/agent/check/register. Unknown ones are ignored in JSON, as by the
 routes, and refused in TOML, as unknown settings are.
+
+The routes reject fields for features that Shoal lacks. In a file such a field is dropped with a warning instead,
+because an error would keep the agent from starting. Only a definition's own `namespace` is an error here too.
 """
 
 import json
+import logging
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -23,6 +27,7 @@ from shoal.protocol.catalog.key import check_key, service_key
 from shoal.protocol.catalog.registration import CHECK_FIELDS, SERVICE_FIELDS, read_check, read_service
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.catalog.text import quote
+from shoal.protocol.catalog.unsupported import NAMESPACE, OF_SERVICE, TENANCY, Unsupported, reject_unsupported
 from shoal.protocol.error import InvalidRequest
 
 KEYS = ("service", "services", "check", "checks")
@@ -30,6 +35,8 @@ DURATIONS = frozenset({"interval", "timeout", "ttl", "deregistercriticalservicea
 """Fields that Consul reads as nanoseconds where they are numbers."""
 
 What = Literal["service", "check"]
+
+_log = logging.getLogger("shoal.service")
 
 
 def read_json(text: str, file: Path) -> dict[str, Any]:
@@ -81,7 +88,8 @@ class DefinitionReader:
                 try:
                     if is_ours:
                         _check_fields(SERVICE_FIELDS if what == "service" else CHECK_FIELDS, part)
-                    self._read_part(what, Fields(part), file)
+                    table = [row for row in (OF_SERVICE if what == "service" else TENANCY) if row is not NAMESPACE]
+                    self._read_part(what, Fields(_drop_unsupported(part, table, where)), file)
                 except Undecoded as error:
                     raise ConfigError(f"{where}: {error.reason}") from None
                 except InvalidRequest as error:
@@ -130,6 +138,26 @@ class DefinitionReader:
 def _describe(what: What, number: int, part: Mapping[str, Any]) -> str:
     name = next((value for key, value in part.items() if key.lower() == "name"), None)
     return f"{what} {quote(name)}" if name and isinstance(name, str) else f"{what} {number}"
+
+
+def _drop_unsupported(part: Mapping[str, Any], table: Iterable[Unsupported], where: str) -> dict[str, Any]:
+    """Return a definition without the fields in a table, and its checks without tenancy; log those that were set."""
+    rows = {row.key.lower(): row for row in table}
+    kept: dict[str, Any] = {}
+    for key, value in part.items():
+        name = key.lower().replace("_", "")
+        if name in rows:
+            try:
+                reject_unsupported(Fields({key: value}), [rows[name]])
+            except Undecoded:
+                _log.warning("%s: ignored %s: %s", where, quote(key), rows[name].reason)
+        elif name == "check" and isinstance(value, dict):
+            kept[key] = _drop_unsupported(value, TENANCY, where)
+        elif name == "checks" and isinstance(value, list):
+            kept[key] = [_drop_unsupported(one, TENANCY, where) if isinstance(one, dict) else one for one in value]
+        else:
+            kept[key] = value
+    return kept
 
 
 def _check_fields(names: Iterable[str], part: Mapping[str, Any]) -> None:

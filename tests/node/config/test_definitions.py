@@ -87,6 +87,28 @@ def test_definitions_have_the_fields_of_the_routes() -> None:
         assert {name.replace("_", "") for name in names} == accepted
 
 
+@pytest.mark.parametrize(
+    "extra",
+    [
+        {"kind": "connect-proxy"},
+        {"proxy": {"destination_service_name": "db"}},
+        {"socket_path": "/run/web.sock"},
+        {"ports": [{"port": 80}]},
+        {"partition": "team"},
+        {"checks": [{"ttl": "5s", "namespace": "team"}]},
+        {"check": {"ttl": "5s", "partition": "team"}},
+    ],
+)
+def test_unsupported_field_is_dropped_with_a_warning(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, extra: dict[str, Any]
+) -> None:
+    """Files that the first release loaded must not keep the agent from starting."""
+    defined = load_text(tmp_path, json.dumps({"service": {"name": "web", "port": 80, **extra}}), "json")
+    assert [(service.name, service.port) for service in defined.services] == [("web", 80)]
+    assert len(defined.checks) == len(extra.keys() & {"check", "checks"})
+    assert [record.levelname for record in caplog.records] == ["WARNING"]
+
+
 def test_check_of_a_kind_that_is_not_run_is_refused_by_name(tmp_path: Path) -> None:
     """A file of Consul's with a check that no node here runs is refused with its kind, not for a missing TTL."""
     text = json.dumps({"check": {"name": "c", "h2ping": "h:1", "interval": "1s"}})
