@@ -94,8 +94,8 @@ class Cluster(BaseCluster):
     async def services(self, name: str) -> list[Instance]:
         """Return the instances of a service at live members.
 
-        Raises:
-            TimeoutError: the node has just started, and has not synced its catalog after a brief wait.
+        Right after a start this waits for the first catalog sync. If no member answers within 30 seconds of the start,
+        it returns the instances that this node knows.
         """
         return await self.ask(lambda node: asked.list_instances(node, name))
 
@@ -125,6 +125,11 @@ class Changes:
                 loop.call_soon_threadsafe(news.set)
 
         self._subscription = view.subscribe(wake)
+
+    def include_local(self) -> Self:
+        """Also report when this node itself leaves or returns; return the iterator."""
+        self._subscription.includes_local = True
+        return self
 
     def __aiter__(self) -> Self:
         return self

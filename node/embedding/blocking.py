@@ -95,8 +95,8 @@ class Cluster(BaseCluster):
     def services(self, name: str) -> list[Instance]:
         """Return the instances of a service at live members.
 
-        Raises:
-            TimeoutError: the node has just started, and has not synced its catalog after a brief wait.
+        Right after a start this waits for the first catalog sync. If no member answers within 30 seconds of the start,
+        it returns the instances that this node knows.
         """
         return self.ask(lambda node: asked.list_instances(node, name))
 
@@ -123,6 +123,11 @@ class Changes:
         self._news = threading.Event()
         self._timeout_s = timeout_s
         self._subscription = view.subscribe(self._news.set)
+
+    def include_local(self) -> Self:
+        """Also report when this node itself leaves or returns; return the iterator."""
+        self._subscription.includes_local = True
+        return self
 
     def __iter__(self) -> Self:
         return self

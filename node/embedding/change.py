@@ -49,6 +49,8 @@ class Subscription:
         self._lost_count = 0
         self.is_over = False
         """Whether no more will come."""
+        self.includes_local = False
+        """Whether the reader also wants this node's own leave and return, which raise no member event."""
 
     def add(self, change: MemberChange) -> None:
         """Add a change; the oldest is lost where too many wait."""

@@ -133,8 +133,8 @@ class Ring(Generic[C]):
         """Return the changes of the ring from now on: with `shoal.aio` for `async for`, else for `for`."""
         cluster = self._cluster
         if isinstance(cluster, aio.Cluster):
-            return _watch_async(cluster.watch(), _Follower(self))
-        return _watch(cluster.watch(), _Follower(self))
+            return _watch_async(cluster.watch().include_local(), _Follower(self))
+        return _watch(cluster.watch().include_local(), _Follower(self))
 
 
 class _Follower:

@@ -69,9 +69,15 @@ class MembersView:
             return
         self._generation = node.membership.generation
         with self._lock:
+            old = self._members[node.local.id]
             for id in changed:
                 member = node.membership.get(id)
                 self._put(id, None if member is None else read_member(node, member))
+            new = self._members[node.local.id]
+        if old.is_live != new.is_live:
+            self._notify(
+                partial(_add_local, MemberChange(ChangeKind.JOIN if new.is_live else ChangeKind.LEAVE, old, new))
+            )
 
     def _change(self, node: Node, kind: ChangeKind, id: MemberId) -> MemberChange:
         member = node.membership.get(id)
@@ -103,3 +109,8 @@ class MembersView:
 
 def _add(change: MemberChange, subscription: Subscription) -> None:
     subscription.add(change)
+
+
+def _add_local(change: MemberChange, subscription: Subscription) -> None:
+    if subscription.includes_local:
+        subscription.add(change)

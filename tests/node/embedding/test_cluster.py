@@ -218,6 +218,18 @@ def test_node_that_left_and_returned_is_in_its_own_ring(
         wait_until(lambda: len(Ring(seed).members()) == len(Ring(cluster).members()) == 2)
 
 
+def test_ring_of_a_lone_node_reports_its_leave(seed: blocking.Cluster) -> None:
+    """No member event accompanies this leave, and yet every key loses its owner."""
+    moves, events = Ring(seed).watch(), seed.watch(timeout=0)
+    seed.leave()
+    timer = threading.Timer(SOON_S, seed.close)  # ends the iterator if nothing is reported
+    timer.start()
+    move = next(moves)
+    timer.cancel()
+    assert (len(move.before), len(move.after)) == (1, 0)
+    assert next(events) is None
+
+
 def test_pruned_member_ends_as_left(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
     """A failed member that goes from the list at once is a change like another leave."""
     gone = blocking.Cluster(make_config("a", seed.local.address)).start()
