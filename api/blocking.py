@@ -58,6 +58,15 @@ def require_sync(request: RawRequest, catalog: CatalogView) -> None:
     raise Problem(500, "CATALOG_UNAVAILABLE", NO_LEADER)
 
 
+async def await_sync(request: RawRequest, catalog: CatalogView) -> None:
+    """Like `require_sync`, for a handler that waits by itself instead of raising `MustWait`."""
+    try:
+        require_sync(request, catalog)
+    except MustWait as pending:
+        await pending.wait()
+        require_sync(request, catalog)
+
+
 async def _wait_for_sync(request: RawRequest, catalog: CatalogView) -> None:
     await _wait_aside(request, SYNC_WAIT_S - request.waited_s, catalog.sync.wait_readable)
     if catalog.sync.unreadable_reason:

@@ -135,7 +135,7 @@ class Node:
         self.catalog_sync = CatalogSync(driver.engine.context, self._handle_sync_change)
         """Whether the catalog is complete enough to be read."""
         self.seeds.on_first = self._handle_only_own_seeds
-        services.mirror_from(CatalogChecks(self.catalog, driver.engine.membership))
+        services.mirror_from(CatalogChecks(self.catalog, driver.engine.membership, self.catalog_sync))
         own_id = driver.engine.membership.own_id
         external_store = ExternalStore(state.store)
         self.external = ExternalRegistry(external_store, self.catalog.external, self.publish, self._live_ids, own_id)

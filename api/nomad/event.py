@@ -16,10 +16,10 @@ import trio
 from quart import Response
 
 from shoal.api.access import Access
-from shoal.api.blocking import require_sync
+from shoal.api.blocking import await_sync
 from shoal.api.documentation.operation import Parameter, operation
 from shoal.api.documentation.parameters import OF_REGION, ONE_NAMESPACE, Index
-from shoal.api.fast_path import MustWait, current_request
+from shoal.api.fast_path import current_request
 from shoal.api.middleware import RequestCounter
 from shoal.api.native.event import BATCH_MAX, PACE_S, STREAMS_MAX
 from shoal.api.nomad.answers import NomadEvents
@@ -114,11 +114,7 @@ class NomadEventStreams:
         except ValueError as error:
             raise InvalidRequest(f"Unable to parse index: {error}") from None
         query.check_options()
-        try:
-            require_sync(request, self._view.catalog)
-        except MustWait as pending:
-            await pending.wait()
-            require_sync(request, self._view.catalog)
+        await await_sync(request, self._view.catalog)
         check_region(self._view, query)
         closing, checks = current_closing(), [self._access.follow(scope) for scope in subscription.scopes]
 

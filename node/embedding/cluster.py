@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from math import inf
 from types import TracebackType
 from typing import Final, TypeVar
 
@@ -127,9 +128,9 @@ async def list_instances(node: Node, name: str) -> list[Instance]:
     """Return the instances of a service at live members, by member.
 
     Raises:
-        TimeoutError: the node has not synced its catalog after a brief wait.
+        CatalogUnavailable: the node is leaving in order to exit.
     """
-    await node.catalog_sync.require_readable()
+    await node.catalog_sync.require_readable(inf)
     found = []
     for member in node.catalog.members():
         if not member.is_live:

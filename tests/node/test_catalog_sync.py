@@ -13,6 +13,7 @@ from shoal.node import catalog_sync
 from shoal.node.agent.view import AgentView
 from shoal.node.catalog_sync import ABSENT_WAIT_S, GIVE_UP_S, SPREAD_WAIT_S, CatalogSync, SyncState
 from shoal.node.embedding.cluster import list_instances
+from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.swim.effects import Contact, Dial
 from shoal.simulations.processes.port_block import free_port
 from tests.api.http_client import RawClient, serving
@@ -83,6 +84,43 @@ async def test_unsynced_node_fails_cluster_reads_and_serves_local_ones(start, sh
         assert (await fetch(a.consul, "/v1/agent/service/deregister/web", "PUT")).status == 200
         with pytest.raises(TimeoutError):
             await a.node.catalog_sync.require_readable(0.01)
+
+
+async def write(agent, path, body):
+    response = await build_consul_app(AgentView(agent.node, None, str)).test_client().put(f"/v1/{path}", json=body)
+    return response.status_code
+
+
+async def test_writes_that_build_on_the_catalog_wait_for_it(start, short_wait):
+    async with start("a", "b") as a:
+        for path, body in (
+            ("catalog/deregister", {}),
+            ("catalog/register", {"SkipNodeUpdate": True}),
+            ("coordinate/update", {"Coord": {"Vec": [0] * 8, "Error": 1, "Height": 0.1}}),
+        ):
+            assert await write(a, path, {"Node": "db", **body}) == 500, path
+        whole = {"Address": "127.0.0.2", "Service": {"Service": "db"}, "Check": {"Name": "up", "ServiceID": "db"}}
+        assert await write(a, "catalog/register", {"Node": "db", **whole}) == 200
+
+
+async def test_alias_of_another_node_has_no_result_before_the_sync(start):
+    async with start("a", "b") as a:
+        await a.offer()
+        for node in "ab":
+            await a.node.services.register_check(CheckDefinition(node, node, alias_node=node, alias_service="web"))
+        await trio.testing.wait_all_tasks_blocked()
+        assert [bool(check.output) for check in a.node.services.checks().values()] == [True, False]
+        a.node.catalog_sync.handle_alone()
+        await trio.testing.wait_all_tasks_blocked()
+        assert a.node.services.check("b").output
+
+
+async def test_embedded_read_outlasts_seeds_that_are_down(start, monkeypatch):
+    monkeypatch.setattr(catalog_sync, "GIVE_UP_S", 0.5)
+    monkeypatch.setattr(CatalogSync.require_readable, "__defaults__", (0.01,))
+    async with start("a", "b") as a:
+        await a.offer()
+        assert len(await list_instances(a.node, "web")) == 1
 
 
 async def test_first_read_has_all_facts(start):

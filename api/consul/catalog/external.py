@@ -1,6 +1,9 @@
 """The write routes of the catalog: external nodes, which run no agent, with their services, checks and coordinates.
 
 A member signs the services and checks that it offers, so they can only be registered at its own agent.
+
+A write that builds on existing entries waits for the first catalog sync, like a read. Before that, a deregistration
+would find nothing to remove and report success.
 """
 
 from dataclasses import replace
@@ -11,6 +14,7 @@ from quart import Response
 from quart_trio import QuartTrio
 
 from shoal.api.access import Access
+from shoal.api.blocking import await_sync
 from shoal.api.consul.bodies import ConsulDeregistrationBody, ConsulPlaceBody, ConsulRegistrationBody
 from shoal.api.consul.body import body_fields
 from shoal.api.consul.messages import failed
@@ -18,6 +22,7 @@ from shoal.api.consul.query_options import check_datacenter, is_pretty, named_da
 from shoal.api.consul.routes import PUT, add_routes
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import DC, PRETTY
+from shoal.api.fast_path import current_request
 from shoal.api.query import current_query
 from shoal.api.responses import encode_json, json_answer
 from shoal.api.view.catalog import Coordinate
@@ -82,6 +87,9 @@ class ExternalRoutes:
             datacenter = self._read_datacenter(fields)
             node, replace_node = _read_external_node(fields, datacenter or self._view.catalog.datacenter)
             service, checks = _read_service_and_checks(fields, node.name)
+        named_services = {check.service_id for check in checks} - {"", service.id or service.name if service else ""}
+        if named_services or not replace_node:
+            await await_sync(current_request(), self._view.catalog)
         if self._is_elsewhere(node.name, datacenter):
             raise InvalidRequest(NAME_TAKEN.format(quote(node.name)))
         try:
@@ -103,6 +111,7 @@ class ExternalRoutes:
             reject_unsupported(fields, TENANCY)
             node, datacenter = _read_node(fields), self._read_datacenter(fields)
             service_id, check_id = fields.name("serviceid"), fields.name("checkid")
+        await await_sync(current_request(), self._view.catalog)
         if self._is_elsewhere(node, datacenter):
             return _done()
         try:
@@ -125,6 +134,7 @@ class ExternalRoutes:
             reject_unsupported(fields, OF_COORDINATE)
             datacenter, node = self._read_datacenter(fields), _read_node(fields)
             coordinate = _read_coordinate(fields.part("coord"))
+        await await_sync(current_request(), self._view.catalog)
         if not self._is_elsewhere(node, datacenter):
             await self._view.external.place(node, coordinate)
         return Response(b"", 200)

@@ -26,6 +26,10 @@ class CheckSource(Protocol):
         """Return the checks of a service and of its node; None: there is no such service."""
         ...
 
+    async def wait_synced(self, node: str) -> None:
+        """Return once the checks of a node can be read: those of other nodes arrive with the first catalog sync."""
+        ...
+
     async def wait(self, node: str, service_id: str) -> None:
         """Return once they may have changed since the call."""
         ...
@@ -72,6 +76,7 @@ class AliasRunner:
         node, service_id = definition.alias_node, definition.alias_service
         with scope:
             while self.source is not None and not scope.cancel_called:
+                await self.source.wait_synced(node)
                 async with self._turn:
                     if not scope.cancel_called:
                         self._report(definition, mirror(definition, self.source.checks(node, service_id)))

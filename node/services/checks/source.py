@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from shoal.node.catalog_sync import CatalogSync
 from shoal.node.services.catalog import NODES, Catalog
 from shoal.node.services.naming import serf_health
 from shoal.node.services.topic_index import Topic
@@ -14,9 +15,10 @@ from shoal.protocol.ulid import MemberId
 class CatalogChecks:
     """Satisfies `node.services.checks.alias.CheckSource`."""
 
-    def __init__(self, catalog: Catalog, membership: Membership) -> None:
+    def __init__(self, catalog: Catalog, membership: Membership, sync: CatalogSync | None = None) -> None:
         self._catalog = catalog
         self._membership = membership
+        self._sync = sync
 
     def checks(self, node: str, service_id: str) -> Sequence[Check] | None:
         """Return the checks of a service and of its node by id; of a named member serfHealth comes first."""
@@ -30,6 +32,11 @@ class CatalogChecks:
         checks = [check for check in held if check.service_id in ("", service_id)]
         member = self._membership.get(id)
         return [serf_health(member.status is Status.FAILED), *checks] if node and member is not None else checks
+
+    async def wait_synced(self, node: str) -> None:
+        """Wait for the first catalog sync, unless the node is this one."""
+        if self._sync is not None and self._find(node) != self._membership.own_id:
+            await self._sync.wait_readable()
 
     async def wait(self, node: str, service_id: str) -> None:
         """Return once they may have changed."""

@@ -393,6 +393,9 @@ class MissingService:
     def checks(self, node, service_id):
         """Find no service."""
 
+    async def wait_synced(self, node):
+        """Return at once."""
+
     async def wait(self, node, service_id):
         """Wait for a change that never comes."""
         await trio.sleep_forever()
