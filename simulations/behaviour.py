@@ -61,6 +61,7 @@ KINDS: dict[type[Effect], int] = {
     effects.Cloned: 24,
     effects.TwinFound: 25,
     effects.Refuted: 26,
+    effects.Synced: 27,
 }
 """The number of each kind, for good: it stays when a class gets another name."""
 

@@ -28,8 +28,8 @@ IN_MEMORY = (
     "receive",
 )
 WITH_PROCESSES = ("flood", "idle", "up", "http")
-MAY_BE_ZERO = ("dropped", "failed", "accused", "refuted", "stalls", "lateness")
-"""Counts of what should not happen, and a lateness that is below a clock's step."""
+MAY_BE_ZERO = ("dropped", "failed", "accused", "refuted", "stalls", "lateness", "probes begun")
+"""Counts of what should not happen or need not happen in so short a run, and a lateness below a clock's step."""
 
 
 @pytest.fixture

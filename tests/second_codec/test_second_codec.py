@@ -173,6 +173,13 @@ def _license() -> None:
     assert seals.write_license(ALICE.seed, payload) == FENCED["license"].strip()
 
 
+@shows("manifest")
+def _manifest() -> None:
+    fields = [COUNTING[1:9], 2, 7]  # digest, critical, node stamp
+    assert list(codec.unpack(HEX["manifest"])) == fields
+    assert msgpack.packb(fields) == HEX["manifest"]
+
+
 @shows("pair-key", "introduction", "sealed")
 def _datagrams() -> None:
     sender = Identity(ALICE.id, ALICE.public_key)

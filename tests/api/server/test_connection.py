@@ -172,6 +172,8 @@ async def test_connection_client_gone_does_not_stop_leave(monkeypatch: pytest.Mo
         (b"\x16\x03\x01\x02\x00\x01\r\n\r\n", 400, malformed.TLS),
         (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 505, "HTTP/2.0 is not spoken here"),
         (b"GET /livez HTTP/3.0\r\nHost: a\r\n\r\n", 505, "HTTP/3.0 is not spoken"),
+        (b"GET /\x01 HTTP/3.0\r\nHost: a\r\n\r\n", 400, "HTTP/3.0 is not spoken"),
+        (b"GET /\x01 HTTP/1.1\r\nHost: a\r\n\r\n", 400, "cannot be read"),
         (b"hello\r\n\r\n", 400, malformed.NOT_HTTP),
         (b"GET /a b HTTP/1.1\r\nHost: a\r\n\r\n", 400, malformed.NOT_HTTP),
     ],
@@ -188,6 +190,28 @@ async def test_connection_refuses_malformed_requests(request_bytes: bytes, statu
         with trio.fail_after(10):
             assert await client.read_until(b"never") == b""
         await client.stream.aclose()  # the server waits for that
+
+
+@pytest.mark.parametrize(("has_begun", "status"), [(False, b"500"), (True, b"200")])
+async def test_connection_ends_when_the_app_raises(has_begun, status, caplog):
+    """An exception is logged and ends the connection, with a 500 unless the response has begun."""
+
+    async def app(scope, receive, send):
+        if has_begun:
+            await send({"type": "http.response.start", "status": 200})
+            await send({"type": "http.response.body", "body": b"part", "more_body": True})
+        raise ZeroDivisionError
+
+    quart = make_app(FakeView())
+    async with serving(quart) as address:
+        original, quart.asgi_app = quart.asgi_app, app
+        client = await RawClient.connect(address)
+        await client.send(b"PUT /x HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        with trio.fail_after(10):
+            assert (await client.read_until(b"never")).split()[1] == status
+        await client.stream.aclose()
+        quart.asgi_app = original
+    assert "ZeroDivisionError" in caplog.text
 
 
 async def test_connection_refuses_endless_head() -> None:

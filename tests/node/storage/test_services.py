@@ -20,6 +20,7 @@ from shoal.node.storage.store import Store
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.key import check_key, service_key
+from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY
 from shoal.protocol.catalog.service import Service
 from tests.node.service_fixture import WEB, ServiceFixture, refusing, tcp, ttl
 
@@ -137,7 +138,7 @@ async def test_restart_has_all_that_was_registered(autojump_clock: MockClock, fi
         for id, check in before.items()
     }
     await trio.testing.wait_all_tasks_blocked()
-    assert set(fixture.published) == {service_key("web1"), *map(check_key, before)}
+    assert set(fixture.published) == {service_key("web1"), NODE_MANIFEST_KEY, *map(check_key, before)}
     await trio.sleep(10)
     assert registry.checks()["run"].status is PASSING
     await registry.set_maintenance(None, enabled=False, reason="")

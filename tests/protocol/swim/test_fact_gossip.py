@@ -347,6 +347,15 @@ def test_sync_of_more_lines_than_one_listing_may_have_goes_on(facts_each: int) -
     assert len(other.membership.facts) == len(one.membership.facts)
 
 
+def test_sync_goes_on_after_a_frame_has_examined_its_share_of_lines(monkeypatch):
+    """A frame ends after LINES_MAX lines even if it has room left; the next frames carry the rest."""
+    monkeypatch.setattr("shoal.protocol.swim.sync.push_pull.LINES_MAX", 16)
+    one, other = pair()
+    fill(one, SUBJECT, 100)
+    sync(one, other)
+    assert len(other.membership.facts) == len(one.membership.facts) >= 100
+
+
 def test_claim_size_of_a_fact_is_that_in_a_packet() -> None:
     """The size that a queue counts for a fact is the size that it adds to a packet."""
     fact = sign_fact(SUBJECT, b"web", T, bytes(300))
