@@ -19,7 +19,7 @@
 # interpreter.
 
 NODES ?= 5
-WORKERS ?= 2
+WORKERS ?= 3
 PROCESS_WORKERS ?= 6
 VENV := .venv
 INSTALL_LOG := $(VENV)/install.log

@@ -14,6 +14,7 @@ from tests.api.fake_catalog import remote_service
 from tests.api.fake_tokens import ADMIN_TOKEN, WEAK_TOKEN, token_of, token_without
 from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, HttpResponse, fetch, fetch_app, fetch_consul, make_app, make_consul_app
+from tests.effort import long_cases
 
 METHODS = ("GET", "POST", "PUT", "DELETE", "PATCH")
 UNKNOWN = "shoal-nobody-has-this-one"
@@ -235,7 +236,7 @@ def test_access_table_is_complete(name: str) -> None:
     assert found == {rule: set(methods) for rule, methods in routes.items()}
 
 
-@pytest.mark.parametrize("acl", [False, True], ids=["open", "acl"])
+@pytest.mark.parametrize("acl", [*long_cases(False), True], ids=["open", "acl"])
 @pytest.mark.parametrize(("name", "rule"), CASES)
 async def test_access_method_is_checked_before_the_right(name: str, rule: str, acl: bool) -> None:
     """A wrong method is 405 whatever the token, with the allowed methods."""

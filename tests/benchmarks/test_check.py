@@ -148,6 +148,7 @@ def test_check_finds_a_loss_in_the_start_of_up(
 
 
 @pytest.mark.end_to_end
+@pytest.mark.long
 def test_start_of_up_is_measured() -> None:
     """A real start has a ratio for each label of the baseline."""
     ratios = measure_start(starts=1, nodes=2)

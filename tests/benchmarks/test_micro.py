@@ -10,6 +10,7 @@ from shoal.benchmarks.micro.material import make_authors, make_keyring
 from shoal.benchmarks.micro.subject import SUBJECTS
 from shoal.benchmarks.micro.subjects.merge import measure_memory
 from shoal.simulations.machine import this_machine
+from tests.effort import long_cases, long_except
 
 IN_MEMORY = (
     "catalog",
@@ -32,12 +33,6 @@ MAY_BE_ZERO = ("dropped", "failed", "accused", "refuted", "stalls", "lateness", 
 """Counts of what should not happen or need not happen in so short a run, and a lateness below a clock's step."""
 
 
-@pytest.fixture
-def small_fact_store(monkeypatch):
-    """Have the subject `turn` fill the fact store with a thousand facts, not to its limit."""
-    monkeypatch.setattr("shoal.benchmarks.micro.insider.FACTS_TOTAL_MAX", 1_000)
-
-
 def _run(capsys: pytest.CaptureFixture[str], name: str) -> list[dict[str, object]]:
     assert main(["micro", "--only", name, "--tiny", "--json"]) == 0
     report = json.loads(capsys.readouterr().out)
@@ -58,8 +53,7 @@ def _check(figures: list[dict[str, object]]) -> None:
         assert one["sample_count"], one
 
 
-@pytest.mark.usefixtures("small_fact_store")
-@pytest.mark.parametrize("name", IN_MEMORY)
+@pytest.mark.parametrize("name", [*(name for name in IN_MEMORY if name != "turn"), *long_cases("turn")])
 def test_micro_gives_figures(capsys: pytest.CaptureFixture[str], name: str) -> None:
     """A subject in this process returns positive figures."""
     _check(_run(capsys, name))
@@ -71,7 +65,7 @@ def test_member_takes_little_memory() -> None:
 
 
 @pytest.mark.end_to_end
-@pytest.mark.parametrize("name", WITH_PROCESSES)
+@pytest.mark.parametrize("name", long_except(WITH_PROCESSES, "up"))
 def test_micro_gives_figures_of_real_processes(capsys: pytest.CaptureFixture[str], name: str) -> None:
     """A subject that starts processes returns figures, none of them negative."""
     _check(_run(capsys, name))

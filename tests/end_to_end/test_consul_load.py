@@ -83,6 +83,7 @@ def register_many(agent: AgentProcess) -> float:
     return time.monotonic() - begun
 
 
+@pytest.mark.long
 def test_many_services_spread_and_then_cost_nothing(tmp_path: Path) -> None:
     """All services and checks reach node 3; some seconds later the nodes send each other almost nothing."""
     with running_consul_cluster(tmp_path, 3) as cluster:

@@ -147,6 +147,7 @@ def test_race_for_the_last_seat_between_starting_nodes(tmp_path: Path) -> None:
                 rival.kill()
 
 
+@pytest.mark.long
 def test_race_for_the_last_seat_is_won_by_one(tmp_path: Path) -> None:
     """Of two running nodes that join, invite or are invited at once for the last seat, exactly one gets it.
 

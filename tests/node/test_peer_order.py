@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from shoal.node.config.config import Config
 from shoal.node.node import Node
 from shoal.node.startup import bring_up
+from tests.effort import long_cases
 from tests.node.node_harness import NodeHarness
 from tests.node.peer_order import Done, Kind, Place, StagedPeer, World, answers, is_explained
 
@@ -42,7 +43,11 @@ def mixtures(seed: int) -> Iterator[list[Kind]]:
         yield rng.choices(list(Kind), k=AT_ONCE)
 
 
-@pytest.mark.parametrize("begin", BEGINNINGS, ids=lambda world: f"{world.place.value} {world.note}".strip())
+@pytest.mark.parametrize(
+    "begin",
+    [*BEGINNINGS[::2], *long_cases(*BEGINNINGS[1::2])],
+    ids=lambda world: f"{world.place.value} {world.note}".strip(),
+)
 async def test_requests_about_one_peer_are_answered_as_in_some_order(
     node: Node, begin: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -87,6 +87,7 @@ def test_crowd_hides_neither_a_change_nor_a_crash(size: int, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.long
 def test_crowd_that_stays_hides_neither(seed: int) -> None:
     """After 25 minutes the crowd has all further places of old acquaintances, and the five still half of the turns."""
     spread_s, found_s = reach(300, seed, stays_s=1_500.0)

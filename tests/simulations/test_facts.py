@@ -109,6 +109,7 @@ def test_missed_claim_about_a_member_is_repaired_while_facts_change() -> None:
     assert took < 10.0
 
 
+@pytest.mark.long
 def test_burst_of_facts_does_not_delay_claims_about_members() -> None:
     """Broadcasts about members are sent first, however many facts are waiting."""
     world, nodes = lan_cluster(20)

@@ -109,6 +109,7 @@ def test_revoked_member_does_not_get_the_new_key(seed: int) -> None:
     assert transport.key_holders()[new] == (0, 1, 2, 3, 4)
 
 
+@pytest.mark.long
 def test_thief_gets_the_new_key_of_members_that_send_it_to_all(monkeypatch: pytest.MonkeyPatch) -> None:
     """With the mend taken out, the same attack reaches its aim: so it is one."""
     monkeypatch.setattr(KeySharing, "may_have", lambda self, peer, change: True)

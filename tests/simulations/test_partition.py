@@ -51,6 +51,7 @@ def test_defect_04_partition_of_an_hour_heals_within_30_s() -> None:
     assert world.run_until(lambda: all_alive(nodes), 30.0) is not None
 
 
+@pytest.mark.long
 def test_defect_04_partition_of_25_hours_heals_though_both_were_reaped() -> None:
     """After 25 hours both halves have reaped each other, and find each other by the address book."""
     world, nodes = local_cluster(2)

@@ -14,7 +14,7 @@ from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.external import Part
 from shoal.protocol.ulid import format_ulid
 from tests.api.http_client import HttpResponse, fetch_app
-from tests.effort import examples
+from tests.effort import examples, long_except
 from tests.node.agent.catalog_harness import AUTHORS, FIRST_INDEX, CatalogHarness
 
 N2 = format_ulid(AUTHORS[1].id)
@@ -189,7 +189,7 @@ async def test_follower_misses_nothing_and_does_not_spin(
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("path", PATHS)
+@pytest.mark.parametrize("path", long_except(PATHS, *PATHS[::3]))
 async def test_follower_at_rest_sends_one_request_per_wait(path: str, autojump_clock: trio.testing.MockClock) -> None:
     """Three minutes without a change are three requests with a wait of a minute, whatever the first index is."""
     for index in (0, 1, 2, FIRST_INDEX, FIRST_INDEX + 1, FIRST_INDEX + 2, FIRST_INDEX + 3, 2**63, 2**64 - 1):

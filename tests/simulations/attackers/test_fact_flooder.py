@@ -90,6 +90,7 @@ def syncs_of_a_minute(harness: AttackHarness, changes: int) -> int:
     return syncs_of(harness.world, harness.healthy) - before
 
 
+@pytest.mark.long
 def test_fact_flooder_at_its_bounds_costs_no_syncs(monkeypatch: pytest.MonkeyPatch) -> None:
     """All hold the same facts of a flooder at its bounds: another member's change costs one sync at most."""
     monkeypatch.setattr(facts_module, "FACTS_MAX", 200)

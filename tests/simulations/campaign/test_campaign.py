@@ -93,6 +93,7 @@ def _collect(pool: ProcessPool, count: int) -> dict[int, Result]:
     return {place: replace(result, wall_s=0.0) for place, result in results.items()}
 
 
+@pytest.mark.long
 def test_run_that_kills_its_process_is_lost_and_the_others_are_not() -> None:
     """The result of such a run names the signal; the runs beside it and after it have their usual results."""
     trials = [Trial("steady", seed, 5) for seed in (1, 2, 3)]

@@ -36,6 +36,7 @@ def test_partly_reachable_members_remove_nobody_healthy(name: str) -> None:
     assert found.bytes_sent_max >= found.bytes_sent_mean > 0
 
 
+@pytest.mark.long
 def test_command_prints_a_line_of_json_for_each_setup() -> None:
     """The command prints an object for each set-up; the same run has the same digest."""
     arguments = ["crash", "--nodes", "100", "--duration", "20", "--jobs", "1", "--json"]

@@ -44,6 +44,7 @@ def test_killed_member_returns_as_itself(run_for_json: RunForJson) -> None:
 
 
 @pytest.mark.end_to_end
+@pytest.mark.long
 def test_paused_process_accuses_nobody(run_for_json: RunForJson) -> None:
     """Three agents, one stopped for 0.7 s and for 8 s, in which the others fail it."""
     answer = run_for_json("paused_process", nodes=3, seed=1, duration_s=8)

@@ -121,6 +121,7 @@ SEATS: list[tuple[str, Doctor, str]] = [
 
 
 @pytest.mark.parametrize(("name", "doctor", "wrong"), SEATS)
+@pytest.mark.long
 def test_seats_are_judged(name: str, doctor: Doctor, wrong: str) -> None:
     """The judges of both scenarios about seats report a member beyond them, and one that was refused a free seat."""
     run = carry_out(name, seed_with(name, 6, "Start"), 6)

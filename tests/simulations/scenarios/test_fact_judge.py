@@ -106,6 +106,7 @@ def test_facts_draws_all_its_troubles(fault: str) -> None:
     assert any(type(planned.fault).__name__ == fault for plan in plans for planned in plan.faults)
 
 
+@pytest.mark.long
 def test_facts_hold_when_sealed() -> None:
     """Through codec, seals and the signed handshake, with real signatures."""
     run = carry_out("facts", 3, 5, encode=True)

@@ -174,6 +174,7 @@ DOCTORED: list[tuple[str, int, int, dict[str, str], Doctor, str]] = [
 
 
 @pytest.mark.parametrize(("name", "seed", "nodes", "options", "doctor", "wrong"), DOCTORED)
+@pytest.mark.long
 def test_judge_sees_a_false_account(
     name: str, seed: int, nodes: int, options: dict[str, str], doctor: Doctor, wrong: str
 ) -> None:
@@ -328,6 +329,7 @@ def test_udp_blocked_sees_an_engine_without_streams() -> None:
 
 
 @pytest.mark.parametrize("name", ["lossy_links", "flip_flop", "join_storm"])
+@pytest.mark.long
 def test_spared_members_are_missed_where_nobody_refutes(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """An engine that takes accusations for granted, and looks no second time, has healthy members held failed."""
     monkeypatch.setattr(OwnRecord, "_refute", lambda self, now: False)

@@ -14,6 +14,7 @@ from shoal.simulations.scenarios import SCENARIOS
 from tests.effort import long_cases
 from tests.simulations.scenarios.finished import carry_out
 
+EXPENSIVE = ("crowd", "forger", "liar")
 NODES_MAX = 12
 """Of a run here; a campaign has larger ones."""
 CAMPAIGN = [(False, 5), *long_cases((True, 5_000_005))]
@@ -21,7 +22,7 @@ CAMPAIGN = [(False, 5), *long_cases((True, 5_000_005))]
 
 
 @pytest.mark.parametrize(("encode", "seed"), CAMPAIGN)
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", [*(name for name in SCENARIOS if name not in EXPENSIVE), *long_cases(*EXPENSIVE)])
 def test_scenario_holds_and_comes_to_its_point(name: str, encode: bool, seed: int) -> None:
     """No law, bound or promise is broken, and all happens that the scenario is there for, whatever the seed."""
     scenario = SCENARIOS[name]
