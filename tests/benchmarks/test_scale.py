@@ -22,6 +22,7 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Packet, Ping
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
+from tests.effort import long_cases
 
 SIZES = NodeCounts(3, 500, may_be_none=True)
 SIMULATED_ONLY = {"simulator-cpu", "simulator-memory"}
@@ -232,16 +233,17 @@ def test_simulated_cluster_gives_every_curve_it_has() -> None:
 
 
 @pytest.mark.end_to_end
-def test_tiny_run_gives_every_curve(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    """Three and four processes, 20 and 40 simulated members: a point of each on each curve, and a page."""
+@pytest.mark.parametrize("real", ["3", *long_cases("3,4")])
+def test_tiny_run_gives_every_curve(real: str, capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+    """Real processes, and 20 and 40 simulated members: a point of each on each curve, and a page."""
     path = tmp_path / "growth.html"
-    assert main(["scale", "--tiny", "--json", "--html", str(path)]) == 0
+    assert main(["scale", "--tiny", "--nodes", real, "--json", "--html", str(path)]) == 0
     answer = capsys.readouterr()
     report = json.loads(answer.out)
     assert report["is_tiny"] is True
     for key, curve in report["curves"].items():
         sizes = [(point["source"], point["nodes"]) for point in curve["points"]]
-        wanted = [("real", 3), ("real", 4)] * (key not in SIMULATED_ONLY)
+        wanted = [("real", int(size)) for size in real.split(",")] * (key not in SIMULATED_ONLY)
         wanted += [("simulated", 20), ("simulated", 40)] * (key not in REAL_ONLY)
         assert sizes == wanted, key
         for point in curve["points"]:
