@@ -87,6 +87,7 @@ class Given(TypedDict, total=False):
     datacenter: str
     display_name: str
     acl: bool
+    join_requires_token: bool
     http_allow_open: bool
     http_allowed_hosts: list[str] | tuple[str, ...]
     http_tls_cert: str | Path | None
@@ -168,10 +169,13 @@ class Config:
         "Human-readable name, up to 128 characters.")] = ""
     acl: Annotated[bool, Setting(Kind.FLAG,
         "Require a token with the appropriate scope for most HTTP requests. See `shoal token`.")] = False
+    join_requires_token: Annotated[bool, Setting(Kind.FLAG,
+        "With --acl, require a token with the agent:write scope for /v1/agent/join, which Nomad leaves open.")] = False
     http_allow_open: Annotated[bool, Setting(Kind.FLAG,
         "Allow HTTP to listen on a non-loopback address without --acl.")] = False
     http_allowed_hosts: Annotated[tuple[str, ...], Setting(Kind.HOSTS,
-        "DNS name to accept in the Host header. IP addresses and localhost are always accepted. Repeatable.",
+        "DNS name to accept in the Host header; a leading `*.` matches any one label. IP addresses and localhost are "
+        "always accepted. Repeatable.",
         flag_name="http_allowed_host")] = ()
     """In lower case."""
     http_tls_cert: Annotated[Path | None, Setting(Kind.PATH,

@@ -1,5 +1,6 @@
 """Loading a node's settings, in order of precedence: flag, SHOAL_* variable, file, default."""
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -24,7 +25,12 @@ OTHER_VARIABLES = frozenset({
 })  # fmt: skip
 """SHOAL_* variables that are no settings of a node: the command-line client and `shoal up` read them."""
 FOREIGN_PREFIXES = ("SHOAL_PORT", "SHOAL_SERVICE_")
-"""Kubernetes sets such variables in every container beside a service named "shoal"."""
+"""Kubernetes sets such variables in every container beside a Service named "shoal"."""
+SERVICE_LINK = re.compile(
+    r"\w+_(SERVICE_HOST=.*|SERVICE_PORT(_\w+)?=\d+|PORT=(tcp|udp|sctp)://.+|PORT_\d+_(TCP|UDP|SCTP)(_[A-Z]+)?=.*)"
+)
+"""NAME=value as Kubernetes sets it for any Service, such as "shoal-http". The value distinguishes an injected
+SHOAL_HTTP_PORT=tcp://10.0.0.1:80 from a mistaken SHOAL_HTTP_PORT=80, which is still reported."""
 
 EMPTIED = MANY - {Kind.KEYS}
 """Kinds of which an empty flag is none, also where a variable or a file has some. No key would be every key."""
@@ -115,6 +121,8 @@ def _read_environ(environ: Mapping[str, str]) -> dict[str, Any]:
     deprecated = {alias.variable: alias for alias in ALIASES.values()}
     read: dict[str, Any] = {}
     for variable, text in environ.items():
+        if variable.startswith(PREFIX) and SERVICE_LINK.fullmatch(f"{variable}={text}"):
+            continue
         setting = known.get(variable) or deprecated.get(variable)
         if setting is None:
             _refuse_unknown(variable, known.keys() | OTHER_VARIABLES)

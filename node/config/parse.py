@@ -44,7 +44,7 @@ _PATTERNS = {
     Kind.PROFILE: re.compile(r"(lan|wan|local)\Z"),
     Kind.TLS_VERSION: re.compile(r"1\.[23]\Z"),
 }
-_HOST = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,252})\Z")
+_HOST = re.compile(r"(\*\.)?[A-Za-z0-9]([A-Za-z0-9.-]{0,252})\Z")
 _DURATION = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(ms|s|m|h|d)")
 _UNITS_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
 _PORTS = {"http": DEFAULT_HTTP_PORT, "consul_http": DEFAULT_CONSUL_PORT}
