@@ -6,8 +6,9 @@ from ipaddress import ip_address
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from shoal.decoding import EncodingError
 from shoal.node.client.error import ClientError
-from shoal.node.storage.file import open_file
+from shoal.node.storage.file import decode_token, open_file
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, INNER_NAME, SECRET_SIZE_MAX, explain_exposure
 
 SERVICE_DATA_DIR = Path("/var/lib/shoal")
@@ -74,7 +75,10 @@ def read_token(path: Path, *, is_named: bool) -> str:
         raise ClientError(f"the token in {path} cannot be read: {error.strerror}") from None
     if exposure:
         raise ClientError(exposure)
-    token = raw.decode("ascii", errors="replace").strip()
+    try:
+        token = decode_token(raw)
+    except EncodingError as error:
+        raise ClientError(f"{path} does not hold a token: it is {error}") from None
     if len(raw) > SECRET_SIZE_MAX or not TOKEN.fullmatch(token):
         raise ClientError(f"{path} does not hold a token")
     return token

@@ -9,12 +9,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from shoal.decoding import decode_text
 from shoal.node.config.config import ALIASES, BY_KEY, SETTINGS, merge_aliases
 from shoal.node.config.definitions import KEYS, DefinitionReader, read_json
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.suggestion import unknown_sentence
-from shoal.node.storage.file import decode_text, open_file
+from shoal.node.storage.file import open_file
 
 FILE_SIZE_MAX = 1024 * 1024
 """A thousand services with their checks; what is larger is another file."""

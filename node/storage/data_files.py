@@ -152,7 +152,7 @@ def _read_text(path: Path) -> str | None:
     """Return a file's text, empty if this user can read none; None after another error (too many open files)."""
     try:
         with open_file(path) as file:
-            return file.read(KEY_FILE_SIZE_MAX + 1).decode(errors="replace")
+            return file.read(KEY_FILE_SIZE_MAX + 1).decode("utf-8-sig", errors="replace")
     except (FileNotFoundError, PermissionError):
         return ""
     except OSError:

@@ -7,9 +7,8 @@ from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 from typing import BinaryIO
 
+from shoal.decoding import decode_text
 from shoal.protocol.error import InvalidRequest
-
-_UTF_16_MARKS = (b"\xff\xfe", b"\xfe\xff")
 
 
 def open_file(path: Path) -> BinaryIO:
@@ -28,18 +27,14 @@ def open_file(path: Path) -> BinaryIO:
     raise OSError(EINVAL, "it is a pipe or a device, not a file", str(path))
 
 
-def decode_text(raw: bytes) -> str:
-    """Decode a text file: UTF-8, with or without a byte order mark.
+def decode_token(raw: bytes) -> str:
+    """Return the content of a token file without comment lines, and without whitespace or quotes around it.
 
     Raises:
-        ValueError: something else; the text says what, after "it is".
+        EncodingError: the file is UTF-16 or UTF-32.
     """
-    if raw.startswith(_UTF_16_MARKS):
-        raise ValueError("UTF-16: save it as UTF-8")
-    try:
-        return raw.decode("utf-8-sig")
-    except UnicodeDecodeError:
-        raise ValueError("not text") from None
+    lines = (line.strip() for line in decode_text(raw, errors="replace").splitlines())
+    return "\n".join(line for line in lines if line and not line.startswith("#")).strip("\"'")
 
 
 def write_new_file(file: Path, content: str, mode: int) -> None:

@@ -3,9 +3,10 @@
 import os
 from pathlib import Path
 
+from shoal.decoding import decode_text
 from shoal.node.clock import unix_ms
 from shoal.node.storage.error import StoreError
-from shoal.node.storage.file import decode_text, write_new_file
+from shoal.node.storage.file import write_new_file
 from shoal.node.storage.secret_file import read_secret
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.signing_key import SigningKey

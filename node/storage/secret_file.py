@@ -10,8 +10,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from shoal.decoding import EncodingError
 from shoal.node.storage.error import StoreError, os_sentence
-from shoal.node.storage.file import open_file, sync_path
+from shoal.node.storage.file import decode_token, open_file, sync_path
 from shoal.node.storage.file_access import (
     ADMIN_TOKEN_FILE_NAME,
     SECRET_SIZE_MAX,
@@ -134,7 +135,10 @@ def read_admin_token(data_dir: Path) -> str | None:
     held = read_node_secret(path)
     if held is None:
         return None
-    token = held.decode("ascii", errors="replace").strip()
+    try:
+        token = decode_token(held)
+    except EncodingError as error:
+        raise StoreError(f"{path} holds no token: it is {error}") from None
     if not _ADMIN_TOKEN.fullmatch(token):
         raise StoreError(f"{path} holds no token: move it away, and the next start makes a new one")
     return token

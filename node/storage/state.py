@@ -13,11 +13,11 @@ from typing import TypeVar
 
 import trio
 
+from shoal.decoding import decode_text
 from shoal.node.clock import unix_ms
 from shoal.node.config.config import Config
 from shoal.node.storage.data_files import KEY_FILE_NAME, RETRY_S, DataFiles
 from shoal.node.storage.error import StoreError
-from shoal.node.storage.file import decode_text
 from shoal.node.storage.former_keyring import read_keyring
 from shoal.node.storage.lock import file_number
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, open_identity, read_node_secret, set_aside
