@@ -32,8 +32,8 @@ def canonical_host(text: str) -> str:
 
 
 def format_host_port(host: str, port: int) -> str:
-    """Join host and port; an IPv6 address gets brackets."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    """Join host and port; an IPv6 address gets brackets unless it has them already."""
+    return f"[{host}]:{port}" if ":" in host and not host.startswith("[") else f"{host}:{port}"
 
 
 def split_host_port(text: str, default_port: int | None = None) -> tuple[str, int]:

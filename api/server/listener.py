@@ -10,6 +10,7 @@ from typing import Final
 
 from shoal.api.server.places import CONNECTIONS_MAX
 from shoal.protocol.address import Address
+from shoal.sockets import ZONE_NEEDED, socket_address, tls_context
 
 BACKLOG: Final = 256
 """Connections that the system queues until they are accepted."""
@@ -53,7 +54,7 @@ def load_tls(
         ListenFailed: a file cannot be read, or is malformed.
     """
     try:
-        context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+        context = tls_context(is_server=True)
         context.minimum_version = version_min
         context.load_cert_chain(certificate_file, key_file)
         context.set_alpn_protocols(["http/1.1"])
@@ -100,7 +101,7 @@ def listen(config: ListenConfig) -> socket:
         listener.setsockopt(SOL_SOCKET, SO_REUSEADDR, 1)
         if is_v6:
             listener.setsockopt(IPPROTO_IPV6, IPV6_V6ONLY, 1)
-        listener.bind((address.host, address.port))
+        listener.bind(socket_address(address))
         listener.listen(BACKLOG)  # with SO_REUSEADDR some systems report only here that the port is in use
     except OSError as error:
         listener.close()
@@ -113,6 +114,9 @@ def _listen_failed(address: Address, wrong: OSError) -> ListenFailed:
         errno.EADDRINUSE: "the port is in use: another agent may be running; give another port, or 0 for any",
         errno.EACCES: "this user may not take that port",
         errno.EADDRNOTAVAIL: "no interface of this machine has that address",
+        errno.ENODEV: wrong.strerror,
     }
+    if ip_address(address.host).is_link_local and ":" in address.host and "%" not in address.host:
+        reasons[errno.EINVAL] = ZONE_NEEDED
     reason = reasons.get(wrong.errno or 0) or strerror(wrong.errno or 0).lower()
     return ListenFailed(f"HTTP cannot listen on {address}: {reason}")

@@ -18,6 +18,7 @@ from shoal.api.server.places import CONNECTIONS_MAX, Places
 from shoal.api.server.replay import Replays
 from shoal.api.server.transport import PlainTransport, TlsTransport, Transport
 from shoal.protocol.address import Address
+from shoal.sockets import bound_address
 
 GRACE_S: Final = 2.0
 """Seconds that requests in service have to finish at an orderly stop."""
@@ -48,11 +49,10 @@ async def serve(
     listener = listen(config)
     server = _Server(app, config)
     try:
-        host, port = listener.getsockname()[:2]
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.accept, listener)
             nursery.start_soon(server.places.close_idle)
-            task_status.started(Address(host, port))
+            task_status.started(bound_address(listener, config.address))
             try:
                 await shutdown.wait()
                 _close(listener)

@@ -16,6 +16,7 @@ from shoal.node.cli.service_screen import Headings, Page, ServiceRow, open_scree
 from shoal.node.client.error import RefusedError
 from shoal.node.client.event_feed import RETRY_PAUSE_MAX_S
 from shoal.node.client.http import ClientError, UnreachableError, segment
+from shoal.protocol.address import format_host_port
 from shoal.protocol.escape import escape
 
 SERVICES_PATH = "/v1/cluster/services"
@@ -195,9 +196,7 @@ def _instance_row(item: InstanceItem) -> ServiceRow:
 
 def _join_address(host: str, port: int) -> str:
     """Return where a service listens; port 0 means that it registered none."""
-    if not port:
-        return host
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    return format_host_port(host, port) if port else host
 
 
 def _worst_output(item: InstanceItem) -> str:

@@ -6,6 +6,7 @@ from socket import create_connection
 
 from shoal.node.client.error import ClientError
 from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_key, read_certificates
+from shoal.sockets import tls_context
 
 PEEK_TIMEOUT_S = 2.0
 """For one handshake, made only to find out whether a port speaks TLS."""
@@ -32,7 +33,7 @@ def trust(ca_file: Path | None, client_cert: Path | None = None, client_key: Pat
         ClientError: a file cannot be read, or does not hold what it should; the text names its option.
     """
     try:
-        context = ssl.create_default_context(cadata=None if ca_file is None else _read_authorities(ca_file))
+        context = tls_context(authorities=None if ca_file is None else _read_authorities(ca_file))
     except (ssl.SSLError, ValueError):
         raise ClientError(f"--ca-file: a certificate in {ca_file} is damaged") from None
     if client_cert is not None:

@@ -14,6 +14,7 @@ from shoal.node.config.config import Config
 from shoal.node.embedding.engine_thread import EngineThread
 from shoal.node.embedding.member import Member, read_member
 from shoal.node.node import Node
+from shoal.protocol.address import format_host_port, split_host_port
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
@@ -36,9 +37,9 @@ class Instance:
 
     @property
     def address(self) -> str:
-        """Where it is reached: host:port, or the host alone if it has no port."""
-        host = self.service.address or self.member.address.rpartition(":")[0]
-        return f"{host}:{self.service.port}" if self.service.port else host
+        """Where it is reached: `host:port` or `[IPv6]:port`, or the host alone if it has no port."""
+        host = self.service.address or split_host_port(self.member.address)[0]
+        return format_host_port(host, self.service.port) if self.service.port else host
 
 
 class BaseCluster:

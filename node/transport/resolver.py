@@ -9,6 +9,7 @@ import trio
 
 from shoal.protocol.address import Address, canonical_host, split_host_port
 from shoal.protocol.error import InvalidRequest
+from shoal.sockets import ZONE_NEEDED, socket_address
 
 RESOLVED_MAX = 4_096
 """Addresses used of one name: more do not fit a DNS answer of 65,535 bytes."""
@@ -63,8 +64,8 @@ def advertise_address(bound: Address, advertise: Address | None) -> Address:
     ip = ip_address(address.host)
     if _needs_zone(ip):
         raise InvalidRequest(
-            f"{address.host} is link-local: others can reach it only with a zone; give --advertise "
-            "another address of this machine's"
+            f"{address.host} is link-local and cannot be advertised, because a zone is only valid on one machine: "
+            "give --advertise an address that other members can reach"
         )
     if ip.version not in versions_heard(bound):
         raise InvalidRequest(
@@ -110,7 +111,7 @@ def is_own_host(host: str) -> bool:
     family = socket.AF_INET if ip_address(host).version == 4 else socket.AF_INET6
     try:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.bind((host, 0))
+            probe.bind(socket_address(Address(host, 0)))
     except OSError:
         return False
     return True
@@ -171,7 +172,7 @@ def bind_sentence(error: OSError, address: Address, what: str) -> str:
         case errno.EAFNOSUPPORT:
             reason = "this machine does not speak that version of IP"
         case errno.EINVAL if _needs_zone(ip_address(address.host)):
-            reason = "a link-local address needs its zone, as in fe80::1%eth0"
+            reason = ZONE_NEEDED
         case errno.EINVAL | errno.ENOPROTOOPT if address.host == "::":
             reason = "this system does not receive IPv4 and IPv6 on one socket: give one of this machine's addresses"
         case _:

@@ -20,6 +20,7 @@ from shoal.node.transport.resolver import bind_sentence, versions_heard
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.wire.codec import PACKET_SIZE_MAX
+from shoal.sockets import bound_address, socket_address
 
 BATCH_MAX = 64
 """Datagrams handled before other tasks run: about 2 ms of work."""
@@ -64,11 +65,12 @@ class DatagramSocket:
         self._socket = _open_socket(address, socket.SOCK_DGRAM)
         try:
             self._socket.setblocking(False)
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_SIZE)
-            self._socket.bind((address.host, address.port))
+            _grow_receive_buffer(self._socket)
+            self._socket.bind(socket_address(address))
         except OSError:
             self._socket.close()
             raise
+        self._address = bound_address(self._socket, address)
         self._versions = versions_heard(address)
         self._other_sender: socket.socket | None = None
         """Created when it is first needed."""
@@ -83,8 +85,7 @@ class DatagramSocket:
     @property
     def address(self) -> Address:
         """Where it is bound."""
-        host, port = self._socket.getsockname()[:2]
-        return Address(host, port)
+        return self._address
 
     def close(self) -> None:
         """Close the socket; a second call does nothing."""
@@ -162,6 +163,17 @@ class DatagramSocket:
             return None
 
 
+def _grow_receive_buffer(datagrams: socket.socket) -> None:
+    """Request the largest buffer that the kernel allows. Linux caps an excessive size, but macOS rejects it."""
+    size, default = BUFFER_SIZE, datagrams.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
+    while size > default:
+        try:
+            datagrams.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)
+            return
+        except OSError:
+            size //= 2
+
+
 def describe_error(error: OSError) -> str:
     """Return the message and symbolic name of an error, as in `Operation not permitted (EPERM)`."""
     if error.errno is not None and error.errno in errno.errorcode:
@@ -193,7 +205,7 @@ def _bind_stream(address: Address) -> socket.socket:
     listener = _open_socket(address, socket.SOCK_STREAM)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind((address.host, address.port))
+        listener.bind(socket_address(address))
         listener.listen(128)
     except OSError:
         listener.close()

@@ -43,7 +43,9 @@ export class ServicesView {
 }
 
 function address(instance) {
-  return instance.port ? `${instance.address}:${instance.port}` : instance.address;
+  if (!instance.port) return instance.address;
+  const isBareIPv6 = instance.address.includes(":") && !instance.address.startsWith("[");
+  return `${isBareIPv6 ? `[${instance.address}]` : instance.address}:${instance.port}`;
 }
 
 /** Make a table that is as large as its rows. */

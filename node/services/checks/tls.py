@@ -7,6 +7,7 @@ import trio
 
 from shoal.node.services.checks.dial import NAME_LENGTH_MAX, encode_host
 from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.sockets import tls_context
 from shoal.turns import TurnTakingStream, take_turn
 
 _contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
@@ -48,7 +49,7 @@ def _open(tcp: trio.abc.Stream, context: ssl.SSLContext, name: str) -> trio.SSLS
 
 
 def _make_context(verify: bool, protocols: tuple[str, ...]) -> ssl.SSLContext:
-    context = ssl.create_default_context()
+    context = tls_context()
     if protocols:
         context.set_alpn_protocols(protocols)
     if not verify:

@@ -1,0 +1,1 @@
+"""Shoal on other systems, Python versions and library versions."""
