@@ -19,6 +19,7 @@ import atexit
 import logging
 import os
 import select
+import sys
 import threading
 import time
 import weakref
@@ -293,9 +294,13 @@ def _descriptor_of(handler: logging.Handler) -> int | None:
 
 
 def _wait_writable(descriptor: int) -> None:
-    poll = select.poll()
-    poll.register(descriptor, select.POLLOUT)
-    poll.poll()
+    if sys.platform == "linux" and hasattr(select, "poll"):
+        poll = select.poll()
+        poll.register(descriptor, select.POLLOUT)
+        poll.poll()
+    else:  # poll() on macOS does not support terminals
+        with suppress(OSError, ValueError):  # the descriptor is closed, or too high for select()
+            select.select([], [descriptor], [])
 
 
 _queues: Final = _Queues()

@@ -1,17 +1,20 @@
 """Ending this process when its parent ends, however that ends.
 
 `shoal up` starts its nodes with SHOAL_DIE_WITH_PARENT set to its process id, so that no node is left behind even if it
-is killed. Linux sends the signal (prctl, PR_SET_PDEATHSIG); elsewhere a thread waits for the parent's end in kqueue.
+is killed. Linux sends the signal (prctl, PR_SET_PDEATHSIG); elsewhere a thread polls the parent's process ID.
 """
 
 import os
 import signal
 import sys
+import threading
+import time
 from collections.abc import MutableMapping
 
 VARIABLE = "SHOAL_DIE_WITH_PARENT"
 PR_SET_PDEATHSIG = 1
 """From <linux/prctl.h>."""
+POLL_INTERVAL_S = 0.2
 
 
 def die_with_parent(environ: MutableMapping[str, str] = os.environ) -> None:
@@ -27,28 +30,12 @@ def die_with_parent(environ: MutableMapping[str, str] = os.environ) -> None:
 
         ctypes.CDLL(None, use_errno=True).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     else:
-        _watch(int(parent_id))
+        threading.Thread(target=_watch, args=(int(parent_id),), name="parent-death", daemon=True).start()
     if os.getppid() != int(parent_id):  # it ended before the line above
         os._exit(1)
 
 
-if sys.platform != "linux":
-
-    def _watch(parent_id: int) -> None:
-        import select
-        import threading
-
-        queue = select.kqueue()
-        event = select.kevent(
-            parent_id, select.KQ_FILTER_PROC, select.KQ_EV_ADD | select.KQ_EV_ONESHOT, select.KQ_NOTE_EXIT
-        )
-        try:
-            queue.control([event], 0)
-        except ProcessLookupError:
-            os._exit(1)
-
-        def wait() -> None:
-            queue.control(None, 1)
-            os._exit(1)
-
-        threading.Thread(target=wait, name="parent-death", daemon=True).start()
+def _watch(parent_id: int) -> None:
+    while os.getppid() == parent_id:  # an orphan is adopted by another process
+        time.sleep(POLL_INTERVAL_S)
+    os._exit(1)

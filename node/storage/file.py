@@ -2,7 +2,7 @@
 
 import fcntl
 import os
-from errno import EINVAL, EISDIR
+from errno import EINVAL, EISDIR, ENOTSUP, ENOTTY
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 from typing import BinaryIO
@@ -71,8 +71,12 @@ def sync_path(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
         if hasattr(fcntl, "F_FULLFSYNC"):  # macOS: fsync alone stops at the drive's cache
-            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
-        else:
-            os.fsync(descriptor)
+            try:
+                fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+                return
+            except OSError as error:
+                if error.errno not in (ENOTSUP, ENOTTY, EINVAL):  # network file systems do not support it
+                    raise
+        os.fsync(descriptor)
     finally:
         os.close(descriptor)

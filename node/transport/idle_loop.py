@@ -65,6 +65,8 @@ class _Loop:
 
 def _trio_loop() -> _Loop | None:
     """Return the internals of Trio's loop; None if they differ or cannot be used. A test checks that they are found."""
+    if not hasattr(select, "epoll"):
+        return None
     try:
         runner = trio._core._run.GLOBAL_RUN_CONTEXT.runner
         if runner.is_guest or type(runner.clock).__name__ != "SystemClock":
@@ -77,7 +79,7 @@ def _trio_loop() -> _Loop | None:
 class IdleLoop(trio.abc.Instrument):
     """Sleeps in place of Trio."""
 
-    def __init__(self, driver: Driver, datagrams: DatagramSocket, epoll: select.epoll, loop: _Loop) -> None:
+    def __init__(self, driver: Driver, datagrams: DatagramSocket, epoll: "select.epoll", loop: _Loop) -> None:
         self._driver = driver
         self._datagrams = datagrams
         self._poll: Callable[[float, int], list[tuple[int, int]]] = epoll.poll

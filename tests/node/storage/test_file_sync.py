@@ -62,3 +62,20 @@ def test_failed_sync_is_reported_and_leaves_no_file(tmp_path, synced, monkeypatc
     assert not (tmp_path / "key").exists()
     with pytest.raises(OSError):
         sync_path(tmp_path)
+
+
+@pytest.mark.parametrize("code", [errno.ENOTSUP, errno.EIO])
+def test_sync_path_falls_back_to_fsync_only_where_the_full_sync_is_unsupported(tmp_path, synced, monkeypatch, code):
+    """Network file systems on macOS reject F_FULLFSYNC."""
+
+    def fail(descriptor, call):
+        raise OSError(code, os.strerror(code))
+
+    monkeypatch.setattr(fcntl, "F_FULLFSYNC", F_FULLFSYNC, raising=False)
+    monkeypatch.setattr(fcntl, "fcntl", fail)
+    if code == errno.EIO:
+        with pytest.raises(OSError):
+            sync_path(tmp_path)
+    else:
+        sync_path(tmp_path)
+        assert synced == [snapshot(tmp_path.stat())]
