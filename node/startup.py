@@ -29,7 +29,7 @@ from shoal.node.transport.tcp import StreamServer
 from shoal.node.transport.udp import DatagramSocket, bind_pair
 from shoal.node.version import VERSION
 from shoal.protocol.address import Address
-from shoal.protocol.error import BadSignature, MalformedMessage
+from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
 from shoal.protocol.license.license import License
 from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.identity import StatementSigner
@@ -43,6 +43,10 @@ from shoal.protocol.wire.statement import Record, Revocation
 
 logging.getLogger("shoal").addHandler(logging.NullHandler())
 """An embedding program without logging gets no output, instead of bare event names on its stderr."""
+
+
+class StartFailed(InvalidRequest):
+    """Raised in the block of `bring_up` if the caller cannot finish the start, for example because a port is in use."""
 
 
 @asynccontextmanager
@@ -80,6 +84,8 @@ async def open_node(config: Config) -> AsyncIterator[Node]:
 async def bring_up(config: Config) -> AsyncIterator[Node]:
     """Run a node that does not join its seeds: the agent begins that once its HTTP listens.
 
+    A first start leaves no files behind if it fails, either here or with `StartFailed` in the block.
+
     Raises:
         InvalidRequest, StoreError: as `open_node`.
     """
@@ -94,22 +100,13 @@ async def bring_up(config: Config) -> AsyncIterator[Node]:
             node = await _make_node(config, state, datagrams, advertised)
             stream_listener = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(REPEATS.run)
-                nursery.start_soon(state.run)
-                nursery.start_soon(state.files.run)
-                nursery.start_soon(state.tokens.run)
-                nursery.start_soon(node.services.run)
-                nursery.start_soon(node.catalog.run)
-                nursery.start_soon(node.catalog_sync.run)
-                nursery.start_soon(node.external.run)
-                nursery.start_soon(idle_loop.serve, node.driver, datagrams)
-                await nursery.start(node.streams.run, stream_listener)  # else a join made at once could not dial
-                nursery.start_soon(node.keyring.run)
-                nursery.start_soon(node.revoker.run)
-                nursery.start_soon(node.address_watch.run)
-                nursery.start_soon(node.licensing.run, lambda: node.membership.seats_taken)
+                await _start_tasks(nursery, node, state, stream_listener)
                 try:
                     yield node
+                except* StartFailed:
+                    if len(node.membership) == 1:  # otherwise a member already knows this identity
+                        state.store.abandon_start()
+                    raise
                 finally:
                     nursery.cancel_scope.cancel()
         finally:
@@ -121,6 +118,23 @@ async def bring_up(config: Config) -> AsyncIterator[Node]:
         if not log_queue.is_flushed():
             with trio.CancelScope(shield=True):  # other nodes may share this event loop, so wait in a thread
                 await trio.to_thread.run_sync(log_queue.flush)
+
+
+async def _start_tasks(nursery: trio.Nursery, node: Node, state: State, stream_listener: trio.SocketListener) -> None:
+    nursery.start_soon(REPEATS.run)
+    nursery.start_soon(state.run)
+    nursery.start_soon(state.files.run)
+    nursery.start_soon(state.tokens.run)
+    nursery.start_soon(node.services.run)
+    nursery.start_soon(node.catalog.run)
+    nursery.start_soon(node.catalog_sync.run)
+    nursery.start_soon(node.external.run)
+    nursery.start_soon(idle_loop.serve, node.driver, node.driver.datagrams)
+    await nursery.start(node.streams.run, stream_listener)  # else a join made at once could not dial
+    nursery.start_soon(node.keyring.run)
+    nursery.start_soon(node.revoker.run)
+    nursery.start_soon(node.address_watch.run)
+    nursery.start_soon(node.licensing.run, lambda: node.membership.seats_taken)
 
 
 class _PeerQueries:

@@ -19,14 +19,13 @@ from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import open_file
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
 from shoal.node.storage.lock import file_number
+from shoal.node.storage.new_files import KEY_FILE_NAME as KEY_FILE_NAME  # noqa: PLC0414
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, place_secret, write_secret
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.security.key_file import KEY_FILE_SIZE_MAX, encode_key_file, parse_key_file
 from shoal.protocol.security.keyring import Keyring
 
-KEY_FILE_NAME = "cluster.key"
-"""The keyring as a key file, kept up to date in the data directory: another node can start with a copy."""
 CHECK_INTERVAL_S = 30.0
 """How soon the log and /readyz report a lost file while nothing is written."""
 RETRY_S = 5.0

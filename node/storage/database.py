@@ -1,7 +1,8 @@
 """The open database of one data directory: reads are synchronous, writes run in a thread, one transaction at a time.
 
 A start is one transaction: what is saved between `begin` and `commit_start` is on the disk after `commit_start`, or not
-at all. A new database is built beside its path without an fsync, and moved there whole.
+at all. A new database is built beside its path without an fsync, and moved there whole. A first start that fails
+removes the files that it created.
 
 Before each commit the files are compared with those at their paths. If a data directory was deleted, moved or replaced
 under a running node, writes would succeed, and all of them would be missing at the next start.
@@ -13,7 +14,7 @@ import sqlite3
 import threading
 import time
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
@@ -24,6 +25,7 @@ import trio
 from shoal.node.storage.error import StoreError, os_sentence, sqlite_sentence
 from shoal.node.storage.file import sync_path
 from shoal.node.storage.lock import DirectoryLock, FileNumber, file_number, prepare_directory
+from shoal.node.storage.new_files import NewFiles
 from shoal.node.storage.schema import connect, draft_of, migrate, publish_draft, remove_draft
 
 DATABASE_NAME = "state.db"
@@ -49,12 +51,22 @@ class Batch:
 class Database:
     """A data directory's database, locked against other agents. Created by `open` or `begin`."""
 
-    def __init__(self, path: Path, lock: DirectoryLock, connection: sqlite3.Connection, *, is_draft: bool) -> None:
-        """Use an open connection with an open transaction."""
+    def __init__(
+        self,
+        path: Path,
+        lock: DirectoryLock,
+        connection: sqlite3.Connection,
+        *,
+        is_draft: bool,
+        new_files: NewFiles | None = None,
+    ) -> None:
+        """Use an open connection with an open transaction; `new_files` is removed if a first start fails."""
         self._path = path
         self._lock = lock
         self._connection = connection
+        self._new_files = new_files
         self._is_draft = is_draft
+        self._is_abandoned = False
         self._is_starting = True
         self._files: dict[Path, FileNumber | None] = {}
         """The files that hold what was committed, as they were when they were opened."""
@@ -91,21 +103,23 @@ class Database:
         Raises:
             StoreError: as `open`.
         """
-        data_dir = prepare_directory(data_dir)
-        lock = DirectoryLock.acquire(data_dir)
-        path = data_dir / DATABASE_NAME
-        try:
+        new_files = NewFiles(data_dir)
+        with ExitStack() as undo:
+            undo.callback(new_files.remove)
+            path = prepare_directory(data_dir) / DATABASE_NAME
+            lock = DirectoryLock.acquire(path.parent)
+            undo.pop_all()
+            undo.callback(lock.release)
             is_draft = not os.path.lexists(path) or (path.is_file() and not path.stat().st_size)
+            if is_draft:
+                new_files.on_locked(path)
+                undo.callback(new_files.remove)
+                undo.callback(remove_draft, path)
             connection = connect(draft_of(path) if is_draft else path, is_draft=is_draft)
-            try:
-                migrate(connection, path)
-            except BaseException:
-                connection.close()
-                raise
-        except BaseException:
-            lock.release()
-            raise
-        return cls(path, lock, connection, is_draft=is_draft)
+            undo.callback(connection.close)
+            migrate(connection, path)
+            undo.pop_all()
+        return cls(path, lock, connection, is_draft=is_draft, new_files=new_files if is_draft else None)
 
     async def commit_start(self) -> None:
         """Commit all that was saved since `begin`, and sync the names of files created beside the database.
@@ -137,6 +151,10 @@ class Database:
             self._is_starting = False
             self._remember_files()
 
+    def abandon_start(self) -> None:
+        """Make `close` undo a first start even after `commit_start`. An existing database is not affected."""
+        self._is_abandoned = True
+
     def close(self) -> None:
         """Write what is queued, close, and release the lock. A second call does nothing.
 
@@ -152,8 +170,9 @@ class Database:
             self._closed = True
             with self._connection_lock:
                 self._connection.close()
-                if self._is_starting and self._is_draft:
+                if self._new_files is not None and (self._is_starting or self._is_abandoned):
                     remove_draft(self._path)
+                    self._new_files.remove()
             self._lock.release()
         if self._waiting.failure:
             raise StoreError(self._waiting.failure)

@@ -4,8 +4,12 @@ import gzip
 import io
 import os
 import shutil
+import sqlite3
 import tarfile
+import tracemalloc
 from collections.abc import Callable
+from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -130,6 +134,10 @@ DAMAGE: dict[str, tuple[Callable[[bytes], bytes], str]] = {
         lambda packed: packed[:400] + bytes([packed[400] ^ 255]) + packed[401:],
         "is no backup of a node",
     ),
+    "no checksum": (lambda packed: packed[:-8], "is no backup of a node"),
+    "wrong checksum": (lambda packed: packed[:-8] + bytes(4) + packed[-4:], "is no backup of a node"),
+    "zeros": (lambda _: gzip.compress(bytes(1 << 20)), "is no backup of a node"),
+    "large token": (_repack(lambda parts: parts.update({"admin.token": bytes(1 << 20)})), "too large"),
     "no tar": (lambda _: gzip.compress(b"x" * 2_000), "is no backup of a node"),
     "no identity": (_repack(lambda parts: parts.pop("identity.key")), "has no identity.key"),
     "no database": (_repack(lambda parts: parts.pop("state.db")), "has no state.db"),
@@ -200,3 +208,44 @@ async def test_restored_database_is_that_of_an_earlier_moment(tmp_path: Path) ->
     restore_backup(tmp_path / "file", tmp_path / "new")
     with Store.open(tmp_path / "new") as store:
         assert len(store.load_seeds()) == 199
+
+
+async def test_failed_restore_creates_no_directory(tmp_path: Path) -> None:
+    file = await _backup(tmp_path)
+    file.write_bytes(DAMAGE["bad database"][0](file.read_bytes()))
+    with pytest.raises(StoreError):
+        restore_backup(file, tmp_path / "new" / "data")
+    assert not (tmp_path / "new").exists()
+
+
+async def test_backup_works_without_serialize(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Python offers `Connection.serialize` only if SQLite was built with it."""
+
+    class Minimal(sqlite3.Connection):
+        serialize = deserialize = None
+
+    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Minimal))
+    restore_backup(await _backup(tmp_path), tmp_path / "new")
+    assert (tmp_path / "new" / "identity.key").read_bytes() == (tmp_path / "former" / "identity.key").read_bytes()
+
+
+@pytest.mark.parametrize("size", [0, 3 << 20])
+@pytest.mark.parametrize("command", ["backup", "restore"])
+async def test_database_is_streamed(tmp_path: Path, command: str, size: int) -> None:
+    """Memory use depends neither on the size of the database nor on the largest size allowed."""
+    await (await _opened(tmp_path / "d")).aclose()
+    with closing(sqlite3.connect(tmp_path / "d" / "state.db", isolation_level=None)) as connection:
+        connection.execute("CREATE TABLE padding AS SELECT zeroblob(?) AS content", (size,))
+    peaks = {}
+    tracemalloc.start()
+    try:
+        write_backup(tmp_path / "d", tmp_path / "file")
+        peaks["backup"] = tracemalloc.get_traced_memory()[1]
+        tracemalloc.reset_peak()
+        restore_backup(tmp_path / "file", tmp_path / "new")
+        peaks["restore"] = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert peaks[command] < 2 << 20
+    with closing(sqlite3.connect(tmp_path / "new" / "state.db")) as connection:
+        assert connection.execute("SELECT length(content) FROM padding").fetchone() == (size,)
