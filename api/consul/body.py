@@ -10,6 +10,7 @@ import msgspec
 from quart import request
 
 from shoal.api.query import current_body
+from shoal.decoding import EncodingError, decode_text
 from shoal.protocol.catalog.fields import Fields, Undecoded, kind_of
 from shoal.protocol.catalog.text import quote
 
@@ -44,6 +45,8 @@ async def _read_fields() -> Fields:
         raise Undecoded("EOF")
     try:
         value = _decode(body)
+    except EncodingError as error:
+        raise Undecoded(f"the body is not UTF-8: it is {error.encoding}") from None
     except ValueError:
         raise Undecoded("the body is not JSON") from None
     except RecursionError:
@@ -61,13 +64,14 @@ def _decode(body: bytes) -> Any:
     As Go's decoder does, it reads one value, whatever follows.
 
     Raises:
+        EncodingError: the body is UTF-16 or UTF-32.
         ValueError: the text is not JSON.
         RecursionError: it is nested too deeply.
     """
     try:
         return msgspec.json.decode(body)
-    except (msgspec.DecodeError, UnicodeError):  # msgspec accepts neither of the two
-        text = body.decode(errors="surrogateescape").lstrip(_BLANKS)
+    except (msgspec.DecodeError, UnicodeError):  # msgspec accepts neither, nor a byte order mark
+        text = decode_text(body, errors="surrogateescape").lstrip(_BLANKS)
         value, _ = _DECODER.raw_decode(text)
         return value
 

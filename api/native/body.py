@@ -8,6 +8,7 @@ from quart import Response
 
 from shoal.api.query import current_body, current_query
 from shoal.api.responses import encode_json, json_answer
+from shoal.decoding import EncodingError, decode_text
 from shoal.protocol.error import InvalidRequest
 
 Wanted = TypeVar("Wanted", bound=msgspec.Struct)
@@ -35,27 +36,37 @@ def use_json_types(sentence: str) -> str:
     return _TYPES.sub(lambda found: found[1] + name(found[2]) + found[3] + name(found[4]) + found[5], sentence)
 
 
+async def read_text_body() -> str:
+    """Return the body of the current request as text.
+
+    Raises:
+        InvalidRequest: it is not UTF-8.
+    """
+    try:
+        return decode_text(await current_body())
+    except EncodingError as error:
+        actual = f": it is {error.encoding}" if error.encoding else ""
+        raise InvalidRequest(f"the body is not UTF-8{actual}") from None
+
+
 async def read_body(wanted: type[Wanted], empty: Wanted | None = None) -> Wanted:
     """Decode the body of the current request; an empty one is `empty`, where that is given.
 
     Raises:
         InvalidRequest: not JSON, not UTF-8, nested too deeply, or of another shape.
     """
-    body = await current_body()
+    body = await read_text_body()
     if not body.strip():
         if empty is not None:
             return empty
         raise InvalidRequest("the body is empty, and this route reads JSON")
     try:
-        body.decode()
         return msgspec.json.decode(body, type=wanted)
     except msgspec.ValidationError as error:
         found = use_json_types(str(error))
         raise InvalidRequest(f"the body is not what this route reads: {found[:1].lower()}{found[1:]}") from None
     except msgspec.DecodeError:  # its message is about the parser, and sometimes wrong: "\ud800" is called truncated
         raise InvalidRequest("the body is not JSON") from None
-    except UnicodeError:
-        raise InvalidRequest("the body is not UTF-8") from None
     except RecursionError:
         raise InvalidRequest("the body is nested too deeply") from None
 

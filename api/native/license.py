@@ -11,7 +11,7 @@ from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import PRETTY
 from shoal.api.fast_path import FastPath, RawRequest, current_request
 from shoal.api.native.answers import LicenseAnswer, LicenseTermsAnswer
-from shoal.api.query import current_body
+from shoal.api.native.body import read_text_body
 from shoal.api.responses import RawResponse, encode_json
 from shoal.api.timestamps import format_moment
 from shoal.api.view.license import LicenseView, LicensingView
@@ -46,13 +46,9 @@ class LicenseRoute:
     async def apply(self) -> Response:
         """Renew the license. The body is the license file; the renewal completes even if the client disconnects."""
         self._access.require(Scope.ADMIN)
-        body = await current_body()
-        if not body.strip():
+        text = await read_text_body()
+        if not text.strip():
             raise InvalidRequest("the body is empty, and this route takes a license file as it is")
-        try:
-            text = body.decode()
-        except UnicodeDecodeError:
-            raise InvalidRequest("the body is not UTF-8") from None
         with trio.CancelScope(shield=True):
             license = await self._licensing.apply(text)
         return self._answer(license, current_request()).as_quart()
