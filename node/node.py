@@ -27,6 +27,7 @@ from shoal.node.cluster.operator_key import operator_key
 from shoal.node.cluster.revoker import Revoker
 from shoal.node.cluster.seeds import Seeds, try_seed
 from shoal.node.config.config import Config
+from shoal.node.config.parse import check_tag_count
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.deprecation import warn_deprecated
 from shoal.node.event_log import ChangeBatch, EventLog
@@ -363,6 +364,7 @@ class Node:
                 flag = "--region" if key == "region" else "--datacenter"
                 raise InvalidRequest(f"the tag {key!r} is set with {flag} alone")
         async with self.record_lock:  # what was checked holds until it is done
+            check_tag_count(len(self.tags().keys() - set(deleted) | changed.keys()))
             self.engine.check_tags(changed, tuple(deleted))
             with trio.CancelScope(shield=True):  # else they could be on the disk, and not published
                 await self._state.save_tags(changed, deleted)
@@ -379,6 +381,7 @@ class Node:
         """
         wanted = self._state.changed_tags(configured)
         gone = tuple(key for key in self.tags() if key not in wanted)
+        check_tag_count(len(wanted))
         self.engine.check_tags(wanted, gone)
         return lambda: self.driver.perform(self.engine.set_tags(self.driver.now, wanted, gone))
 

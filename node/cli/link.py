@@ -10,10 +10,11 @@ import click
 from click.core import ParameterSource
 
 from shoal.node.cli.output import print_json, print_table, print_text
-from shoal.node.cli.parameter import PathParam
+from shoal.node.cli.parameter import PathParam, VariableOption
 from shoal.node.cli.root import Failure
 from shoal.node.client.http import DEFAULT_URL, Client, ClientError, Params
 from shoal.node.client.token_file import find_token
+from shoal.node.config.text import unquote
 from shoal.protocol.escape import escape
 
 KEYS_PATH = "/v1/cluster/keys"
@@ -100,7 +101,10 @@ def connect(ctx: click.Context) -> Client:
     given = ctx.params
     try:
         client = Client(
-            given["url"], ca_file=given["ca_file"], client_cert=given["client_cert"], client_key=given["client_key"]
+            unquote(given["url"]),
+            ca_file=given["ca_file"],
+            client_cert=given["client_cert"],
+            client_key=given["client_key"],
         )
     except ClientError as error:
         raise click.BadParameter(str(error), param_hint="--http") from None
@@ -110,7 +114,7 @@ def connect(ctx: click.Context) -> Client:
 
 def _choose_token(ctx: click.Context, url: str) -> tuple[str, str]:
     """Return the token, and where it is from; an option wins over a variable, and the token over its file."""
-    token, file = ctx.params["token"], ctx.params["token_file"]
+    token, file = unquote(ctx.params["token"] or ""), ctx.params["token_file"]
     typed = {
         name
         for name in ("token", "token_file", "data_dir")
@@ -125,8 +129,8 @@ def _choose_token(ctx: click.Context, url: str) -> tuple[str, str]:
 
 _OPTIONS = (
     click.option("--http", "url", metavar="URL", envvar="SHOAL_HTTP_ADDR", default=DEFAULT_URL, show_default=True,
-                 show_envvar=True, help="HTTP address of the agent."),
-    click.option("--token", metavar="TOKEN", envvar="SHOAL_TOKEN", default="", show_envvar=True,
+                 show_envvar=True, cls=VariableOption, help="HTTP address of the agent."),
+    click.option("--token", metavar="TOKEN", envvar="SHOAL_TOKEN", default="", show_envvar=True, cls=VariableOption,
                  help="API token. Defaults to the admin token of the agent on this machine."),
     click.option("--token-file", metavar="FILE", envvar="SHOAL_TOKEN_FILE", type=PathParam(), show_envvar=True,
                  help="Read the token from FILE, which must not be readable by other users."),

@@ -10,6 +10,7 @@ from shoal.node.cli.root import Failure
 from shoal.node.client.http import JOIN_TIMEOUT_S, ClientError, RefusedError
 from shoal.node.client.members import MemberRow, fetch_members
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.config.text import split_items
 from shoal.protocol.escape import escape
 
 
@@ -122,7 +123,8 @@ def tags(link: AgentLink, changed: tuple[tuple[str, str], ...], deleted: tuple[s
       shoal tags --set role=web --set rack=b2 --delete draining
     """
     if changed or deleted:
-        answer = link.client.send("PUT", "/v1/cluster/tags", body={"set": dict(changed), "delete": list(deleted)})
+        keys = [key for text in deleted for key in split_items(text)]
+        answer = link.client.send("PUT", "/v1/cluster/tags", body={"set": dict(changed), "delete": keys})
         held = answer.get("tags", answer) if isinstance(answer, dict) else None
     else:
         held = _local_row(link).tags

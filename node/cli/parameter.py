@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from shoal.node.config.text import check_one_address, read_path, split_tag, unquote, unquote_path
 from shoal.protocol.address import split_host_port
 
 if TYPE_CHECKING:
@@ -24,9 +25,10 @@ class AddressParam(click.ParamType[str]):
         self._default_port = default_port
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """Check the text, and return it as it was typed."""
-        text = str(value)
+        """Check the text, and return it without surrounding whitespace and quotes."""
+        text = unquote(str(value))
         try:
+            check_one_address(text)
             _, port = split_host_port(text, self._default_port)
         except ValueError as error:
             self.fail(str(error), param, ctx)
@@ -44,10 +46,18 @@ class TagParam(click.ParamType[tuple[str, str]]):
         """Split the text at the first =."""
         if isinstance(value, tuple):
             return value
-        key, equals, text = str(value).partition("=")
-        if not key or not equals:
-            self.fail(f"{value!r} is not k=v", param, ctx)
-        return key, text
+        try:
+            return split_tag(str(value))
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+
+
+class VariableOption(click.Option):
+    """An option whose environment variable is read as the agent reads its own. An empty one counts as not set."""
+
+    def resolve_envvar_value(self, ctx: click.Context) -> str | None:
+        """Return the variable without surrounding whitespace and quotes."""
+        return unquote(super().resolve_envvar_value(ctx) or "") or None
 
 
 class PathParam(click.ParamType[Path | None]):
@@ -57,8 +67,11 @@ class PathParam(click.ParamType[Path | None]):
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> Path | None:
         """Return the path, or None for an empty one."""
-        if value != "":
-            return Path(str(value))
+        try:
+            if text := unquote_path(str(value)):
+                return read_path(text)
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
         if param is not None and param.required:
             self.fail("it is empty", param, ctx)
         return None

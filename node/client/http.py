@@ -24,6 +24,7 @@ from shoal.node.client.event_feed import EventFeed
 from shoal.node.client.exchange import DEFAULT_URL, HttpClient, Params, segment
 from shoal.node.client.server_event import ServerEvent
 from shoal.node.client.token_file import find_token
+from shoal.node.config.text import read_path, unquote, unquote_path
 
 __all__ = [
     "DEFAULT_URL",
@@ -109,11 +110,15 @@ class Client(HttpClient):
         """
 
         def path(variable: str) -> Path | None:
-            return Path(environ[variable]) if environ.get(variable) else None
+            try:
+                text = unquote_path(environ.get(variable, ""))
+                return read_path(text) if text else None
+            except ValueError as error:
+                raise ClientError(f"{variable}: {error}") from None
 
         client = cls(
-            environ.get("SHOAL_HTTP_ADDR") or DEFAULT_URL,
-            environ.get("SHOAL_TOKEN", ""),
+            unquote(environ.get("SHOAL_HTTP_ADDR", "")) or DEFAULT_URL,
+            unquote(environ.get("SHOAL_TOKEN", "")),
             ca_file=path("SHOAL_CA_FILE"),
             client_cert=path("SHOAL_CLIENT_CERT"),
             client_key=path("SHOAL_CLIENT_KEY"),

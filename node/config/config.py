@@ -16,6 +16,7 @@ from typing import Annotated, Any, Literal, Self, TypedDict, Unpack
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, DEFAULT_HTTP_PORT, Kind, Setting, show_value
 from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.config.text import unquote
 from shoal.node.deprecation import warn_deprecated
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -50,8 +51,8 @@ def default_data_dir(environ: Mapping[str, str]) -> Path:
     It does not depend on the node's name, so that every command on the machine finds the admin token there. A second
     node on one machine needs --data-dir, and is refused without it by the lock in the directory.
     """
-    home = environ.get("HOME")
-    data_home = environ.get("XDG_DATA_HOME", "")
+    home = unquote(environ.get("HOME", ""))
+    data_home = unquote(environ.get("XDG_DATA_HOME", ""))
     if data_home.startswith("/"):  # the XDG specification ignores relative ones
         return Path(data_home) / "shoal"
     return (Path(home) if home else _home()) / ".local" / "share" / "shoal"

@@ -15,6 +15,7 @@ from shoal.node.config.definitions import KEYS, DefinitionReader, read_json
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.config.toml import read_toml
 from shoal.node.storage.file import open_file
 
 FILE_SIZE_MAX = 1024 * 1024
@@ -56,7 +57,7 @@ class ConfigFiles:
         if file.suffix == ".json":
             self.definitions.read(file, read_json(text, file))
             return
-        values = _read_toml(text, file)
+        values = read_toml(text, file)
         defined = {key: values.pop(key) for key in KEYS if key in values}
         self.definitions.read(file, defined, is_ours=True)
         for key, value in _read_tables(values, f"in {file}").items():
@@ -106,16 +107,6 @@ def _read_text(file: Path) -> str:
         return decode_text(raw)
     except ValueError as error:
         raise ConfigError(f"the config file {file} is {error}") from None
-
-
-def _read_toml(text: str, file: Path) -> dict[str, Any]:
-    import tomllib  # only a node with a file pays for it
-
-    try:
-        return tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
-        hint = "; text stands in quotes" if str(error).startswith("Invalid value") else ""
-        raise ConfigError(f"in {file}: not TOML: {error}{hint}") from None
 
 
 def _read_tables(values: Mapping[str, Any], where: str) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS, Config,
 from shoal.node.config.parse import ConfigError, read_text
 from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.config.text import BLANKS, QUOTES, read_path, reject_comment, split_list, unquote, unquote_path
 
 if TYPE_CHECKING:
     from shoal.node.config.files import ConfigFiles
@@ -72,11 +73,11 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
         ConfigError: unknown settings, wrong values, or a file that cannot be read; one sentence that begins with the
             source.
     """
+    environ = {name.strip(BLANKS): text for name, text in environ.items()}  # the first name of a file may have a BOM
     from_flags = _read_flags({key: value for key, value in flags.items() if key not in ("config", "config_dir")})
     variables = _read_environ(environ)
     from_environ = merge_aliases(variables, "in the environment")
-    file = flags.get("config") or environ.get(CONFIG_VARIABLE)
-    directories = tuple(filter(None, flags.get("config_dir", ()))) or _split(environ.get(DIRECTORY_VARIABLE, ""))
+    file, directories = _locate_files(flags, environ)
     files = _read_files(file, directories) if file or directories else None
     sources = dict.fromkeys(BY_KEY, Source("default"))
     sources |= {key: Source("file", name) for key, name in files.sources.items()} if files else {}
@@ -87,6 +88,22 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
         return Loaded(config, sources, {})
     definitions = files.definitions.finish(scripts_enabled=config.enable_script_checks)
     return Loaded(replace(config, definitions=definitions, files=files.files), sources, files.definitions.files)
+
+
+def _locate_files(flags: Mapping[str, Any], environ: Mapping[str, str]) -> tuple[str | None, list[str]]:
+    """Return the configuration file, if any, and the configuration directories."""
+    file = _read_paths([str(flags.get("config") or "")], "--config")
+    file = file or _read_paths([environ.get(CONFIG_VARIABLE, "")], CONFIG_VARIABLE)
+    directories = _read_paths(map(str, flags.get("config_dir", ())), "--config-dir")
+    directories = directories or _read_paths(split_list(environ.get(DIRECTORY_VARIABLE, "")), DIRECTORY_VARIABLE)
+    return next(iter(file), None), directories
+
+
+def _read_paths(texts: Iterable[str], where: str) -> list[str]:
+    try:
+        return [str(read_path(path)) for path in map(unquote_path, texts) if path]
+    except ValueError as error:
+        raise ConfigError(f"{where}: {error}") from None
 
 
 def _read_files(file: str | None, directories: Iterable[str]) -> "ConfigFiles":
@@ -111,7 +128,7 @@ def _read_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
             continue
         parts = value if isinstance(value, tuple) else (str(value),)
         if setting.kind in EMPTIED:
-            parts = tuple(part for part in parts if part)
+            parts = tuple(part for part in parts if part.strip(QUOTES))
         read[key] = read_text(setting, parts, setting.flag)
     return read
 
@@ -126,14 +143,19 @@ def _read_environ(environ: Mapping[str, str]) -> dict[str, Any]:
         setting = known.get(variable) or deprecated.get(variable)
         if setting is None:
             _refuse_unknown(variable, known.keys() | OTHER_VARIABLES)
-        elif text:
-            parts = _split(text) if setting.kind in MANY else (text,)
+        elif unquote(text):
+            if setting.kind is not Kind.TEXT:
+                _check_variable(variable, text)
+            parts = tuple(split_list(text)) if setting.kind in MANY else (text,)
             read[setting.key] = read_text(setting, parts, variable)
     return read
 
 
-def _split(text: str) -> tuple[str, ...]:
-    return tuple(part.strip() for part in text.split(",") if part.strip())
+def _check_variable(variable: str, text: str) -> None:
+    try:
+        reject_comment(text)
+    except ValueError as error:
+        raise ConfigError(f"{variable}: {error}") from None
 
 
 def _refuse_unknown(variable: str, known: frozenset[str] | set[str]) -> None:

@@ -19,6 +19,16 @@ from shoal.node.config.schema import (
     Kind,
     Setting,
 )
+from shoal.node.config.text import (
+    FOUND_LENGTH_MAX,
+    check_one_address,
+    quote_value,
+    read_path,
+    split_list,
+    split_tag,
+    unquote,
+    unquote_path,
+)
 from shoal.protocol.address import Address, canonical_host, split_host_port
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.version import PROTOCOL
@@ -33,9 +43,6 @@ OWN_TAGS = {"region": "--region", "dc": "--datacenter"}
 """Tags that the node sets, and the flags that their values come from."""
 USER_TAGS_MAX = TAG_COUNT_MAX - len(OWN_TAGS)
 DURATION_MAX_S = 366 * 86_400.0
-PATH_LENGTH_MAX = 4096
-FOUND_LENGTH_MAX = 60
-"""Characters quoted of a wrong value."""
 
 _TRUE = frozenset({"1", "t", "true", "yes", "on"})
 _FALSE = frozenset({"0", "f", "false", "no", "off"})
@@ -61,17 +68,26 @@ def read_text(setting: Setting, parts: tuple[str, ...], where: str) -> Any:
     Raises:
         ConfigError: not a value of the setting's kind.
     """
+    try:
+        value = _convert_text(setting, parts)
+    except ValueError as error:
+        raise ConfigError(f"{where}: {error}") from None
+    return read_value(setting, value, where)
+
+
+def _convert_text(setting: Setting, parts: tuple[str, ...]) -> object:
+    """Return the text of a setting as the value that TOML would hold."""
     if setting.kind is Kind.TAGS:
-        return read_value(setting, _split_tags(setting, parts, where), where)
+        return _split_tags(parts)
     if setting.kind in MANY:
-        return read_value(setting, list(parts), where)
-    text = parts[-1]
+        return list(parts)
+    text = unquote_path(parts[-1]) if setting.kind is Kind.PATH else unquote(parts[-1])
     if setting.kind is Kind.FLAG:
         word = text.strip().lower()
         if word not in _TRUE | _FALSE:
-            raise _refusal(setting, text, where)
+            raise ValueError(f"{quote_value(text)} is not {setting.kind.value}")
         return word in _TRUE
-    return read_value(setting, text, where)
+    return text
 
 
 def read_value(setting: Setting, value: Any, where: str) -> Any:
@@ -109,24 +125,27 @@ def parse_duration(text: str) -> float:
         return float(text)
     parts = _DURATION.findall(text)
     if not parts or "".join(number + unit for number, unit in parts) != text:
-        raise ValueError(f"{_quote(text)} is not {Kind.DURATION.value}")
+        raise ValueError(f"{quote_value(text)} is not {Kind.DURATION.value}")
     return sum(float(number) * _UNITS_S[unit] for number, unit in parts)
 
 
-def _split_tags(setting: Setting, parts: tuple[str, ...], where: str) -> dict[str, str]:
+def check_tag_count(count: int) -> None:
+    """Check the number of a user's tags, which excludes those that the node adds.
+
+    Raises:
+        InvalidRequest: there are too many.
+    """
+    if count > USER_TAGS_MAX:
+        raise InvalidRequest(f"{count} tags, at most {USER_TAGS_MAX}")
+
+
+def _split_tags(parts: tuple[str, ...]) -> dict[str, str]:
     tags: dict[str, str] = {}
-    for part in parts:
-        key, equals, value = part.partition("=")
-        if not equals or not key:
-            raise _refusal(setting, part, where)
+    for key, value in map(split_tag, parts):
         if key in tags:
-            raise ConfigError(f"{where}: tag {_quote(key)} is given twice")
+            raise ValueError(f"tag {quote_value(key)} is given twice")
         tags[key] = value
     return tags
-
-
-def _refusal(setting: Setting, value: Any, where: str) -> ConfigError:
-    return ConfigError(f"{where}: {_quote(value)} is not {setting.kind.value}")
 
 
 def _explain_shape(setting: Setting, value: Any) -> str:
@@ -134,21 +153,21 @@ def _explain_shape(setting: Setting, value: Any) -> str:
     match value:
         case dict() if setting.kind is Kind.TAGS:
             key, wrong = next((k, v) for k, v in value.items() if not (isinstance(k, str) and isinstance(v, str)))
-            return f"the tag {_quote(key)} is {_quote(wrong)}, not text: write it in quotes"
+            return f"the tag {quote_value(key)} is {quote_value(wrong)}, not text: write it in quotes"
         case _ if setting.kind is Kind.TAGS:
-            return f'{_quote(value)} is not a table: write each tag as tags.KEY = "VALUE"'
+            return f'{quote_value(value)} is not a table: write each tag as tags.KEY = "VALUE"'
         case list() if setting.kind in MANY:
             wrong = next(part for part in value if not isinstance(part, str))
-            return f"{_quote(wrong)} in the list is not text: write it in quotes"
+            return f"{quote_value(wrong)} in the list is not text: write it in quotes"
         case str() if setting.kind in MANY:
-            return f"{_quote(value)} is not a list: write [{_quote_double(value)}]"
+            return f"{quote_value(value)} is not a list: write [{_quote_double(value)}]"
         case str() if setting.kind is Kind.FLAG and value.lower() in ("true", "false"):
-            return f"{_quote(value)} is text: write {value.lower()} without quotes"
+            return f"{quote_value(value)} is text: write {value.lower()} without quotes"
         case [str() as only] if setting.kind is not Kind.FLAG:
-            return f"{_quote(value)} is a list, and one value is wanted: write {_quote_double(only)}"
+            return f"{quote_value(value)} is a list, and one value is wanted: write {_quote_double(only)}"
         case int() | float() if setting.kind in (Kind.NAME, Kind.PLACE, Kind.TEXT, Kind.TLS_VERSION):
-            return f"{_quote(value)} is not text: write it in quotes"
-    return f"{_quote(value)} is not {setting.kind.value}"
+            return f"{quote_value(value)} is not text: write it in quotes"
+    return f"{quote_value(value)} is not {setting.kind.value}"
 
 
 def _quote_double(text: str) -> str:
@@ -156,17 +175,12 @@ def _quote_double(text: str) -> str:
     return f'"{shown}"'
 
 
-def _quote(value: Any) -> str:
-    shown = repr(value)
-    return shown if len(shown) <= FOUND_LENGTH_MAX else shown[:FOUND_LENGTH_MAX] + "..."
-
-
 # --- one reader per kind: they raise ValueError (InvalidRequest is one) or MalformedMessage ---------
 
 
 def _read_matching(setting: Setting, text: str) -> str:
     if not _PATTERNS[setting.kind].match(text):
-        raise ValueError(f"{_quote(text)} is not {setting.kind.value}")
+        raise ValueError(f"{quote_value(text)} is not {setting.kind.value}")
     return text
 
 
@@ -186,12 +200,12 @@ def _read_address(setting: Setting, text: str, default_port: int) -> Address:
     try:
         return Address(canonical_host("127.0.0.1" if host.lower() == "localhost" else host), port)
     except ValueError:
-        raise ValueError(f"{_quote(text)} is not {setting.kind.value}") from None
+        raise ValueError(f"{quote_value(text)} is not {setting.kind.value}") from None
 
 
 def _read_many(texts: list[str], read: Callable[[str], str], noun: str, count_max: int) -> tuple[str, ...]:
-    """Read each text, once if it is repeated."""
-    values = tuple(dict.fromkeys(map(read, texts)))
+    """Read each text, once if it is repeated. None of these values can have a comma, so one always separates two."""
+    values = tuple(dict.fromkeys(read(item) for text in texts for item in split_list(text) or [text]))
     if len(values) > count_max:
         raise ValueError(f"{len(values)} {noun}, at most {count_max}")
     return values
@@ -199,15 +213,17 @@ def _read_many(texts: list[str], read: Callable[[str], str], noun: str, count_ma
 
 def _read_seed(text: str) -> str:
     seed = text.strip()
+    check_one_address(seed)
     if split_host_port(seed, DEFAULT_GOSSIP_PORT)[1] == 0:
-        raise ValueError(f"{_quote(seed)} has port 0: a seed's port must be known")
+        raise ValueError(f"{quote_value(seed)} has port 0: a seed's port must be known")
     return seed
 
 
 def _read_host(text: str) -> str:
     host = text.strip().lower()
+    check_one_address(host)
     if not _HOST.match(host):
-        raise ValueError(f"{_quote(host)} is no host name: give it without scheme, port and path")
+        raise ValueError(f"{quote_value(host)} is no host name: give it without scheme, port and path")
     return host
 
 
@@ -218,22 +234,16 @@ def _read_key(text: str) -> str:
     return text.strip()
 
 
-def _read_path(_setting: Setting, text: str) -> Path:
-    if not text or "\0" in text or len(text) > PATH_LENGTH_MAX:
-        raise ValueError(f"{_quote(text)} is not a path of 1 to {PATH_LENGTH_MAX} characters")
-    return Path(text).expanduser()
-
-
 def _read_protocol(setting: Setting, value: int | str) -> int:
-    version = int(value) if str(value).isdecimal() and len(str(value)) <= 3 else -1
+    version = value if isinstance(value, int) else int(value) if value.isdecimal() and len(value) <= 3 else -1
     if not PROTOCOL.lowest <= version <= PROTOCOL.highest:
-        raise ValueError(f"{_quote(value)} is not {setting.kind.value}")
+        raise ValueError(f"{quote_value(value)} is not {setting.kind.value}")
     return version
 
 
 def _read_level(setting: Setting, text: str) -> str:
     if text.lower() not in _LEVELS:
-        raise ValueError(f"{_quote(text)} is not {setting.kind.value}")
+        raise ValueError(f"{quote_value(text)} is not {setting.kind.value}")
     return _LEVELS[text.lower()]
 
 
@@ -241,16 +251,15 @@ def _read_tags(_setting: Setting, tags: dict[str, str]) -> Mapping[str, str]:
     for key in tags:
         if key in OWN_TAGS:
             raise ValueError(f"tag {key!r} is the node's own: set it with {OWN_TAGS[key]}")
-    if len(tags) > USER_TAGS_MAX:
-        raise ValueError(f"{len(tags)} tags, at most {USER_TAGS_MAX}")
+    check_tag_count(len(tags))
     return MappingProxyType(dict(check_tags(tuple(sorted(tags.items())))))
 
 
 def _read_duration(_setting: Setting, value: float | str) -> float:
-    seconds = parse_duration(value.strip()) if isinstance(value, str) else float(value)
+    seconds = parse_duration(value.strip()) if isinstance(value, str) else value
     if not 1.0 <= seconds <= DURATION_MAX_S:
-        raise ValueError(f"{_quote(value)} is not between 1s and 366d")
-    return seconds
+        raise ValueError(f"{quote_value(value)} is not between 1s and 366d")
+    return float(seconds)
 
 
 def _is_text(value: object) -> bool:
@@ -284,7 +293,7 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.HOSTS: (_is_texts, lambda _, texts: _read_many(texts, _read_host, "host names", HOSTS_MAX)),
     Kind.KEY: (_is_text, lambda _, text: _read_key(text)),
     Kind.KEYS: (_is_texts, lambda _, texts: _read_many(texts, _read_key, "public keys", ISSUERS_MAX)),
-    Kind.PATH: (_is_text, _read_path),
+    Kind.PATH: (_is_text, lambda _, text: read_path(text)),
     Kind.PROFILE: (_is_text, _read_matching),
     Kind.TLS_VERSION: (_is_text, _read_matching),
     Kind.PROTOCOL: (_is_whole, _read_protocol),

@@ -1,0 +1,110 @@
+"""Reading values, lists, tags and paths from flags and environment variables.
+
+A shell removes quotes and line endings, but `docker run --env-file`, Compose's `command` and Kubernetes manifests pass
+them on. The agent and the client commands both read their input here, so they agree on what it means. Every function
+raises ValueError for text that is malformed or ambiguous.
+"""
+
+import os
+import re
+import string
+from pathlib import Path
+
+PATH_LENGTH_MAX = 4096
+FOUND_LENGTH_MAX = 60
+"""How many characters of an invalid value an error shows."""
+BLANKS = string.whitespace + "\N{NO-BREAK SPACE}\N{ZERO WIDTH SPACE}\N{BYTE ORDER MARK}"
+QUOTES = "\"'\u201c\u201d\u2018\u2019"
+"""Includes the curly quotes that come with text copied from a document."""
+
+_QUOTED = re.compile("\"[^\"]*+\"|'[^']*+'|\u201c[^\u201c\u201d]*+\u201d|\u2018[^\u2018\u2019]*+\u2019")
+_ITEM = re.compile(rf"[ \t]*+(?:[^,\n={QUOTES}]*+=[ \t]*+)?(?:{_QUOTED.pattern})[^,\n]*+|[^,\n]++")
+"""An item of a list. A quote protects commas only at the start of the item or of its value, so O'Brien needs none."""
+_SECOND_TAG = re.compile(r"[^=]*?[,;\s][\w./-]++[ \t]*+=[^=]")
+"""A value such as `web,zone=a`, which may be meant as the rest of a list of tags."""
+_COMMENT = re.compile(r"\s#\s")
+_CONTROL = re.compile(r"[\x00-\x1f]")
+
+
+def quote_value(value: object) -> str:
+    """Return a value for an error message, shortened if it is long."""
+    try:
+        shown = repr(value)
+    except ValueError:  # Python does not print integers of more than 4,300 digits
+        return "a huge number"
+    return shown if len(shown) <= FOUND_LENGTH_MAX else shown[:FOUND_LENGTH_MAX] + "..."
+
+
+def unquote(text: str) -> str:
+    """Remove the whitespace around a value, and then one pair of quotes that encloses all of it."""
+    text = text.strip(BLANKS)
+    return text[1:-1] if _QUOTED.fullmatch(text) else text
+
+
+def reject_comment(text: str) -> None:
+    """Reject an unquoted value that ends in a comment, which some readers of environment files keep."""
+    if _COMMENT.search(_QUOTED.sub("", text)):
+        raise ValueError(f"{quote_value(text)} includes a comment: move it to its own line, or quote the value")
+
+
+def split_items(text: str) -> list[str]:
+    """Split a text at commas and line breaks outside quotes. Items are unquoted, and empty ones are dropped."""
+    return [item for found in _ITEM.findall(text) if (item := unquote(found))]
+
+
+def split_list(text: str) -> list[str]:
+    """Like `split_items`, but quotes around the whole text enclose the list and not a single item."""
+    return split_items(unquote(text))
+
+
+def check_one_address(text: str) -> None:
+    """Reject a list of addresses, or one with a leftover quote: the resolver would take either for a DNS name."""
+    if any(character in QUOTES for character in text):
+        raise ValueError(f"{quote_value(text)} is not host:port: it has a quote")
+    if re.search(r"[,;\s]", text):
+        raise ValueError(f"{quote_value(text)} is not host:port: give each address separately")
+
+
+def split_tag(text: str) -> tuple[str, str]:
+    """Split KEY=VALUE at the first equals sign, and unquote both sides. The value may be empty."""
+    key, equals, value = unquote(text).partition("=")
+    key, value = unquote(key), value.strip(BLANKS)
+    if not equals or not key or "," in key:
+        raise ValueError(f'{quote_value(text)} is not key=value; to put a comma in a value, write key="a,b"')
+    if key[0] in QUOTES or key[-1] in QUOTES or (value.startswith(('"', "\u201c")) and not _QUOTED.match(value)):
+        raise ValueError(f"{quote_value(text)} has an unmatched quote")
+    quoted = _QUOTED.match(value)
+    if _SECOND_TAG.match(value, quoted.end() if quoted else 0):
+        raise ValueError(
+            f"{quote_value(text)} looks like several tags: repeat the flag, or use commas in a variable; "
+            "for a single tag, quote its value, as in 'key=\"a,b=c\"'"
+        )
+    return key, unquote(value)
+
+
+def read_path(text: str) -> Path:
+    """Return a path with a leading `~` or `~user` expanded."""
+    if not text or len(text) > PATH_LENGTH_MAX:
+        raise ValueError(f"{quote_value(text)} is not a path of 1 to {PATH_LENGTH_MAX} characters")
+    if _CONTROL.search(text):
+        raise ValueError(f"{quote_value(text)} is not a path: it has a control character")
+    try:
+        os.fsencode(text)
+        return Path(text).expanduser()
+    except UnicodeError:
+        raise ValueError(f"{quote_value(text)} is not a path: the file system cannot encode it") from None
+    except RuntimeError:
+        user = quote_value(text.partition("/")[0])
+        raise ValueError(f"cannot expand {user}: there is no such user or home directory; give the full path") from None
+
+
+def unquote_path(text: str) -> str:
+    """Unquote a path, and reject a leftover quote, which would silently select another directory."""
+    path = unquote(text)
+    if (
+        path.startswith(tuple(QUOTES))
+        or path.endswith(('"', "\u201d"))
+        or (path.endswith("'") and path.count("'") == 1)
+    ):
+        raise ValueError(f"{quote_value(text)} has an unmatched quote")
+    return path

@@ -1,0 +1,39 @@
+"""The client commands read variables and flags as the agent does."""
+
+import pytest
+
+from shoal.client import Client
+
+TOKEN = "a" * 64
+
+
+@pytest.mark.parametrize("form", ['"{}"', "'{}'\r", "{}\r"])
+def test_variables_ignore_quotes_and_line_endings(form, run, agent, monkeypatch, tmp_path):
+    agent.answer("POST /v1/cluster/leave", {})
+    (tmp_path / "admin.token").write_text(TOKEN)
+    (tmp_path / "admin.token").chmod(0o600)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("SHOAL_HTTP_ADDR", form.format(agent.url))
+    sources = {"SHOAL_TOKEN": TOKEN, "SHOAL_TOKEN_FILE": tmp_path / "admin.token", "SHOAL_DATA_DIR": "~"}
+    for chosen in sources:
+        for variable, value in sources.items():
+            monkeypatch.setenv(variable, form.format(value if variable == chosen else ""))
+        assert run("leave").exit_code == 0
+        assert agent.last().headers["Authorization"] == f"Bearer {TOKEN}"
+        client = Client.from_environ()
+        assert (client.url, client.token) == (agent.url, TOKEN)
+
+
+def test_tags_are_trimmed(run, agent):
+    agent.answer("PUT /v1/cluster/tags", {"tags": {}})
+    assert (
+        run("tags", "--set", "role = web", "--set", 'a="1,2"', "--delete", " b, c", "--delete", '"d "').exit_code == 0
+    )
+    assert agent.last().body == {"set": {"role": "web", "a": "1,2"}, "delete": ["b", "c", "d "]}
+
+
+@pytest.mark.parametrize(
+    "line", ["tags --set a=1,b=2", "join a,b", "leave --data-dir ~nosuchuser", 'leave --data-dir "/x']
+)
+def test_malformed_argument_is_a_usage_error(line, run, agent):
+    assert (run(*line.split()).exit_code, agent.asked) == (2, [])
