@@ -14,6 +14,7 @@ A layer below Quart, because Quart's own hooks cost more than all of this.
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from http import HTTPStatus
 from time import perf_counter
 from typing import Any, Final
 
@@ -36,6 +37,12 @@ ASIDE_MAX: Final = 16
 
 LAST_SEND_S: Final = 30.0
 """The end of an answer is not cancelled when the client disconnects, but has a bound."""
+
+DISCARD_S: Final = 30.0
+"""How long the rest of an oversized body is read and discarded. Many clients read the response only after they have
+sent everything, and would report a broken pipe instead of the 413 if the connection were closed earlier."""
+DISCARD_IDLE_S: Final = 2.0
+"""Discarding ends early when the client stops sending for this long."""
 
 REPLAY: Final = "shoal.replay"
 """Key of an ASGI scope's `extensions`, set by the server (`api.server.replay`): where a replay is offered."""
@@ -161,8 +168,11 @@ class Middleware:
             return
         refusal, has_body = self._validator.judge(scope)
         if has_body:
-            body, too_much = await read_body(receive)
+            body, too_much = await read_body(scope, receive)
             if body is None:  # the client is gone
+                return
+            if too_much is not None and too_much.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
+                await self._reject_body(too_much, scope, receive, send)
                 return
             refusal = too_much or refusal
             receive = hand_out(body, receive)
@@ -230,7 +240,20 @@ class Middleware:
         await send({"type": "http.response.start", "status": status, "headers": headers})
         await send({"type": "http.response.body", "body": body, "more_body": False})
 
+    async def _reject_body(self, refusal: RequestRefusal, scope: Scope, receive: Receive, send: Send) -> None:
+        """Respond while the client may still be sending, and let it finish."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_discard_body, receive)  # it starts after the response has, so no 100 Continue is sent
+            await self._send_refusal(refusal, scope, send)
+
     async def _answer_refusal(self, refusal: RequestRefusal, scope: Scope, receive: Receive, send: Send) -> None:
+        async with trio.open_nursery() as nursery:
+            # the client's remaining body must be read, or hypercorn waits for ever to deliver it
+            nursery.start_soon(_discard, receive)
+            await self._send_refusal(refusal, scope, send)
+            nursery.cancel_scope.cancel()
+
+    async def _send_refusal(self, refusal: RequestRefusal, scope: Scope, send: Send) -> None:
         body, content_type = refusal_bytes(scope["path"], refusal.code, refusal.sentence)
         headers = [
             (b"content-type", content_type.encode()),
@@ -241,12 +264,15 @@ class Middleware:
             headers.append((b"connection", b"close"))
         if refusal.location is not None:
             headers.append((b"location", refusal.location))
-        async with trio.open_nursery() as nursery:
-            # the client's remaining body must be read, or hypercorn waits for ever to deliver it
-            nursery.start_soon(_discard, receive)
-            self._counter.note("", refusal.status, 0.0)
-            await self._send(refusal.status, headers, body, send)
-            nursery.cancel_scope.cancel()
+        self._counter.note("", refusal.status, 0.0)
+        await self._send(refusal.status, headers, body, send)
+
+
+async def _discard_body(receive: Receive) -> None:
+    end = trio.current_time() + DISCARD_S
+    with trio.move_on_after(DISCARD_IDLE_S) as waiting:
+        while (await receive()).get("more_body", False):
+            waiting.deadline = min(end, trio.current_time() + DISCARD_IDLE_S)
 
 
 async def _discard(receive: Receive) -> None:

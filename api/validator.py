@@ -2,9 +2,8 @@
 
 1. The target is cleaned, or refused (`api.target`).
 2. The sender must not be a web page of another site (`api.origin`); `Changes` has the routes for which that is strict.
-3. The body is read, at most `BODY_SIZE_MAX` within `BODY_TIMEOUT_S`. A larger one is read on and discarded up to
-   `DRAIN_SIZE_MAX`, so that the client gets its 413 and can use the connection again; with hypercorn an unread body
-   would block the connection for good.
+3. The body is read, at most `BODY_SIZE_MAX` within `BODY_TIMEOUT_S`. A larger one is rejected as soon as its size is
+   known; `api.middleware` discards the rest.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
@@ -23,7 +22,7 @@ BODY_SIZE_MAX: Final = 1 << 20
 BODY_TIMEOUT_S: Final = 10.0
 """A slower body is abandoned, so that slow clients hold nothing."""
 DRAIN_SIZE_MAX: Final = 16 << 20
-"""How much of a body that is too large is read and discarded, so that its client reads the answer."""
+"""The connection stays open after a rejected body of up to this size."""
 
 METHOD: Final = "shoal.method"
 """Key of an ASGI scope: the method as the client wrote it, where no route knows it."""
@@ -139,8 +138,13 @@ def _redirect(method: str, clean: bytes, query: bytes) -> RequestRefusal:
     return RequestRefusal(404, "NOT_FOUND", sentence)
 
 
-async def read_body(receive: Receive) -> tuple[bytes | None, RequestRefusal | None]:
-    """Read the whole body; None for it when the client disconnected."""
+async def read_body(scope: Scope, receive: Receive) -> tuple[bytes | None, RequestRefusal | None]:
+    """Read the whole body; None for it when the client disconnected, and empty when it is rejected."""
+    headers = dict(scope["headers"])
+    length = b"" if b"transfer-encoding" in headers else headers.get(b"content-length", b"")
+    if length.isdigit() and float(length) > BODY_SIZE_MAX:  # int() limits the number of digits
+        # a client that waits for 100 Continue may or may not send the body after a rejection
+        return b"", _too_large(closes=float(length) > DRAIN_SIZE_MAX or b"expect" in headers)
     chunks: list[bytes] = []
     size = 0
     with trio.move_on_after(BODY_TIMEOUT_S):
@@ -148,17 +152,18 @@ async def read_body(receive: Receive) -> tuple[bytes | None, RequestRefusal | No
             message = await receive()
             if message["type"] == "http.disconnect":
                 return None, None
-            chunk = message.get("body", b"")
-            size += len(chunk)
-            if size <= BODY_SIZE_MAX:
-                chunks.append(chunk)
+            chunks.append(message.get("body", b""))
+            size += len(chunks[-1])
             is_complete = not message.get("more_body", False)
-            if size > BODY_SIZE_MAX and (is_complete or size > DRAIN_SIZE_MAX):
-                sentence = f"the body is larger than {BODY_SIZE_MAX} bytes"
-                return b"", RequestRefusal(413, "BODY_TOO_LARGE", sentence, closes=not is_complete)
+            if size > BODY_SIZE_MAX:
+                return b"", _too_large(closes=not is_complete)
             if is_complete:
                 return b"".join(chunks), None
     return b"", RequestRefusal(408, "TIMEOUT", f"the body did not arrive within {BODY_TIMEOUT_S:.0f} s", closes=True)
+
+
+def _too_large(*, closes: bool) -> RequestRefusal:
+    return RequestRefusal(413, "BODY_TOO_LARGE", f"the body is larger than {BODY_SIZE_MAX} bytes", closes)
 
 
 def hand_out(body: bytes, receive: Receive) -> Receive:

@@ -96,17 +96,50 @@ async def test_guard_large_body_keeps_connection() -> None:
         assert (await client.fetch("GET", "/livez")).status == 200
 
 
-async def test_guard_huge_body_closes_connection() -> None:
-    """A body beyond what is discarded ends its connection; others are served."""
+@pytest.mark.parametrize("is_chunked", [False, True])
+async def test_guard_huge_body_gets_its_response(is_chunked: bool) -> None:
+    """A client that sends a huge body before it reads gets the 413, and then the connection ends."""
     async with serving(make_app(FakeView())) as address:
         client = await RawClient.connect(address)
-        size = DRAIN_SIZE_MAX * 2
-        await client.send(b"POST /livez HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n" % size)
-        with pytest.raises(trio.BrokenResourceError):
-            for _ in range(size >> 16):
-                await client.send(b"x" * 65_536)
-        other = await RawClient.connect(address)
-        assert (await other.fetch("GET", "/livez")).status == 200
+        size, piece = DRAIN_SIZE_MAX * 2, b"x" * 65_536
+        framing = b"Transfer-Encoding: chunked" if is_chunked else b"Content-Length: %d" % size
+        await client.send(b"POST /livez HTTP/1.1\r\nHost: localhost\r\n%b\r\n\r\n" % framing)
+        for _ in range(size // len(piece)):
+            await client.send(b"10000\r\n%b\r\n" % piece if is_chunked else piece)
+        await client.send(b"0\r\n\r\n" * is_chunked)
+        answer = await client.read_answer()
+        assert (answer.status, str(BODY_SIZE_MAX) in answer.text) == (413, True)
+        assert await client.read_until(b"more") == b""
+        await client.stream.aclose()
+
+
+@pytest.mark.parametrize("extra", [b"", b"Expect: 100-continue\r\n"])
+async def test_guard_announced_body_is_rejected_before_it_is_sent(extra: bytes) -> None:
+    async with serving(make_app(FakeView())) as address:
+        client = await RawClient.connect(address)
+        size = BODY_SIZE_MAX + 1
+        await client.send(b"POST /livez HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n%b\r\n" % (size, extra))
+        assert (await client.read_until(b"\r\n")).split()[1] == b"413"
+        await client.stream.aclose()
+
+
+@pytest.mark.parametrize("pause_s", [0.5, 1_000])
+async def test_guard_endless_body_is_abandoned(autojump_clock: trio.testing.MockClock, pause_s: float) -> None:
+    """A slow oversized body gets 413 rather than 408, and is not discarded forever."""
+    sent = []
+
+    async def receive():
+        await trio.sleep(pause_s)
+        return {"type": "http.request", "body": b"x", "more_body": True}
+
+    async def send(message):
+        sent.append(message)
+
+    headers = [(b"host", b"localhost"), (b"content-length", b"9" * 20)]
+    scope = {"type": "http", "http_version": "1.1", "method": "PUT", "headers": headers}
+    with trio.fail_after(60):
+        await make_app(FakeView()).asgi_app(scope | {"path": "/", "raw_path": b"/", "query_string": b""}, receive, send)
+    assert sent[0]["status"] == 413
 
 
 async def test_guard_unread_body_is_discarded() -> None:
