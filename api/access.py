@@ -114,8 +114,12 @@ CONSUL_WORDING: Final = Wording(
 class Access:
     """Checks rights for the routes of one dialect."""
 
-    def __init__(self, view: NodeView, read_token: TokenReader, enforces: bool, wording: Wording) -> None:
+    def __init__(
+        self, view: NodeView, read_token: TokenReader, enforces: bool, wording: Wording, *, protects_join: bool = False
+    ) -> None:
         """`read_token` reads the token of a request; `enforces`: access control lists are on."""
+        self.protects_join = protects_join
+        """Whether Nomad's join, which is open by default, requires agent:write under access control lists."""
         self._view = view
         self._read_token = read_token
         self._enforces = enforces
@@ -175,10 +179,10 @@ class Access:
 
 
 def require_join(access: Access, view: NodeView) -> None:
-    """Check the right to join this node to others. Nomad requires none, but after a leave a join reverses it.
+    """Check the scope for Nomad's join, which is open as in Nomad unless it is protected or would reverse a leave.
 
     Raises:
-        Problem: as `Access.require`; after a leave, under access control lists, the right is agent:write.
+        Problem: as `Access.require` for agent:write.
     """
-    if view.is_leaving:
+    if access.protects_join or view.is_leaving:
         access.require(Scope.AGENT_WRITE)

@@ -42,9 +42,11 @@ class HttpSettings:
     """The operator's settings of the HTTP API."""
 
     allowed_hosts: frozenset[str] = frozenset()
-    """Host names, without port, that requests may use besides IP addresses and localhost."""
+    """Host names, without port, that requests may use besides IP addresses and localhost; `*.` is any one label."""
     acl: bool = False
     """Whether all routes but the open ones require a token with their scope; some always do (`api.access`)."""
+    join_requires_token: bool = False
+    """Whether `acl` also covers Nomad's join. It always covers Consul's."""
 
 
 class MatchedRule(QuartRule):
@@ -73,7 +75,8 @@ def build_http_app(
     settings = settings or HttpSettings()
     app = _bare_app()
     fast_path = FastPath(app.url_map.converters, counter.reads)
-    add_nomad_routes(app, view, Access(view, nomad_token, settings.acl, NOMAD_WORDING), counter, fast_path)
+    nomad_access = Access(view, nomad_token, settings.acl, NOMAD_WORDING, protects_join=settings.join_requires_token)
+    add_nomad_routes(app, view, nomad_access, counter, fast_path)
     add_peer_routes(app, view, Access(view, bearer_token, settings.acl, NATIVE_WORDING), fast_path)
     add_native_routes(app, view, Access(view, nomad_token, settings.acl, NATIVE_WORDING), counter, fast_path)
     add_ui_routes(app, fast_path)

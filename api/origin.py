@@ -41,8 +41,11 @@ class OriginPolicy:
     """Decides which senders may use the API."""
 
     def __init__(self, allowed_hosts: frozenset[str]) -> None:
-        """`allowed_hosts` are further names, in lower case, by which requests may address this API."""
-        self._allowed_hosts = allowed_hosts
+        """`allowed_hosts` are further names, in lower case, by which requests may address this API.
+
+        A leading `*.` matches any one label. A name is the same with and without the trailing dot of the DNS root.
+        """
+        self._allowed_hosts = {"localhost", *(name.removesuffix(".") for name in allowed_hosts)}
         self._known_hosts: set[bytes] = set()
 
     def refuse(self, sender: Sender, changes: bool) -> str | None:
@@ -68,7 +71,9 @@ class OriginPolicy:
             name, _ = split_host_port(text, default_port=0)
         except ValueError:
             return False
-        if name.lower() == "localhost" or name.lower() in self._allowed_hosts:
+        relative = name.lower().removesuffix(".")
+        label, _, parent = relative.partition(".")
+        if relative in self._allowed_hosts or (label and f"*.{parent}" in self._allowed_hosts):
             return True
         try:
             ip_address(name)

@@ -21,7 +21,7 @@ RUN ln -s /opt/shoal/bin/shoal /usr/local/bin/shoal \
     && groupadd --gid 10001 shoal \
     && useradd --uid 10001 --gid shoal --home-dir /data --no-create-home --shell /usr/sbin/nologin shoal \
     && install --directory --owner shoal --group shoal --mode 700 /data /keys
-ENV SHOAL_DATA_DIR=/data
+ENV SHOAL_DATA_DIR=/data SHOAL_JOIN_REQUIRES_TOKEN=true
 USER 10001:10001
 VOLUME /data
 EXPOSE 7946/tcp 7946/udp 4646/tcp

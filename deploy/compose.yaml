@@ -3,16 +3,11 @@
 #     docker compose --file deploy/compose.yaml exec n1 shoal members
 name: shoal
 
-x-image: &image
-  image: shoal
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
-
 x-node: &node
-  <<: *image
+  image: shoal
+  pull_policy: never # the service `key` builds it
   restart: unless-stopped
-  init: true # ends what a script check leaves behind
+  init: true # reaps orphans, so the agent need not fork to do that
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
@@ -22,10 +17,15 @@ x-node: &node
   environment:
     SHOAL_KEY_FILE: /keys/cluster.key
     SHOAL_JOIN: n1,n2,n3
+    SHOAL_JOIN_REQUIRES_TOKEN: "true" # takes effect with SHOAL_ACL
 
 services:
   key: # makes the cluster's key file at the first start
-    <<: *image
+    image: shoal
+    pull_policy: build
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
     entrypoint: [sh, -c, "test -e /keys/cluster.key || exec shoal keys new /keys/cluster.key"]
     volumes: ["keys:/keys"]
     healthcheck:

@@ -153,7 +153,8 @@ class NomadAgent:
     async def join(self) -> Response:
         """Join through the given addresses. Failures are reported in the body of a 200 response.
 
-        This node's own address counts in `num_joined`, as in Nomad; `num_self` counts this node alone.
+        This node's own address counts in `num_joined`, as in Nomad; `num_self` counts this node alone. With
+        both --acl and --join-requires-token, the route requires `agent:write`.
         """
         require_join(self._access, self._view)
         addresses = _addresses("missing address to join")

@@ -37,7 +37,14 @@ spec:
       containers:
         - name: shoal
           image: shoal
+          imagePullPolicy: IfNotPresent # kind, k3s and minikube can load an image without a registry
           env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: CLUSTER_DOMAIN
+              value: cluster.local
             - name: SHOAL_NAME
               valueFrom:
                 fieldRef:
@@ -46,14 +53,23 @@ spec:
               value: shoal # the headless service: all pods
             - name: SHOAL_KEY_FILE
               value: /keys/cluster.key
-            # Listen beyond loopback for the kubelet's probes. With ACLs on, most routes need a token, but the probes,
-            # Nomad's /v1/agent/join and a few read-only routes do not; docs/tokens.md lists them.
+            # Listen beyond loopback for the kubelet's probes. With ACLs on, most routes need a token, but the probes
+            # and a few read-only routes do not; docs/tokens.md lists them.
             - name: SHOAL_HTTP
               value: 0.0.0.0:4646
             - name: SHOAL_ACL
               value: "true"
+            - name: SHOAL_JOIN_REQUIRES_TOKEN
+              value: "true"
+            # The DNS names of the Service and its pods, in every form that a client's search path completes.
             - name: SHOAL_HTTP_ALLOWED_HOSTS
-              value: shoal
+              value: >-
+                $(SHOAL_NAME),
+                shoal, *.shoal,
+                shoal.$(POD_NAMESPACE), *.shoal.$(POD_NAMESPACE),
+                shoal.$(POD_NAMESPACE).svc, *.shoal.$(POD_NAMESPACE).svc,
+                shoal.$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN), *.shoal.$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
+                *.$(POD_NAMESPACE).pod, *.$(POD_NAMESPACE).pod.$(CLUSTER_DOMAIN)
           ports:
             - name: gossip-udp
               containerPort: 7946

@@ -47,7 +47,8 @@ async def start_http(
         InvalidRequest: one sentence: a port is in use, beyond loopback, or TLS cannot be used.
     """
     view = AgentView(node, config.http, reason_not_ready, reload)
-    settings, counter = HttpSettings(frozenset(config.http_allowed_hosts), config.acl), RequestCounter()
+    settings = HttpSettings(frozenset(config.http_allowed_hosts), config.acl, config.join_requires_token)
+    counter = RequestCounter()
     try:
         context = open_tls(config)
         tls = None if context is None else TlsSlot(context)

@@ -2,6 +2,7 @@
 
 import logging
 import os
+import shlex
 import signal
 import sys
 from collections.abc import AsyncIterator, Callable
@@ -17,6 +18,7 @@ from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
 from shoal.node.node import Node, NodeEnded
 from shoal.node.process import log, log_queue
+from shoal.node.process.shell import quote_path
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
 from shoal.node.process.systemd import Notifier
 from shoal.node.startup import bring_up
@@ -146,8 +148,8 @@ class _Agent:
         elif not seeds and not node.knows_anybody:
             _log.info(
                 "alone: others join with `--join %s --key-file %s`",
-                node.address,
-                node.config.data_dir / KEY_FILE_NAME,
+                shlex.quote(str(node.address)),  # the brackets of an IPv6 address are a glob pattern
+                quote_path(node.config.data_dir / KEY_FILE_NAME),
             )
         nursery.start_soon(partial(node.run_seeds, is_interactive=sys.stderr.isatty()))
 

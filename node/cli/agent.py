@@ -15,6 +15,7 @@ from shoal.node.config.flags import SettingsCommand, config_flags
 from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError
 from shoal.node.process import parent_death
+from shoal.node.process.init import fork_if_init
 from shoal.protocol.escape import escape
 
 
@@ -48,6 +49,7 @@ def agent(**flags: object) -> None:
         --join 10.0.0.1:7946
     """
     parent_death.die_with_parent()
+    fork_if_init()
 
     def reload() -> Config:
         return load_config(flags, os.environ)

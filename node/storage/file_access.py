@@ -4,6 +4,8 @@ import os
 from pathlib import Path
 from pwd import getpwuid
 
+from shoal.node.process.shell import quote_path
+
 CREDENTIALS_VARIABLE = "CREDENTIALS_DIRECTORY"
 """Where systemd puts what LoadCredential= names, readable for the service by group or access list."""
 ADMIN_TOKEN_FILE_NAME = "admin.token"
@@ -30,17 +32,19 @@ def explain_exposure(path: Path, status: os.stat_result) -> str:
         return ""
     if is_read_only(path):
         return f"{path} is open to other users: mount it with mode 0440 (in Kubernetes: defaultMode)"
+    shown = quote_path(path)
     if status.st_uid == os.geteuid() or os.geteuid() == ROOT:
-        return f"{path} is open to other users: run chmod 600 {path}"
+        return f"{path} is open to other users: run chmod 600 {shown}"
     way_out = " (or hand it over with LoadCredential= in the unit)" if os.environ.get("INVOCATION_ID") else ""
-    return f"{path} is open to other users: run chown {own_name()} {path}, and chmod 600 {path}{way_out}"
+    return f"{path} is open to other users: run chown {own_name()} {shown}, and chmod 600 {shown}{way_out}"
 
 
 def explain_owner(path: Path, status: os.stat_result) -> str:
     """Return that a file belongs to neither this process's user nor root; empty if it does."""
     if status.st_uid in (os.geteuid(), ROOT):
         return ""
-    return f"{path} belongs to user {_user_name(status.st_uid)}, who can change it: run chown {own_name()} {path}"
+    remedy = f"chown {own_name()} {quote_path(path)}"
+    return f"{path} belongs to user {_user_name(status.st_uid)}, who can change it: run {remedy}"
 
 
 def can_others_write(status: os.stat_result) -> bool:

@@ -7,8 +7,9 @@ from contextlib import suppress
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 
+from shoal.node.process.shell import quote_path
 from shoal.node.storage.error import StoreError, os_sentence
-from shoal.node.storage.file_access import INNER_NAME, can_others_write, explain_owner, own_name
+from shoal.node.storage.file_access import INNER_NAME, ROOT, can_others_write, explain_owner, own_name
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME
 
 LOCK_FILE_NAME = "lock"
@@ -32,11 +33,11 @@ def file_number(path: Path) -> FileNumber | None:
 def prepare_directory(given: Path) -> Path:
     """Create the data directory, and return where in it a node keeps its state.
 
-    One that is created here has mode 0700, and is that place itself. One that others can write to (a volume that
-    Kubernetes mounts with an fsGroup, /tmp) keeps its mode and gets an inner directory for this user alone.
+    One that is created here has mode 0700, and is that place itself. One that others can write to (a Kubernetes
+    volume, /tmp) keeps its mode and gets an inner directory for this user alone.
 
     Raises:
-        StoreError: it cannot be created, is not a directory, or any user may delete what is in it.
+        StoreError: it cannot be created, is not a directory, or is world-writable and not a volume.
     """
     try:
         given.parent.mkdir(parents=True, exist_ok=True)
@@ -48,9 +49,7 @@ def prepare_directory(given: Path) -> Path:
         if not can_others_write(status):
             return given
         if status.st_mode & 0o1002 == 0o002:  # writable by all, and not sticky
-            raise StoreError(
-                f"any user can replace files in {given}: run chmod 700 {given}, or give --data-dir {given / INNER_NAME}"
-            )
+            _check_volume(given, status)
         if _has_own_state(given):
             _reclaim(given, status)
             return given
@@ -67,6 +66,22 @@ def prepare_directory(given: Path) -> Path:
     except OSError as error:
         sentence = os_sentence(error, given, "made")
         raise StoreError(f"the data directory {sentence}; give another with --data-dir") from None
+
+
+def _check_volume(given: Path, status: os.stat_result) -> None:
+    """Accept a world-writable directory only as a volume: owned by root, with the node's files in the inner directory.
+
+    kind, k3s and minikube provide such volumes, and a pod cannot change their mode. Other users can rename the inner
+    directory but cannot read it, and `_prepare_inner` rejects a substitute.
+
+    Raises:
+        StoreError: it is not such a volume.
+    """
+    problem, shown = f"any user can replace files in {given}", quote_path(given)
+    if _has_own_state(given):  # moving to the inner directory would start a new member
+        raise StoreError(f"{problem}: run chmod {'700' if status.st_uid == os.geteuid() else 'o-w'} {shown}")
+    if status.st_uid != ROOT:
+        raise StoreError(f"{problem}: run chmod 700 {shown}, or give --data-dir {quote_path(given / INNER_NAME)}")
 
 
 def _prepare_inner(inner: Path) -> Path:
@@ -124,9 +139,8 @@ class DirectoryLock:
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
         except PermissionError:  # as after a first start by root
-            raise StoreError(
-                f"{path} is not this user's to write: give another --data-dir, or run chown -R {own_name()} {directory}"
-            ) from None
+            remedy = f"chown -R {own_name()} {quote_path(directory)}"
+            raise StoreError(f"{path} is not this user's to write: give another --data-dir, or run {remedy}") from None
         except OSError as error:
             raise StoreError(os_sentence(error, path, "written")) from None
         try:

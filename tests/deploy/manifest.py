@@ -1,6 +1,7 @@
 """Reading the YAML files of deploy/, and checking them with the schemas of those who define them."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +38,13 @@ def pod_container() -> dict[str, Any]:
     return dict(container)
 
 
-def pod_environ(name: str) -> dict[str, str]:
-    """Return the variables of a pod's container, as Kubernetes sets them."""
-    return {each["name"]: each.get("value", name) for each in pod_container()["env"]}
+def pod_environ(name: str, namespace: str = "default") -> dict[str, str]:
+    """Return the variables of a pod's container, as Kubernetes sets them: `$(NAME)` refers to an earlier one."""
+    fields = {"metadata.name": name, "metadata.namespace": namespace}
+    environ: dict[str, str] = {}
+    for each in pod_container()["env"]:
+        if "value" in each:
+            environ[each["name"]] = re.sub(r"\$\((\w+)\)", lambda found: environ.get(found[1], found[0]), each["value"])
+        else:
+            environ[each["name"]] = fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
+    return environ

@@ -1,7 +1,9 @@
 """What a schema cannot see: names in the files of deploy/ that must agree, with each other and with the program."""
 
 import re
+import shlex
 import shutil
+import signal
 import subprocess
 import tomllib
 from typing import Any
@@ -14,6 +16,7 @@ from tests.deploy.manifest import DEPLOY, KUBERNETES, pod_container, pod_environ
 from tests.deploy.source import ROOT
 
 DOCKERFILE = (DEPLOY / "Dockerfile").read_text()
+UNIT = (ROOT / "node" / "shoal.service").read_text()
 
 
 def _labels(kind: str) -> dict[str, str]:
@@ -104,6 +107,33 @@ def test_settings_of_the_pods_are_taken() -> None:
     assert config.name == "shoal-2"
     assert config.join == (read_kind("Service")["metadata"]["name"],)
     assert config.acl is True
+
+
+def test_compose_builds_the_image_once() -> None:
+    """One service builds the image; the others wait for that service and do not look for the image in a registry."""
+    services = read_yaml(DEPLOY / "compose.yaml")["services"]
+    (builder,) = (name for name, service in services.items() if "build" in service)
+    for name in services.keys() - {builder}:
+        assert services[name]["image"] == services[builder]["image"]
+        assert services[name]["pull_policy"] == "never"
+        assert builder in services[name]["depends_on"]
+
+
+def test_every_deployment_protects_join() -> None:
+    """The pods, the Compose nodes, the image and the unit all turn on `join_requires_token`."""
+    lines = (*re.findall(r"^ENV (.*)", DOCKERFILE, re.MULTILINE), *re.findall(r"^Environment=(.*)", UNIT, re.MULTILINE))
+    environs = [dict(word.split("=") for word in line.split()) for line in lines]
+    environs += [pod_environ("shoal-0"), read_yaml(DEPLOY / "compose.yaml")["services"]["n1"]["environment"]]
+    assert [load_config({}, {"HOME": "/data", **environ}).join_requires_token for environ in environs] == [True] * 4
+
+
+def test_unit_reloads_with_the_shell_alone() -> None:
+    """The unit's reload sends SIGHUP without any program but /bin/sh, which every system has."""
+    (line,) = re.findall(r"^ExecReload=(.*)", UNIT, re.MULTILINE)
+    assert shlex.split(line)[0] == "/bin/sh"
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as main:
+        subprocess.run(shlex.split(line.replace("${MAINPID}", str(main.pid))), env={"PATH": "/nowhere"}, check=True)
+    assert main.returncode == -signal.SIGHUP
 
 
 def test_kustomize_builds_the_base() -> None:

@@ -146,9 +146,10 @@ def test_store_directory_that_cannot_be_is_a_sentence(tmp_path: Path) -> None:
 
 
 def test_store_directory_that_anyone_may_write_is_refused(tmp_path: Path) -> None:
-    """A directory in which any user can replace files is refused; a sticky one is accepted."""
+    """A directory in which any user can replace the node's files is refused; a sticky one is accepted."""
     open_to_all = tmp_path / "open"
     open_to_all.mkdir()
+    (open_to_all / "identity.key").touch(0o600)
     open_to_all.chmod(0o777)
     with pytest.raises(StoreError, match="chmod 700"):
         Store.open(open_to_all)

@@ -97,8 +97,23 @@ def test_file_that_another_user_put_there_is_refused(tmp_path: Path) -> None:
         prepare_directory(tmp_path)
 
 
-def test_directory_that_any_user_can_empty_is_refused(tmp_path: Path) -> None:
-    """A directory in which any user can delete files is refused with two remedies, both of which work."""
+@pytest.mark.parametrize("shared", [0o777, 0o2777])
+def test_world_writable_volume_gets_a_private_directory(
+    tmp_path: Path, shared: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A world-writable directory of root's is accepted, but not with a substitute for the inner directory."""
+    monkeypatch.setattr("shoal.node.storage.lock.ROOT", os.geteuid())
+    tmp_path.chmod(shared)
+    inner = prepare_directory(tmp_path)
+    assert (inner, mode(inner)) == (tmp_path / INNER_NAME, 0o700)
+    inner.symlink_to(inner.rename(tmp_path / "moved"))
+    with pytest.raises(StoreError, match="is not a directory of this user's"):
+        prepare_directory(tmp_path)
+
+
+def test_directory_that_any_user_can_empty_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A user's directory in which any user can delete files is refused with two remedies, both of which work."""
+    monkeypatch.setattr("shoal.node.storage.lock.ROOT", os.geteuid() + 1)
     tmp_path.chmod(0o777)
     with pytest.raises(StoreError, match=f"chmod 700 {tmp_path}, or give --data-dir {tmp_path / INNER_NAME}"):
         prepare_directory(tmp_path)

@@ -1,0 +1,152 @@
+"""A real agent with the settings of deploy/kubernetes, in the conditions that Kubernetes gives a pod."""
+
+import http.client
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+
+from shoal.node.client.http import Client
+from shoal.node.config.load import load_config
+from shoal.node.config.parse import ConfigError
+from shoal.node.storage.key_file import write_key_file
+from tests.deploy.manifest import pod_environ
+from tests.end_to_end.agent_process import AgentProcess, wait_until
+
+pytestmark = pytest.mark.end_to_end
+
+SUFFIXES = ("", ".prod", ".prod.svc", ".prod.svc.cluster.local", ".prod.svc.cluster.local.")
+NAMES = (
+    *(name + suffix for name in ("shoal", "shoal-0.shoal", "10-1-2-3.shoal") for suffix in SUFFIXES),
+    *("shoal-0", "10-1-2-3.prod.pod", "10-1-2-3.prod.pod.cluster.local", "Shoal.Prod"),
+)
+OTHER_NAMES = ("example.com", "shoal.test", "shoal.prod.svc.example.com", "a.b.shoal", ".shoal", "xshoal", "prod.pod")
+PID_NAMESPACE = ("unshare", "--pid", "--fork", "--kill-child")
+
+
+def service_links(service: str, address: str = "10.96.0.7") -> dict[str, str]:
+    """Return the variables that the kubelet sets for a Service with a cluster IP and three named ports."""
+    prefix, host = service.upper().replace("-", "_"), f"[{address}]" if ":" in address else address
+    links = {"SERVICE_HOST": address, "SERVICE_PORT": "4646", "PORT": f"tcp://{host}:4646"}
+    for name, port, protocol in (("HTTP", "4646", "tcp"), ("GOSSIP_UDP", "7946", "udp"), ("X1", "9", "sctp")):
+        link = f"PORT_{port}_{protocol.upper()}"
+        links |= {f"SERVICE_PORT_{name}": port, link: f"{protocol}://{host}:{port}"}
+        links |= {f"{link}_PROTO": protocol, f"{link}_PORT": port, f"{link}_ADDR": address}
+    return {f"{prefix}_{name}": value for name, value in links.items()}
+
+
+def make_pod(directory: Path) -> AgentProcess:
+    """Return the first pod of the namespace `prod`, on loopback and without seeds."""
+    write_key_file(directory / "cluster.key")
+    environ = pod_environ("shoal-0", "prod") | {"SHOAL_KEY_FILE": str(directory / "cluster.key"), "SHOAL_JOIN": ""}
+    return AgentProcess("shoal-0", directory, ("--consul-http", "127.0.0.1:0"), environ=environ)
+
+
+@pytest.fixture(scope="module")
+def pod(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
+    """Start a pod beside a Service named shoal-http."""
+    pod = make_pod(tmp_path_factory.mktemp("pod"))
+    pod.environ |= service_links("shoal-http")
+    try:
+        pod.start()
+        yield pod
+    finally:
+        pod.kill()
+
+
+def status(url: object, method: str, path: str, headers: dict[str, str]) -> int:
+    with closing(http.client.HTTPConnection(urlsplit(str(url)).netloc, timeout=10)) as connection:
+        connection.request(method, path, headers=headers)
+        return connection.getresponse().status
+
+
+@pytest.mark.parametrize("address", ["10.96.0.7", "fd00::7"])
+@pytest.mark.parametrize("service", ["shoal", "shoal-http", "shoal-consul-http", "shoal-0", "shoal-join", "shoal-port"])
+def test_service_links_change_no_setting(service: str, address: str) -> None:
+    environ = {"HOME": "/data", **pod_environ("shoal-0")}
+    assert load_config({}, environ | service_links(service, address)) == load_config({}, environ)
+
+
+@pytest.mark.parametrize("variable", ["SHOAL_HTTP_PORT", "SHOAL_BIND_ADDR", "SHOAL_HTTP_HOST"])
+def test_mistake_that_resembles_a_service_link_is_reported(variable: str) -> None:
+    with pytest.raises(ConfigError, match=variable):
+        load_config({}, {"HOME": "/data", variable: "8080"})
+
+
+def test_dns_names_of_the_service_and_the_pod_are_served(pod: AgentProcess) -> None:
+    served = [name for name in NAMES + OTHER_NAMES if status(pod.url, "GET", "/livez", {"Host": f"{name}:4646"}) == 200]
+    assert served == list(NAMES)
+
+
+def test_join_requires_a_token_on_every_listener(pod: AgentProcess) -> None:
+    nomad = (pod.url, f"/v1/agent/join?address={pod.gossip}")
+    consul = (pod.listening["consul_http"], f"/v1/agent/join/{pod.gossip}")
+    reader = pod.ask("POST", "/v1/cluster/tokens", body={"name": "r", "scopes": ["agent:read"]}).json()["token"]
+    for method, (url, path) in (("PUT", nomad), ("POST", nomad), ("PUT", consul), ("GET", consul)):
+        assert status(url, method, path, {}) == 403
+        assert status(url, method, path, {"Authorization": f"Bearer {reader}"}) == 403
+        assert status(url, method, path, {"Authorization": f"Bearer {pod.token}"}) == 200
+
+
+@pytest.mark.long
+@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("setpriv"), reason="needs root and setpriv")
+@pytest.mark.parametrize("mode", [0o777, 0o2777])
+def test_pod_keeps_a_private_identity_on_a_world_writable_volume(tmp_path: Path, mode: int) -> None:
+    pod = make_pod(tmp_path)
+    # the capability lets the pod's user read an interpreter and a checkout below /root
+    reading = ("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search")
+    pod.launcher = ("setpriv", "--reuid=10001", "--regid=10001", "--clear-groups", *reading)
+    os.chown(tmp_path / "cluster.key", 0, 10001)
+    (tmp_path / "cluster.key").chmod(0o440)
+    pod.data_dir.mkdir()
+    pod.data_dir.chmod(mode)
+    ids = set()
+    for _ in range(2):
+        try:
+            pod.start()
+        finally:
+            pod.kill()
+        ids.add(pod.id)
+        assert not [path for path in pod.data_dir.rglob("*") if path.stat().st_mode & 0o077]
+        subprocess.run(["chmod", "-R", "g+rwX", pod.data_dir], check=True)  # as the kubelet does for the fsGroup
+    assert len(ids) == 1
+
+
+def children(pid: int) -> list[int]:
+    """Return the children of a process, zombies included."""
+    listed = subprocess.run(["ps", "-o", "pid=", "--ppid", str(pid)], capture_output=True, text=True, check=False)
+    return [int(word) for word in listed.stdout.split()]
+
+
+@pytest.mark.long
+def test_first_process_reaps_orphans_and_keeps_exit_codes(tmp_path: Path) -> None:
+    if not shutil.which("unshare") or subprocess.run([*PID_NAMESPACE, "true"], check=False).returncode:
+        pytest.skip("needs a PID namespace")
+    pod = make_pod(tmp_path)
+    pod.launcher = PID_NAMESPACE
+    runs = tmp_path / "runs"
+    runs.touch()
+    scripts = {"passing": "exit 0", "warning": "exit 1", "critical": "sleep 60 & sleep 60"}
+    try:
+        pod.start("--enable-script-checks")
+        (first,) = children(pod.pid)
+        consul = Client(str(pod.listening["consul_http"]), pod.token)
+        for name, script in scripts.items():
+            arguments = ["sh", "-c", f"(true &); echo >>{runs}; {script}"]
+            check = {"Name": name, "Args": arguments, "Interval": "1s", "Timeout": "500ms"}
+            assert consul.exchange("PUT", "/v1/agent/check/register", {}, check).status == 200
+        wait_until("the checks have run a few times", lambda: runs.stat().st_size >= 9)
+        assert {name: check["Status"] for name, check in consul.get("/v1/agent/checks").items()} == {
+            name: name for name in scripts
+        }
+        wait_until("no orphan is left", lambda: len(children(first)) <= 1)
+        os.kill(first, signal.SIGINT)
+        assert pod.wait_end() == 0
+    finally:
+        pod.kill()
