@@ -1,4 +1,4 @@
-"""The command line: `python -m benchmarks KIND [options]`, one kind of measurement a package."""
+"""The command line: `python -m shoal.benchmarks KIND [options]`, one kind of measurement a package."""
 
 from collections.abc import Sequence
 
@@ -21,7 +21,7 @@ COMMANDS = {
 
 
 class BenchmarkCommands(LazyGroup):
-    """The commands of `python -m benchmarks`."""
+    """The commands of `python -m shoal.benchmarks`."""
 
     table = COMMANDS
 
@@ -34,7 +34,7 @@ def benchmarks() -> None:
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run one command line (default: the process's own); return its exit code."""
     try:
-        code: int = benchmarks.main(args=arguments, prog_name="python -m benchmarks", standalone_mode=False)
+        code: int = benchmarks.main(args=arguments, prog_name="python -m shoal.benchmarks", standalone_mode=False)
     except click.ClickException as error:
         error.show()
         return error.exit_code

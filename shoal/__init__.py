@@ -17,6 +17,7 @@ To query a running agent without becoming a member, use `Client` or `AsyncClient
 The command-line interface is `shoal`, or `python -m shoal`.
 """
 
+import os.path
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -39,6 +40,10 @@ if TYPE_CHECKING:
     from shoal.protocol.swim.effects import Change as Change
     from shoal.protocol.swim.effects import ChangeKind as ChangeKind
     from shoal.protocol.swim.members.member import Member as Member
+
+# In a source tree without symbolic links, such as a ZIP download, the subpackages are only beside this folder.
+if not os.path.isdir(f"{__path__[0]}/node"):  # noqa: PTH112 (pathlib is slow to import)
+    __path__.append(os.path.dirname(__path__[0]))  # noqa: PTH120
 
 _MODULES = {
     "AsyncClient": "shoal.node.client.async_client",

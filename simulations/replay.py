@@ -2,11 +2,18 @@
 
 import shlex
 
+from shoal.node.process.shell import python_command
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.plan import Plan
 from shoal.simulations.scenario import Scenario
 
-PROGRAM = "python -m simulations"
+PROGRAM = "python -m shoal.simulations"
+"""Results and reports travel between machines, so their commands name no particular interpreter."""
+
+
+def local_command(command: str) -> str:
+    """Return a result's command for this machine's shell, where `python` may be another interpreter or missing."""
+    return python_command() + command.removeprefix("python") if command.startswith("python ") else command
 
 
 def replay_command(plan: Plan, scenario: Scenario) -> str:

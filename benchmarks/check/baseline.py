@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from shoal.benchmarks.check.measurement import Ratios, Unit
+from shoal.node.process.shell import python_command, quote_path
 from shoal.simulations.machine import ROOT
 
 DEFAULT_FILE = ROOT / "benchmarks" / "baseline.json"
@@ -43,17 +44,16 @@ def read_baseline(file: Path) -> Baseline:
     Raises:
         BadBaseline: there is none, or it is damaged.
     """
+    remedy = f"`{python_command()} -m shoal.benchmarks check --write --baseline {quote_path(file)}`"
     try:
         text = file.read_text(encoding="utf-8")
     except (OSError, UnicodeDecodeError) as error:
         reason = error.strerror if isinstance(error, OSError) else "it is not text"
-        raise BadBaseline(f"No baseline in {file}: {reason}; `python -m benchmarks check --write` makes one.") from None
+        raise BadBaseline(f"No baseline in {file}: {reason}; {remedy} makes one.") from None
     try:
         return _parse(json.loads(text))
     except (ValueError, RecursionError) as error:
-        raise BadBaseline(
-            f"The baseline {file} is damaged: {error}; `python -m benchmarks check --write` makes another."
-        ) from None
+        raise BadBaseline(f"The baseline {file} is damaged: {error}; {remedy} makes another.") from None
 
 
 def write_baseline(file: Path, baseline: Baseline) -> None:

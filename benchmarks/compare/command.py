@@ -1,4 +1,4 @@
-"""`python -m benchmarks compare [--peers NAMES] [--nodes COUNTS] [--html FILE] ...`."""
+"""`python -m shoal.benchmarks compare [--peers NAMES] [--nodes COUNTS] [--html FILE] ...`."""
 
 import json
 import shlex
@@ -92,7 +92,9 @@ def command(
     )
     absent = {product.name: reason for product in peers if (reason := product.why_not())}
     products = [Shoal(), *(product for product in peers if product.name not in absent)]
-    comparison = Comparison(products, absent, f"python -m benchmarks {shlex.join(sys.argv[1:])}", selection, scale)
+    comparison = Comparison(
+        products, absent, f"python -m shoal.benchmarks {shlex.join(sys.argv[1:])}", selection, scale
+    )
     out = sys.stderr if as_json else sys.stdout
     for line in comparison.introduction():
         print(line, file=out, flush=True)

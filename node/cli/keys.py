@@ -12,6 +12,7 @@ from shoal.node.cli.output import print_text
 from shoal.node.cli.parameter import PathParam, operator_option
 from shoal.node.cli.root import Failure
 from shoal.node.client.http import segment
+from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ def new(file: Path) -> None:
     from shoal.node.storage.key_file import write_key_file
 
     write_key_file(file)
-    print_text(f"wrote {file}; keep it secret, and start each node with `shoal agent --key-file {file}`")
+    print_text(f"wrote {file}; keep it secret, and start each node with `shoal agent --key-file {quote_path(file)}`")
 
 
 @keys.command(short_help="Create an operator key.")

@@ -12,6 +12,7 @@ from shoal.node.cli.output import print_json, print_pairs, print_text
 from shoal.node.cli.parameter import NEVER, PathParam
 from shoal.node.client.http import ClientError
 from shoal.node.clock import unix_ms
+from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
 
 if TYPE_CHECKING:
@@ -84,7 +85,7 @@ def issue(
     if new_issuer is not None:
         print_text(f"wrote {new_issuer}; this key signs licenses, so keep it secret and off the nodes")
     print_text(f"wrote {file}: license {made.license_id} for {_nodes(made.max_nodes)}, {describe_expiry(made)}")
-    print_text(f"start each node with --license {file} --license-issuer {_shape(made)['issuer']}")
+    print_text(f"start each node with --license {quote_path(file)} --license-issuer {_shape(made)['issuer']}")
 
 
 @license.command(short_help="Show the agent's license, or a license file.")

@@ -16,6 +16,7 @@ import trio
 from shoal.decoding import decode_text
 from shoal.node.clock import unix_ms
 from shoal.node.config.config import Config
+from shoal.node.process.shell import quote_path
 from shoal.node.storage.data_files import KEY_FILE_NAME, RETRY_S, DataFiles
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.former_keyring import read_keyring
@@ -367,7 +368,8 @@ def read_key_file(path: Path) -> Keyring:
         raise InvalidRequest(f"the key file {error}") from None
     if raw is None:
         raise InvalidRequest(
-            f"there is no key file {path}: make a new cluster's with `shoal keys new {path}`, or copy that of a member"
+            f"there is no key file {path}: make a new cluster's with `shoal keys new {quote_path(path)}`, "
+            "or copy that of a member"
         )
     try:
         return parse_key_file(decode_text(raw))

@@ -2,17 +2,13 @@
 
 import json
 import os
-import shlex
-import shutil
 import signal
 import subprocess
-import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from shoal.node.process import parent_death
-from shoal.node.process.fork_server import COMMAND
 from shoal.node.process.forked_process import ForkedProcess, fork_server
 from shoal.node.storage.lock import LOCK_FILE_NAME, PID_LENGTH_MAX
 
@@ -75,9 +71,9 @@ class Child:
                 process_group=0,
             )
 
-    def restart_line(self) -> str:
-        """Return the command that starts the node again from its data directory, at its old addresses."""
-        return f"{shown_command()} {shlex.join(self._arguments(self.gossip, self.http.removeprefix('http://')))}"
+    def restart_arguments(self) -> list[str]:
+        """Return the arguments that start the node again from its data directory, at its old addresses."""
+        return self._arguments(self.gossip, self.http.removeprefix("http://"))
 
     def read_addresses(self) -> bool:
         """Read the bound addresses from the log; return whether they are known."""
@@ -140,14 +136,6 @@ class Child:
                 return file.read(size_max).decode(errors="replace").splitlines()
         except OSError:
             return []
-
-
-def shown_command() -> str:
-    """Return the command by which a person runs this installation."""
-    if shutil.which("shoal"):
-        return "shoal"
-    started_as = Path(sys.argv[0])
-    return shlex.join([sys.argv[0]] if started_as.name == "shoal" else COMMAND)
 
 
 def find_addresses(lines: Sequence[str]) -> tuple[str, str]:

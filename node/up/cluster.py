@@ -6,7 +6,7 @@ they die with it.
 """
 
 import contextlib
-import re
+import shlex
 import shutil
 import signal
 import sys
@@ -20,9 +20,10 @@ from pathlib import Path
 from shoal.node.client.http import Client, ClientError
 from shoal.node.process.fork_server import COMMAND
 from shoal.node.process.forked_process import CAN_FORK
+from shoal.node.process.shell import quote_path, shoal_command
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED, StopSignal
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
-from shoal.node.up.child import Child, shown_command
+from shoal.node.up.child import Child
 from shoal.node.up.table import ClusterScreen, open_screen, print_once
 from shoal.node.up.watch import ASKED_AT_ONCE_MAX, ClusterRow, ClusterWatch
 from shoal.protocol.error import InvalidRequest
@@ -213,10 +214,10 @@ class LocalCluster:
             child for child, row in zip(self.children, rows, strict=False) if child.end_reason() and not row.answers
         ]
         if living:
-            shoal, first, victim = shown_command(), living[0], (gone or living)[-1]
+            shoal, first, victim = shoal_command(), living[0], (gone or living)[-1]
             yield "Press Ctrl-C to stop. Try these in another terminal:"
             yield f"  export SHOAL_HTTP_ADDR={first.http}"
-            yield f"  export SHOAL_DATA_DIR={first.data_dir}"
+            yield f"  export SHOAL_DATA_DIR={quote_path(first.data_dir)}"
             if not gone:
                 yield f"  kill -9 {victim.pid}"
             yield f"  {shoal} members"
@@ -228,8 +229,8 @@ class LocalCluster:
         for child in gone:
             ended = child.end_reason()
             yield f"{child.name} was {ended}" if ended.startswith("killed") else f"{child.name} {ended}"
-            yield "  to restart it:"
-            yield from (f"    {line}" for line in _break_command(child.restart_line()))
+            # one hint, because a pipe prints each hint only once and two commands can have lines in common
+            yield "\n    ".join(["  to restart it:", *_break_command(shoal_command(), child.restart_arguments())])
 
 
 def _summarize_leaves(children: Sequence[Child]) -> str:
@@ -241,11 +242,16 @@ def _summarize_leaves(children: Sequence[Child]) -> str:
     return f"{left_count} of {len(children)} nodes have left; stopped without leaving: {', '.join(others)}"
 
 
-def _break_command(command: str) -> list[str]:
+def _break_command(program: str, arguments: Sequence[str]) -> list[str]:
     """Break a command before some of its flags, with backslashes: a terminal's folded line cannot be pasted."""
-    first, *rest = re.split(r" (?=--)", command)
-    lines = [first]
-    for flag in rest:
+    parts = [program]
+    for argument in arguments:
+        if argument.startswith("--"):
+            parts.append(argument)
+        else:
+            parts[-1] += f" {shlex.quote(argument)}"
+    lines = parts[:1]
+    for flag in parts[1:]:
         if len(lines[-1]) + len(flag) < COMMAND_WIDTH:
             lines[-1] += f" {flag}"
         else:

@@ -80,6 +80,7 @@ class LiveCluster(ClusterScreen):
         from rich.text import Text
 
         width, height = self._console.size
+        hints = [line for hint in hints for line in hint.split("\n")]
         shown, note = choose_rows(rows, max(ROWS_MIN, height - len(hints) - FRAME_HEIGHT))
         lines = [Text(line, style="dim", overflow="fold") for line in (*note, "", *hints)]
         self._live.update(Group(build_cluster_table(shown, width), *lines), refresh=True)

@@ -18,6 +18,7 @@ from shoal.simulations.cli.printing import print_object, violation_line
 from shoal.simulations.cli.root import EXIT_INTERRUPTED, EXIT_VIOLATED
 from shoal.simulations.machine import core_count
 from shoal.simulations.pool import progress
+from shoal.simulations.replay import local_command
 
 JOBS_MAX = 256
 HOUR_S = 3_600
@@ -68,9 +69,9 @@ def command(
 
     \b
     Examples:
-      python -m simulations campaign --seeds 1..100
-      python -m simulations campaign --seeds 1..100 --out runs.jsonl --resume
-      python -m simulations campaign --seeds 1..9 --scheduler tcp://10.0.0.1:8786
+      python -m shoal.simulations campaign --seeds 1..100
+      python -m shoal.simulations campaign --seeds 1..100 --out runs.jsonl --resume
+      python -m shoal.simulations campaign --seeds 1..9 --scheduler tcp://10.0.0.1:8786
     """
     if scheduler and jobs is not None:
         raise InvalidRequest("--jobs cannot be combined with --scheduler: the Dask cluster sets the number of workers")
@@ -187,12 +188,12 @@ def _print(campaign: Campaign, tally: Tally, interrupted: bool) -> None:
         click.secho(f"{tally.violated:,} violated{_first(tally.violated, len(tally.shown))}:", fg="red")
         for result in tally.shown:
             print_text(f"  {result.scenario}: {violation_line(result.violations[0])}")
-            click.echo(f"    {result.command}")
+            click.echo(f"    {local_command(result.command)}")
     if tally.vacuous:
         click.secho(f"{tally.vacuous:,} vacuous{_first(tally.vacuous, len(tally.vacuous_shown))}:", fg="red")
         for result, unreached in tally.vacuous_shown:
             print_text(f"  {result.scenario}: never reached {', '.join(unreached)}")
-            click.echo(f"    {result.command}")
+            click.echo(f"    {local_command(result.command)}")
     if interrupted:
         click.echo("interrupted: the table shows the runs that finished")
     elif not tally.violated and not tally.vacuous:

@@ -1,4 +1,4 @@
-"""`python -m simulations list`: the scenarios, what they promise, and their options."""
+"""`python -m shoal.simulations list`: the scenarios, what they promise, and their options."""
 
 from typing import Any
 
@@ -15,7 +15,7 @@ def command(as_json: bool) -> None:
 
     \b
     Example:
-      python -m simulations list
+      python -m shoal.simulations list
     """
     from shoal.simulations.processes import REAL_SCENARIOS
     from shoal.simulations.scenarios import SCENARIOS

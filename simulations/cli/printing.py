@@ -7,6 +7,7 @@ import msgspec
 
 from shoal.node.cli.output import align, format_duration, print_text
 from shoal.protocol.escape import escape
+from shoal.simulations.replay import local_command
 from shoal.simulations.result import Result, Violation
 
 VIOLATIONS_SHOWN = 20
@@ -39,7 +40,7 @@ def print_result(result: Result) -> None:
     for line in align(rows):
         click.echo(line)
     print_violations(result)
-    click.echo(f"replay: {result.command}")
+    click.echo(f"replay: {local_command(result.command)}")
 
 
 def print_violations(result: Result) -> None:

@@ -20,7 +20,7 @@ def command(
 
     \b
     Example:
-      python -m simulations real kill_and_return --nodes 5
+      python -m shoal.simulations real kill_and_return --nodes 5
     """
     from shoal.simulations.processes import REAL_SCENARIOS, run_real
 

@@ -46,9 +46,9 @@ def command(
 
     \b
     Examples:
-      python -m simulations report --scenarios crash --seeds 1..20
-      python -m simulations campaign --seeds 1..100 --out results.jsonl
-      python -m simulations report --in results.jsonl
+      python -m shoal.simulations report --scenarios crash --seeds 1..20
+      python -m shoal.simulations campaign --seeds 1..100 --out results.jsonl
+      python -m shoal.simulations report --in results.jsonl
     """
     from shoal.simulations.report import write_report
 

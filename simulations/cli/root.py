@@ -43,13 +43,13 @@ HELP = """Test Shoal's engine against simulated faults, in virtual time.
 
 \b
 List the scenarios and run one:
-  python -m simulations list
-  python -m simulations run crash --nodes 12 --seed 7
+  python -m shoal.simulations list
+  python -m shoal.simulations run crash --nodes 12 --seed 7
 Run every scenario over many seeds; each failure prints a replay command:
-  python -m simulations campaign --seeds 1..100
+  python -m shoal.simulations campaign --seeds 1..100
 Debug a failure:
-  python -m simulations shrink crash --seed 7 --out small.json
-  python -m simulations run crash --plan small.json --trace -
+  python -m shoal.simulations shrink crash --seed 7 --out small.json
+  python -m shoal.simulations run crash --plan small.json --trace -
 
 Runs are deterministic: the same scenario, seed and options give the same digest on every machine. Exit codes: 0
 success, 1 an invariant was violated, 2 usage error, 130 interrupted.
@@ -66,7 +66,7 @@ class Mistake(click.ClickException):
 
 
 class SimulationCommands(LazyGroup):
-    """The commands of `python -m simulations`; what a user got wrong is one sentence."""
+    """The commands of `python -m shoal.simulations`; what a user got wrong is one sentence."""
 
     table = COMMANDS
 
@@ -96,7 +96,7 @@ def simulations() -> None:
 def start(arguments: Sequence[str] | None = None) -> NoReturn:
     """Run one command line (default: the process's own) and exit with its code."""
     try:
-        simulations.main(args=arguments, prog_name="python -m simulations")
+        simulations.main(args=arguments, prog_name="python -m shoal.simulations")
     except KeyboardInterrupt:
         sys.exit(EXIT_INTERRUPTED)
     except BrokenPipeError:

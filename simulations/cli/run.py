@@ -33,9 +33,9 @@ def command(ctx: click.Context, order: RunOptions, as_json: bool, trace_file: st
 
     \b
     Examples:
-      python -m simulations run crash --nodes 12 --seed 7
-      python -m simulations run crash --seed 7 --encode --json
-      python -m simulations run crash --plan small.json --trace trace.txt
+      python -m shoal.simulations run crash --nodes 12 --seed 7
+      python -m shoal.simulations run crash --seed 7 --encode --json
+      python -m shoal.simulations run crash --plan small.json --trace trace.txt
     """
     if as_json and trace_file == STDOUT:
         raise InvalidRequest("--json and --trace - both write to stdout; give --trace a file name")

@@ -1,4 +1,4 @@
-"""`python -m simulations shrink`: a smaller plan that still fails."""
+"""`python -m shoal.simulations shrink`: a smaller plan that still fails."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ from shoal.simulations.cli.printing import violation_line
 from shoal.simulations.cli.run_options import RunOptions, order_command
 from shoal.simulations.plan import Plan, encode_plan
 from shoal.simulations.pool import progress
-from shoal.simulations.replay import stored_command
+from shoal.simulations.replay import local_command, stored_command
 from shoal.simulations.result import Result
 from shoal.simulations.run import Run
 from shoal.simulations.scenario import Scenario
@@ -45,7 +45,7 @@ def command(order: RunOptions, attempts: int, out_file: Path | None) -> None:
 
     \b
     Example:
-      python -m simulations shrink crash --seed 7 --out small.json
+      python -m shoal.simulations shrink crash --seed 7 --out small.json
     """
     plan, scenario = order.plan, order.scenario
     first = _carry_out(plan, scenario, order.line)
@@ -91,7 +91,7 @@ def _print(before: Plan, shrunk: Shrunk, result: Result) -> None:
         print_text(f"violates {violation_line(violation)}")
     if not shrunk.is_least:
         click.echo("stopped at the attempt limit; a higher --attempts may find a smaller plan")
-    click.echo(f"replay: {result.command}")
+    click.echo(f"replay: {local_command(result.command)}")
 
 
 def _size(plan: Plan) -> str:

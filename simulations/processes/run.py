@@ -24,6 +24,7 @@ from shoal.simulations.processes.checker import Finding
 from shoal.simulations.processes.child import signals_interrupt
 from shoal.simulations.processes.run_log import PromiseBroken, RunLog
 from shoal.simulations.processes.scenario import RealScenario, open_environment
+from shoal.simulations.replay import PROGRAM, local_command
 
 EXIT_HELD = 0
 EXIT_VIOLATED = 1
@@ -106,7 +107,7 @@ def _play(scenario: RealScenario, directory: Path, nodes: int, duration_s: float
 def _print_end(
     scenario: RealScenario, nodes: int, duration_s: float, seed: int, run_log: RunLog, directory: Path, *, as_json: bool
 ) -> None:
-    command = f"python -m simulations real {scenario.name} --nodes {nodes} --seed {seed}"
+    command = f"{PROGRAM} real {scenario.name} --nodes {nodes} --seed {seed}"
     if scenario.duration_s:
         command += f" --duration {duration_s:g}"
     if as_json:
@@ -122,7 +123,7 @@ def _print_end(
     print(f"{scenario.name}: {broken} violation{'' if broken == 1 else 's'} ({size})")
     print(f"  first: {run_log.violations[0].text}")
     print(f"  the agents' logs: {directory}")
-    print(f"  replay: {command}")
+    print(f"  replay: {local_command(command)}")
 
 
 def _answer(scenario: RealScenario, nodes: int, seed: int, run_log: RunLog, command: str) -> dict[str, Any]:

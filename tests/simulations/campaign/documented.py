@@ -19,7 +19,7 @@ from shoal.protocol.swim.detector.suspicion import Suspicion
 from shoal.simulations.cli.root import simulations
 
 PAGE = Path(__file__).parents[3] / "docs/simulations.md"
-PROGRAM = "python -m simulations "
+PROGRAM = "python -m shoal.simulations "
 BREAKS = "Break the engine"
 """From this sentence to the end of its section the engine is as the page has the reader break it."""
 WALL_CLOCK = re.compile(r"in [\d.,]+ (ms|s), [\d.,]+ times real time")
@@ -48,6 +48,7 @@ def read_examples(page: str) -> Iterator[Example]:
 def run_example(example: Example) -> str:
     """Run a command of the simulations in this process, and return what it prints."""
     with ExitStack() as stack:
+        stack.enter_context(patch("shoal.simulations.replay.python_command", return_value="python"))
         if example.is_broken:
             too_soon = property(lambda suspicion: suspicion.started_at + suspicion.timeout_s / 2)
             stack.enter_context(patch.object(Suspicion, "deadline", too_soon))

@@ -25,6 +25,6 @@ def test_behaviour_is_kept_of_each_scenario() -> None:
 
 @pytest.mark.parametrize("name", [*(name for name in SCENARIOS if name not in EXPENSIVE), *long_cases(*EXPENSIVE)])
 def test_behaviour_is_as_it_was(name: str) -> None:
-    """`python -m simulations behaviour` compares 20 seeds of each in each profile; here it is one."""
+    """`python -m shoal.simulations behaviour` compares 20 seeds of each in each profile; here it is one."""
     case = BehaviourCase(name, "local", encode=True, seed=1)
     assert hash_run(case) == read_kept()[case.row][case.seed]

@@ -204,7 +204,7 @@ def test_trial_whose_plan_cannot_be_drawn_is_a_violation(monkeypatch: pytest.Mon
     (violation,) = result.violations
     assert violation.checker == EXCEPTION
     assert violation.text.startswith("raised KeyError: 7 (tests/simulations/campaign/test_campaign.py:")
-    assert result.command == "python -m simulations run steady --nodes 3 --seed 7 --encode"
+    assert result.command == "python -m shoal.simulations run steady --nodes 3 --seed 7 --encode"
 
 
 def test_describe_bounds_the_text_of_an_exception() -> None:

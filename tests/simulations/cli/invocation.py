@@ -13,7 +13,7 @@ from shoal.simulations.replay import PROGRAM
 
 
 def invoke(line: str) -> Result:
-    """Run `python -m simulations LINE` here."""
+    """Run `python -m shoal.simulations LINE` here."""
     return CliRunner().invoke(simulations, shlex.split(line), prog_name=PROGRAM)
 
 

@@ -21,7 +21,7 @@ from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.cli.invocation import break_engine, invoke
 
 ROOT = Path(__file__).resolve().parents[3]
-COMMAND = re.compile(r"^    python -m simulations (run .*)$", re.MULTILINE)
+COMMAND = re.compile(r"^    python -m shoal.simulations (run .*)$", re.MULTILINE)
 DEADLINE_S = 60.0
 
 
@@ -87,7 +87,7 @@ def test_campaign_resumes_behind_what_was_written(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("change", "wrong"),
     [
-        (lambda lines: lines[1:], "run 1 there is 'python -m simulations run steady"),
+        (lambda lines: lines[1:], "run 1 there is 'python -m shoal.simulations run steady"),
         (lambda lines: [re.sub(rb'"digest":"\w+"', b'"digest":"00"', line) for line in lines], "from different code"),
         (lambda lines: [b"{}\n"], "is not a result"),
     ],
@@ -136,7 +136,7 @@ def test_campaign_shrink_and_replay_lead_to_a_small_plan(monkeypatch: pytest.Mon
     assert plan.nodes == 2
     assert "  at 0 s: n1 crashes\n" in result.output
     line = f"run mass_crash --plan {file}"
-    assert f"replay: python -m simulations {line}\n" in result.output
+    assert f"replay: python -m shoal.simulations {line}\n" in result.output
     again = invoke(line)
     assert again.exit_code == 1
     assert "raised ZeroDivisionError" in again.output
@@ -147,7 +147,7 @@ def test_shrink_of_a_run_that_holds_is_refused(tmp_path: Path) -> None:
     file = tmp_path / "small.json"
     result = invoke(f"shrink crash --nodes 4 --seed 1 --out {file}")
     assert result.exit_code == 2
-    line = "python -m simulations run crash --nodes 4 --seed 1"
+    line = "python -m shoal.simulations run crash --nodes 4 --seed 1"
     assert result.output == f"simulations: nothing to shrink: no violations in {line}\n"
     assert not file.exists()
 
@@ -182,7 +182,7 @@ def test_report_writes_a_page_from_a_file_and_from_runs_of_its_own(tmp_path: Pat
     invoke(f"campaign --scenarios crash --seeds 1..2 --nodes 6 --no-encode --jobs 0 --out {results}")
     result = invoke(f"report --in {results} --out {page}")
     assert (result.exit_code, result.output) == (0, f"wrote {page}: 2 runs\n")
-    assert f"python -m simulations report --in {results} --out {page}" in page.read_text()
+    assert f"python -m shoal.simulations report --in {results} --out {page}" in page.read_text()
     assert escape(this_machine().hardware) in page.read_text()
     result = invoke(f"report --scenarios crash --seeds 1..2 --jobs 0 --out {page} --title Crashes")
     assert (result.exit_code, result.output) == (0, f"wrote {page}: 2 runs\n")

@@ -85,7 +85,7 @@ def test_run_of_a_broken_engine_prints_the_violations_and_fails(monkeypatch: pyt
     (line,) = [line for line in result.output.splitlines() if "ZeroDivisionError" in line]
     assert line.startswith("  exception at ")
     assert "raised ZeroDivisionError: no witnesses (tests/simulations/cli/invocation.py:" in line
-    assert "replay: python -m simulations run crash --nodes 3 --seed 1\n" in result.output
+    assert "replay: python -m shoal.simulations run crash --nodes 3 --seed 1\n" in result.output
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ def test_trace_begins_with_its_legend_and_ends_with_the_digest(tmp_path: Path) -
     """A trace begins with its command and the legend, and ends with the digest."""
     lines = _trace(tmp_path / "trace", "run crash --nodes 4 --seed 2")
     assert re.fullmatch(r"# crash: 4 nodes, seed 2, profile (lan|wan|local)", lines[0])
-    assert lines[1] == "# python -m simulations run crash --nodes 4 --seed 2"
+    assert lines[1] == "# python -m shoal.simulations run crash --nodes 4 --seed 2"
     assert lines[2 : 2 + tracer.LEGEND.count("\n")] == tracer.LEGEND.splitlines()
     assert lines[-1].endswith(digest(invoke("run crash --nodes 4 --seed 2").output))
     events = [line for line in lines if not line.startswith("#")]

@@ -137,7 +137,7 @@ def test_broken_promise_prints_the_command_that_runs_it_again(
     out = capsys.readouterr().out
     assert "made: 1 violation (4 nodes, seed 7, " in out
     assert "first: n1 shows n2 alive\n" in out
-    assert "replay: python -m simulations real made --nodes 4 --seed 7 --duration 4\n" in out
+    assert "replay: python -m shoal.simulations real made --nodes 4 --seed 7 --duration 4\n" in out
     logs = Path(out.partition("the agents' logs: ")[2].splitlines()[0])
     assert (logs / "cluster.key").exists()
     (logs / "cluster.key").unlink()

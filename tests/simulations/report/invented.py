@@ -29,7 +29,7 @@ def invent_result(scenario: str, seed: int, nodes: int = 9, *, violations: int =
         virtual_s=90.0,
         wall_s=rng.uniform(0.2, 0.4),
         events=rng.randrange(10_000, 20_000),
-        command=f"python -m simulations run {scenario} --nodes {nodes} --seed {seed} --duration 90",
+        command=f"python -m shoal.simulations run {scenario} --nodes {nodes} --seed {seed} --duration 90",
         detections=detections,
         views=_invent_views(nodes),
         traffic=tuple(NodeTraffic(name, int(90 * rng.gauss(3.0 * slow, 0.4)), rng.randrange(3, 9)) for name in names),

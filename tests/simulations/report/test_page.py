@@ -18,7 +18,12 @@ from tests.simulations.report.invented import invent_campaign, invent_long_parti
 pytest.importorskip("matplotlib", reason="the plots are an extra: shoal[simulations]")
 
 VOID = {"meta", "br", "link", "img", "hr", "input"}
-ABOUT = {"machine": "2 cores", "Python": "3.11", "commit": "0123abcd", "command": "python -m simulations campaign"}
+ABOUT = {
+    "machine": "2 cores",
+    "Python": "3.11",
+    "commit": "0123abcd",
+    "command": "python -m shoal.simulations campaign",
+}
 EVIL = "<script>alert('x')</script>\"><img src=x onerror=y>&amp;$x_1$\x00\u202e\ud800"
 MEGABYTE = 1_000_000
 BROKEN = [*invent_campaign(24, broken_every=8), invent_long_partition()]

@@ -1,0 +1,83 @@
+"""Commands that Shoal prints can be pasted into a shell in any directory, whatever their paths contain."""
+
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from shoal.benchmarks.check.baseline import BadBaseline, read_baseline
+from shoal.node.cli.root import shoal
+from shoal.node.storage.file_access import explain_exposure
+from shoal.node.up.child import Child
+from shoal.node.up.cluster import LocalCluster
+from shoal.node.up.table import ClusterLines
+from shoal.simulations.cli.root import simulations
+
+AWKWARD = "it's my --dir $HOME (1)"
+
+
+def paste(command: str, cwd: Path) -> str:
+    """Run a command in a shell whose environment is not activated."""
+    done = subprocess.run(command, shell=True, cwd=cwd, env={"PATH": os.defpath}, capture_output=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.decode()
+
+
+@pytest.mark.parametrize("name", [AWKWARD, "-key"])
+def test_chmod_repairs_the_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    monkeypatch.chdir(tmp_path)
+    file = Path(name)
+    file.touch()
+    file.chmod(0o644)
+    paste(explain_exposure(file, file.stat()).partition(": run ")[2], tmp_path)
+    assert not explain_exposure(file, file.stat())
+
+
+def test_new_key_file_is_one_argument(tmp_path: Path) -> None:
+    output = CliRunner().invoke(shoal, ["keys", "new", str(tmp_path / AWKWARD)]).output
+    assert shlex.split(output.split("`")[1])[-1] == str(tmp_path / AWKWARD)
+
+
+def test_missing_baseline_is_written_where_it_was_expected(tmp_path: Path) -> None:
+    with pytest.raises(BadBaseline) as raised:
+        read_baseline(tmp_path / AWKWARD)
+    assert shlex.split(str(raised.value).split("`")[1])[-2:] == ["--baseline", str(tmp_path / AWKWARD)]
+
+
+def test_hints_of_up_run_elsewhere(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """With `shoal` started by a relative path, the exports and the restart command of each dead node work."""
+    base = tmp_path / AWKWARD
+    base.mkdir()
+    (base / "shoal").write_text('#!/bin/sh\nprintf "%s\\n" "$@"\n')
+    (base / "shoal").chmod(0o700)
+    monkeypatch.chdir(base)
+    monkeypatch.setattr(sys, "argv", ["./shoal", "up"])
+    children = [Child(name, base / name, ["--key-file", str(base / "key")]) for name in ("n1", "n2", "n3")]
+    for child in children[1:]:
+        child.process = SimpleNamespace(poll=lambda: -9)
+    rows = [SimpleNamespace(answers=False, awareness=0)] * 3
+    ClusterLines().show([], list(LocalCluster(SimpleNamespace(children=children), None, None, None)._hints(rows)))
+    output = capsys.readouterr().out
+    (export,) = re.findall(r"export SHOAL_DATA_DIR.*", output)
+    assert paste(f'{export}; echo "$SHOAL_DATA_DIR"', tmp_path) == f"{base / 'n1'}\n"
+    restarts = re.findall(r"to restart it:\n((?:.*\\\n)*.*)", output)
+    for child, command in zip(children[1:], restarts, strict=True):
+        assert {str(child.data_dir), str(base / "key")} <= set(paste(command, tmp_path).splitlines())
+
+
+@pytest.mark.long
+def test_replay_runs_elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The command needs no activated environment, and is not shadowed by a user's own `simulations`."""
+    monkeypatch.setenv("PATH", os.defpath)
+    (tmp_path / "simulations.py").write_text("raise SystemExit(9)")
+    output = CliRunner().invoke(simulations, ["run", "steady", "--nodes", "3", "--duration", "2"]).output
+    (digest,) = re.findall(r"digest +\w+", output)
+    assert digest in paste(output.partition("replay: ")[2], tmp_path)
