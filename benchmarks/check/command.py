@@ -42,7 +42,7 @@ def command(
     unit = Unit(by) if by else None
     try:
         if comparison is not None:
-            return _check_clusters(read_clusters(comparison), file, write=write, as_json=as_json)
+            return _check_clusters(comparison, file, write=write, as_json=as_json)
         if write:
             return _write(file or DEFAULT_FILE, unit, is_tiny=is_tiny)
         return _compare(file or DEFAULT_FILE, unit, is_tiny=is_tiny, as_json=as_json)
@@ -65,15 +65,16 @@ def _write(file: Path, by: Unit | None, *, is_tiny: bool) -> int:
     return GOOD
 
 
-def _check_clusters(measured: Baseline, file: Path | None, *, write: bool, as_json: bool) -> int:
+def _check_clusters(comparison: Path, file: Path | None, *, write: bool, as_json: bool) -> int:
     """Compare ratios that were measured already with a baseline, or make them the baseline."""
+    measured = read_clusters(comparison)
     ((unit, now),) = measured.ratios.items()
     file = file or FILES[unit]
     if write:
         write_baseline(file, measured)
         print(f"{len(now)} ratios are in {file}.")
         return GOOD
-    baseline = read_baseline(file)
+    baseline = read_baseline(file, comparison)
     rows = compare(baseline.ratios.get(unit, {}), now)
     if all(row.change is None for row in rows):
         raise BadBaseline(f"The baseline {file} holds none of the ratios of this comparison.")
