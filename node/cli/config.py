@@ -38,13 +38,15 @@ def config() -> None:
 def check(**flags: object) -> None:
     """Validate the configuration that `shoal agent` would use with the same flags.
 
-    If it is invalid, this prints the error that the agent would report and exits with code 2.
+    If it is invalid, this prints the error that the agent would report and exits with code 2. The check
+    covers the files that the settings name, this machine's addresses and the data directory. It ignores ports that are
+    in use, because the agent may be running, and a network that is not up yet.
 
     \b
     Example:
       shoal config check --config-dir /etc/shoal/conf.d && shoal reload
     """
-    defined = _load(flags).config.definitions
+    defined = _load(flags, check_machine=True).config.definitions
     counts = f"services: {len(defined.services)}, checks: {len(defined.checks)}"
     print_text(f"the configuration is valid; its files define {counts}")
 
@@ -87,7 +89,7 @@ def show(as_json: bool, **flags: object) -> None:
     print_table(("Setting", "Value", "Source"), rows)
 
 
-def _load(flags: Mapping[str, Any]) -> Loaded:
+def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
     """Load and check the configuration.
 
     Raises:
@@ -95,9 +97,11 @@ def _load(flags: Mapping[str, Any]) -> Loaded:
     """
     try:
         loaded = load(flags, os.environ)
-        from shoal.node.agent.dry_run import check_start  # with the libraries of HTTP, which a wrong setting spares
+        from shoal.node.agent import dry_run  # with the libraries of HTTP, which a wrong setting spares
 
-        check_start(loaded.config)
+        dry_run.check_start(loaded.config)
+        if check_machine:
+            dry_run.check_on_this_machine(loaded.config)
     except InvalidRequest as error:
         raise BadSetting(str(error)) from None
     return loaded

@@ -104,7 +104,7 @@ def _age(changed_at: str, now: float) -> str:
 def _compile(pattern: str | None) -> re.Pattern[str] | None:
     try:
         return re.compile(pattern) if pattern else None
-    except re.error as error:
+    except (re.error, OverflowError, ValueError) as error:
         raise click.BadParameter(
             f"{pattern!r} is not a valid regular expression: {error}", param_hint="--name"
         ) from None

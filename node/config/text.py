@@ -11,6 +11,7 @@ import string
 from pathlib import Path
 
 PATH_LENGTH_MAX = 4096
+FILE_NAME_LENGTH_MAX = 255
 FOUND_LENGTH_MAX = 60
 """How many characters of an invalid value an error shows."""
 BLANKS = string.whitespace + "\N{NO-BREAK SPACE}\N{ZERO WIDTH SPACE}\N{BYTE ORDER MARK}"
@@ -86,6 +87,8 @@ def read_path(text: str) -> Path:
     """Return a path with a leading `~` or `~user` expanded."""
     if not text or len(text) > PATH_LENGTH_MAX:
         raise ValueError(f"{quote_value(text)} is not a path of 1 to {PATH_LENGTH_MAX} characters")
+    if any(len(name) > FILE_NAME_LENGTH_MAX for name in text.split("/")):
+        raise ValueError(f"{quote_value(text)} is not a path: a name in it has over {FILE_NAME_LENGTH_MAX} characters")
     if _CONTROL.search(text):
         raise ValueError(f"{quote_value(text)} is not a path: it has a control character")
     try:

@@ -2,6 +2,7 @@
 
 import re
 import tomllib
+import unicodedata
 from pathlib import Path
 from typing import Any
 
@@ -36,12 +37,21 @@ def read_toml(text: str, file: Path) -> dict[str, Any]:
     try:
         values = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        hint = "; put text in quotes" if str(error).startswith("Invalid value") else ""
-        raise ConfigError(f"in {file}: not TOML: {error}{hint}") from None
+        raise ConfigError(f"in {file}: not TOML: {error}{_hint(str(error), text)}") from None
     except ValueError:  # Python does not convert more than 4,300 digits
         raise ConfigError(f"in {file}: a number is too large") from None
     _check_integers(values, "", file)
     return values
+
+
+def _hint(message: str, text: str) -> str:
+    """Return the likely cause of a syntax error, such as a curly quote or a no-break space at its position."""
+    if at := re.search(r"\(at line (\d+), column (\d+)\)\Z", message):
+        found = text.replace("\r\n", "\n").split("\n")[int(at[1]) - 1][int(at[2]) - 1 :][:1]
+        if found and not " " <= found <= "~":
+            name = "carriage return" if found == "\r" else unicodedata.name(found, "control character").lower()
+            return f"; the character there is U+{ord(found):04X} ({name})"
+    return "; put text in quotes" if message.startswith("Invalid value") else ""
 
 
 def _check_integers(value: object, key: str, file: Path) -> None:

@@ -48,8 +48,7 @@ def prepare_directory(given: Path) -> Path:
             raise StoreError(f"{given} is not a directory")
         if not can_others_write(status):
             return given
-        if status.st_mode & 0o1002 == 0o002:  # writable by all, and not sticky
-            _check_volume(given, status)
+        check_volume(given, status)
         if _has_own_state(given):
             _reclaim(given, status)
             return given
@@ -68,7 +67,7 @@ def prepare_directory(given: Path) -> Path:
         raise StoreError(f"the data directory {sentence}; give another with --data-dir") from None
 
 
-def _check_volume(given: Path, status: os.stat_result) -> None:
+def check_volume(given: Path, status: os.stat_result) -> None:
     """Accept a world-writable directory only as a volume: owned by root, with the node's files in the inner directory.
 
     kind, k3s and minikube provide such volumes, and a pod cannot change their mode. Other users can rename the inner
@@ -77,6 +76,8 @@ def _check_volume(given: Path, status: os.stat_result) -> None:
     Raises:
         StoreError: it is not such a volume.
     """
+    if status.st_mode & 0o1002 != 0o002:  # not writable by all, or sticky
+        return
     problem, shown = f"any user can replace files in {given}", quote_path(given)
     if _has_own_state(given):  # moving to the inner directory would start a new member
         raise StoreError(f"{problem}: run chmod {'700' if status.st_uid == os.geteuid() else 'o-w'} {shown}")

@@ -131,7 +131,13 @@ def connect(path: Path, *, is_draft: bool = False) -> sqlite3.Connection:
     return connection
 
 
-def _prepare(connection: sqlite3.Connection, path: Path, synchronous: str) -> None:
+def check_database(connection: sqlite3.Connection, path: Path) -> None:
+    """Check that a database is Shoal's, intact, and not from a newer version.
+
+    Raises:
+        StoreError: it is not.
+        sqlite3.Error: it cannot be read.
+    """
     version = _pragma(connection, "user_version")
     if _pragma(connection, "application_id") != APPLICATION_ID and _pragma(connection, "schema_version"):
         raise StoreError(f"{path} is another program's database: give another --data-dir")
@@ -140,6 +146,10 @@ def _prepare(connection: sqlite3.Connection, path: Path, synchronous: str) -> No
     found = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
     if found != "ok":
         raise StoreError(damage_sentence(found, path))
+
+
+def _prepare(connection: sqlite3.Connection, path: Path, synchronous: str) -> None:
+    check_database(connection, path)
     connection.execute(f"PRAGMA synchronous = {synchronous}")  # `Database` lowers it for some commits: WAL stays whole
     connection.execute("PRAGMA journal_mode = WAL")
     connection.execute("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache

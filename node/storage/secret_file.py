@@ -113,12 +113,23 @@ def open_identity(data_dir: Path, now_ms: int, entropy: Callable[[int], bytes]) 
     Raises:
         StoreError: the file is unreadable, damaged or open to others, or cannot be written.
     """
+    identity = read_identity(data_dir)
+    if identity is None:
+        identity = Identity.generate(now_ms, entropy)
+        place_secret(data_dir / IDENTITY_FILE_NAME, identity.to_bytes())
+    return identity
+
+
+def read_identity(data_dir: Path) -> Identity | None:
+    """Read the node's identity; None if there is no file.
+
+    Raises:
+        StoreError: the file is unreadable, damaged or open to others.
+    """
     path = data_dir / IDENTITY_FILE_NAME
     blob = read_node_secret(path)
     if blob is None:
-        identity = Identity.generate(now_ms, entropy)
-        place_secret(path, identity.to_bytes())
-        return identity
+        return None
     try:
         return Identity.from_bytes(blob)
     except MalformedMessage as error:

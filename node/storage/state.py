@@ -305,13 +305,35 @@ async def open_state(config: Config) -> State:
         raise
 
 
-async def _open_keyring(config: Config, store: Store, given: Keyring | None) -> tuple[Keyring, bool]:
-    """Return the keyring, and whether it differs from the one on disk."""
+def read_stored_keyring(config: Config, store: Store) -> tuple[Keyring | None, bool]:
+    """Return the keyring in the database, if any, and whether it is stored in an older format.
+
+    Raises:
+        StoreError: it is damaged.
+    """
     blob = store.load_keyring()
     try:
-        held, is_older = read_keyring(blob) if blob is not None else (None, False)
+        return read_keyring(blob) if blob is not None else (None, False)
     except MalformedMessage as error:
         raise StoreError(f"the keyring in {config.data_dir} is damaged: {error}") from None
+
+
+def check_cluster(config: Config, store: Store, stored: Keyring, given: Keyring) -> None:
+    """Check that a key file is that of the node's cluster, unless the node has always been alone.
+
+    Raises:
+        InvalidRequest: it belongs to another cluster.
+    """
+    if stored.cluster_id != given.cluster_id and (not store.load_own().is_lone or store.load_revocations()):
+        raise InvalidRequest(
+            f"{config.data_dir} belongs to cluster {format_ulid(stored.cluster_id)}, and {config.key_file} is the key "
+            f"file of {format_ulid(given.cluster_id)}: give this node its own key file, or another --data-dir"
+        )
+
+
+async def _open_keyring(config: Config, store: Store, given: Keyring | None) -> tuple[Keyring, bool]:
+    """Return the keyring, and whether it differs from the one on disk."""
+    held, is_older = read_stored_keyring(config, store)
     if given is None:
         if held is not None:
             return held, is_older
@@ -324,14 +346,10 @@ async def _open_keyring(config: Config, store: Store, given: Keyring | None) -> 
         return keyring, True
     if held is None:
         return given, True
+    check_cluster(config, store, held, given)
     if held.cluster_id != given.cluster_id:
-        if store.load_own().is_lone and not store.load_revocations():
-            await _drop_cluster(store, given, config.key_file)
-            return given, True
-        raise InvalidRequest(
-            f"{config.data_dir} belongs to cluster {format_ulid(held.cluster_id)}, and {config.key_file} is the key "
-            f"file of {format_ulid(given.cluster_id)}: give this node its own key file, or another --data-dir"
-        )
+        await _drop_cluster(store, given, config.key_file)
+        return given, True
     is_changed = held.merge(given)
     if given.primary not in held.key_ids:
         stale, own = given.primary.hex(), held.primary.hex()

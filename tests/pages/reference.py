@@ -24,11 +24,21 @@ which overrides files. An unknown setting is an error.
 * **Booleans** have two flags, such as `--buddy` and `--no-buddy`.
 * **Lists** are written as a repeated flag, a comma-separated variable or a TOML array. An empty value, as in
   `--join ""`, means an empty list; this is not allowed for lists of public keys.
+* **Whitespace and quotes** around a flag, a variable or a list item are removed, because environment files often keep
+  them. A variable that is then empty counts as not set. A path with an unmatched quote is an error, and so is a
+  variable that ends in a ` # comment`. The client commands read their variables in the same way, but do not look for
+  comments.
+* **Tags** are trimmed around the `=`. To put a comma in a value, quote it: `SHOAL_TAGS='roles="web,db",zone=a'`. Each
+  `--tag` sets one tag, so `--tag roles=web,db` needs no quotes, and `--tag a=1,b=2` is rejected as ambiguous.
+* **Files** must be UTF-8, with or without a byte order mark. This also applies to certificates, keys, tokens, licenses
+  and request bodies. Token files may contain `#` comment lines.
 * **TOML tables** can replace a key's prefix: `allow_open` under `[http]` means `http_allow_open`. In that form, the
   listen address is `bind` under `[http]`, and the license path is `file` under `[license]`.
 
-`shoal config check` validates a configuration without starting a node. `shoal config show` prints each setting and its
-source.
+`shoal config check` validates a configuration without starting a node. Run it on the agent's machine, as the agent's
+user: it also checks the files that the settings name, the listen addresses, the size of the node's record, and the data
+directory with its stored tags and keys. It does not report ports in use or a locked data directory, because the agent
+may be running, or a missing default route. `shoal config show` prints each setting and its source.
 
 `shoal reload` or SIGHUP reads the files again and applies the settings marked as reloadable below. Other changed
 settings are reported, and take effect at the next restart. If the new configuration has an error, none of it is

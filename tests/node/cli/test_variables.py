@@ -37,3 +37,11 @@ def test_tags_are_trimmed(run, agent):
 )
 def test_malformed_argument_is_a_usage_error(line, run, agent):
     assert (run(*line.split()).exit_code, agent.asked) == (2, [])
+
+
+@pytest.mark.parametrize("line", ["members --name a{{{}}}", "license issue {} --id a --max-nodes 1 --issuer i.key"])
+def test_huge_argument_is_a_usage_error(line, run, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert run("keys", "operator", "i.key").exit_code == 0
+    for digits in (400, 5000):
+        assert run(*line.format("9" * digits).split()).exit_code == 2

@@ -192,3 +192,13 @@ def test_no_file_or_value_ends_in_a_traceback(seed, tmp_path):
             except ConfigError:
                 loaded.append(False)
     assert set(loaded) == {True, False}
+
+
+@pytest.mark.parametrize(
+    ("text", "code"),
+    [('name =\xa0"a"', "00A0"), ("\nname = \u201ca\u201d", "201C"), ("acl = true\rbuddy = true", "000D")],
+)
+def test_toml_error_names_a_character_that_is_hard_to_see(text, code, tmp_path):
+    (tmp_path / "a.toml").write_bytes(text.encode())
+    with pytest.raises(ConfigError, match=code):
+        load_config({"config": str(tmp_path / "a.toml")}, HOME)
