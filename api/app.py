@@ -2,12 +2,14 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
 
 from quart import Response, request
 from quart.routing import QuartRule
 from quart_trio import QuartTrio
 from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
+from werkzeug.routing import PathConverter
 
 from shoal.api.absence import Absence, ListenerKind
 from shoal.api.access import (
@@ -59,6 +61,13 @@ class MatchedRule(QuartRule):
         return _refuse_to_build
 
 
+class AnyPath(PathConverter):
+    """A name of any characters. werkzeug's own converter rejects line breaks and a leading slash."""
+
+    regex = "(?s:.+)"
+    part_isolating = False
+
+
 def _refuse_to_build(*_: object, **__: object) -> tuple[str, str]:
     raise NotImplementedError("routes are matched alone: write the URL")
 
@@ -83,7 +92,7 @@ def build_http_app(
     add_root_route(app, fast_path)
     add_documentation_routes(app, fast_path, "Shoal: Nomad's dialect, the Peers API and the cluster", view.version)
     _add_refusals(app, _absence(app, ListenerKind.HTTP))
-    _wrap(app, settings, counter, fast_path)
+    _wrap(app, view, settings, counter, fast_path)
     return app
 
 
@@ -103,7 +112,7 @@ def build_consul_app(
     add_documentation_routes(app, fast_path, "Shoal: Consul's dialect and the cluster", view.version)
     absence = _absence(app, ListenerKind.CONSUL)
     _add_refusals(app, absence, ConsulRefusals(app, view, absence))
-    _wrap(app, settings, counter, fast_path, make_dialect_check(app))
+    _wrap(app, view, settings, counter, fast_path, make_dialect_check(app))
     return app
 
 
@@ -127,6 +136,7 @@ def _bare_app() -> QuartTrio:
     """Return an app without routes, whose every refusal is one sentence."""
     app = QuartTrio("shoal", static_folder=None, template_folder=None)
     app.url_rule_class = MatchedRule
+    app.url_map.converters["path"] = AnyPath
     app.url_map.merge_slashes = False  # an unknown path is 404, never a redirect
     app.url_map.redirect_defaults = False
     app.config["PROVIDE_AUTOMATIC_OPTIONS"] = False  # a wrong method is 405 everywhere, as Nomad has it
@@ -144,6 +154,7 @@ async def _note_rule() -> None:
 
 def _wrap(
     app: QuartTrio,
+    view: NodeView,
     settings: HttpSettings,
     counter: RequestCounter,
     fast_path: FastPath,
@@ -159,8 +170,17 @@ def _wrap(
         if "/<" in rule.rule and set(GET_PUT) == (rule.methods or set()) - {"OPTIONS"}
     ]
     allowed_hosts = frozenset(name.lower() for name in settings.allowed_hosts)
-    validator = RequestValidator(allowed_hosts, PathCleaner(ids), Changes(changing), check_dialect)
+    validator = RequestValidator(
+        allowed_hosts, PathCleaner(ids, partial(_is_registered, view)), Changes(changing), check_dialect
+    )
     app.asgi_app = Middleware(app.asgi_app, validator, counter, fast_path)  # type: ignore[assignment]
+
+
+def _is_registered(view: NodeView, name: str) -> bool:
+    """Return whether this is the ID of a local service or check, or the name of a service or node in the catalog."""
+    if view.services.service(name) or name in view.services.checks() or view.catalog.node(name):
+        return True
+    return any(services for _, services in view.catalog.instances(name))
 
 
 def _refuse(status: int, code: str, sentence: str, headers: dict[str, str]) -> Response:

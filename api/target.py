@@ -1,10 +1,11 @@
 """The target of a request, before routing: cleaned and refused as by Go's server and its ServeMux.
 
 A path is cleaned up to where an id begins, and no further: an id may contain slashes, also two in a row, as a URL does.
-(A Consul cleans the whole path, so such an id cannot be reached there.)
+(A Consul cleans the whole path, so such an id cannot be reached there.) An id may even begin with a slash or a dot
+segment, which clients such as Consul's own do not escape: a path that names something registered is left as it is.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import unquote
@@ -59,8 +60,9 @@ def check_query(query: bytes) -> None:
 class PathCleaner:
     """Cleans paths of empty and dot segments, up to where an id begins."""
 
-    def __init__(self, prefixes: Iterable[str] = ()) -> None:
+    def __init__(self, prefixes: Iterable[str] = (), is_registered: Callable[[str], bool] = lambda _: False) -> None:
         """Each prefix precedes an id, and begins and ends with a slash."""
+        self._is_registered = is_registered
         self._prefixes = frozenset(prefixes)
         self._depth = max((prefix.count("/") for prefix in self._prefixes), default=0)
         self._length = max(map(len, self._prefixes), default=0)
@@ -72,6 +74,9 @@ class PathCleaner:
     def clean(self, path: bytes) -> bytes:
         """Return the cleaned form of a raw path, in time that grows with its length."""
         if b"//" not in path and b"/." not in path:
+            return path
+        text = unquote(path.decode("ascii", "replace"))
+        if any(text.startswith(prefix) and self._is_registered(text[len(prefix) :]) for prefix in self._prefixes):
             return path
         segments = path.split(b"/")[1:]
         done: list[bytes] = []

@@ -58,6 +58,17 @@ def read_status(text: str) -> CheckStatus | None:
     return _STATUSES.get(text)
 
 
+def reject_dot_segments(*names: str) -> None:
+    """Check that names and ids can be the last segment of a URL: browsers resolve "." and "..", even when escaped.
+
+    Raises:
+        InvalidRequest: one cannot.
+    """
+    for name in names:
+        if name in (".", ".."):
+            raise InvalidRequest(f"{quote(name)} cannot be a name or an ID, because a URL cannot refer to it")
+
+
 def read_check(fields: Fields) -> CheckDefinition:
     """Read the body of /v1/agent/check/register.
 
@@ -69,7 +80,9 @@ def read_check(fields: Fields) -> CheckDefinition:
     if not name:
         raise InvalidRequest(NAME_MISSING)
     check = _read_status_and_kind(fields, STATUS_BAD)
-    return replace(check, id=fields.first_name("id", "checkid"), name=name, service_id=fields.name("serviceid"))
+    id = fields.first_name("id", "checkid")
+    reject_dot_segments(id or name)
+    return replace(check, id=id, name=name, service_id=fields.name("serviceid"))
 
 
 def read_service(fields: Fields, *, single_first: bool = False) -> tuple[Service, list[CheckDefinition]]:
@@ -97,9 +110,10 @@ def read_common_fields(fields: Fields, id: str, name: str) -> Service:
     """Read the fields that agent and catalog have in common: all but the weights.
 
     Raises:
-        InvalidRequest: an unsupported field, an address that nobody can connect to, or a port out of range.
+        InvalidRequest: an unsupported field, an unusable name or address, or a port out of range.
     """
     reject_unsupported(fields, OF_SERVICE)
+    reject_dot_segments(id, name)
     address = fields.text("address")
     if address in _ANY_ADDRESSES:
         raise InvalidRequest(SERVICE_ADDRESS_BAD)
@@ -123,7 +137,9 @@ def read_common_fields(fields: Fields, id: str, name: str) -> Service:
 def _read_service_check(fields: Fields) -> CheckDefinition:
     reject_unsupported(fields, TENANCY)
     check = _read_status_and_kind(fields, SERVICE_STATUS_BAD)
-    return replace(check, id=fields.first_name("checkid", "id"), name=fields.name("name"))
+    id = fields.first_name("checkid", "id")
+    reject_dot_segments(id)
+    return replace(check, id=id, name=fields.name("name"))
 
 
 def _read_status_and_kind(fields: Fields, bad_status: str) -> CheckDefinition:

@@ -1,7 +1,10 @@
 """The services that this node owns: listed, shown, registered, deregistered."""
 
+from collections.abc import Awaitable, Callable
+from typing import Final
+
 import trio
-from quart import Response
+from quart import Response, request
 from quart_trio import QuartTrio
 
 from shoal.api.access import Access
@@ -13,7 +16,7 @@ from shoal.api.consul.filter.filter import read_filter
 from shoal.api.consul.filter.schema import NODE_SERVICE
 from shoal.api.consul.messages import failed, one_line
 from shoal.api.consul.query_options import is_pretty, read_wait_s
-from shoal.api.consul.routes import GET_PUT, PUT, add_reads, add_routes, check_readable
+from shoal.api.consul.routes import GET, GET_PUT, PUT, add_reads, add_routes, check_readable
 from shoal.api.consul.serialize import hashed_service_shape, service_shape
 from shoal.api.documentation.operation import operation
 from shoal.api.documentation.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
@@ -29,6 +32,9 @@ from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 from shoal.protocol.catalog.unsupported import reject_connect
 from shoal.protocol.error import InvalidRequest
 
+PREFIX: Final = "/v1/agent/service/"
+SHOW_RULE: Final = f"{PREFIX}<rest_of_service:service_id>"
+
 
 def add_service_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
     """Add /v1/agent/services and what changes them, but for maintenance."""
@@ -38,7 +44,7 @@ def add_service_routes(app: QuartTrio, view: NodeView, access: Access, fast_path
         fast_path,
         (
             ("/v1/agent/services", services.list),
-            ("/v1/agent/service/<rest_of_service:service_id>", services.show),
+            (SHOW_RULE, services.show),
         ),
     )
     add_routes(
@@ -48,6 +54,21 @@ def add_service_routes(app: QuartTrio, view: NodeView, access: Access, fast_path
             ("/v1/agent/service/deregister/<rest:service_id>", GET_PUT, services.deregister),
         ),
     )
+    _show_shadowed(app, view, fast_path.route(SHOW_RULE, services.show, GET))
+
+
+def _show_shadowed(app: QuartTrio, view: NodeView, show: Callable[..., Awaitable[Response]]) -> None:
+    """Show a service whose ID reads like another route, such as "maintenance". Its slashes must be escaped."""
+
+    async def intercept() -> Response | None:
+        service_id = request.path.removeprefix(PREFIX)
+        is_shadowed = service_id.partition("/")[0] in ("register", "deregister", "maintenance")
+        is_one_segment = request.scope["raw_path"].count(b"/") == PREFIX.count("/")
+        if request.method == "GET" and is_shadowed and is_one_segment and view.services.service(service_id):
+            return await show(service_id=service_id)
+        return None
+
+    app.before_request(intercept)
 
 
 class ServiceRoutes:

@@ -33,7 +33,7 @@ from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.catalog.fields import Fields
-from shoal.protocol.catalog.registration import STATUS_BAD, read_common_fields, read_status
+from shoal.protocol.catalog.registration import STATUS_BAD, read_common_fields, read_status, reject_dot_segments
 from shoal.protocol.catalog.service import NoSuchService, Service
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.catalog.unsupported import OF_COORDINATE, TENANCY, reject_connect, reject_unsupported
@@ -174,6 +174,7 @@ def _read_external_node(fields: Fields, datacenter: str) -> tuple[ExternalNode, 
         Problem: 500, what a Consul's servers refuse.
     """
     name, uuid = _read_node(fields), fields.text("id")
+    reject_dot_segments(name)
     if uuid:
         try:
             UUID(uuid)
