@@ -12,7 +12,7 @@ from shoal.node.cli.parameter import PathParam
 from shoal.node.cli.root import Failure
 from shoal.node.config.config import Config
 from shoal.node.config.flags import SettingsCommand, config_flags
-from shoal.node.config.load import load_config
+from shoal.node.config.load import load, load_config
 from shoal.node.config.parse import ConfigError
 from shoal.node.process import parent_death
 from shoal.node.process.init import fork_if_init
@@ -55,7 +55,7 @@ def agent(**flags: object) -> None:
         return load_config(flags, os.environ)
 
     try:
-        config = reload()
+        config = load(flags, os.environ).config  # its warnings are logged once the log is set up
 
         import trio
 

@@ -65,6 +65,8 @@ class Definitions:
     services: tuple[Service, ...] = ()
     checks: tuple[CheckDefinition, ...] = ()
     """Of these services, and of the node."""
+    warnings: tuple[str, ...] = field(default=(), compare=False)
+    """What the files contain that has no effect; each names its file."""
 
 
 class Given(TypedDict, total=False):

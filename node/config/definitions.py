@@ -1,62 +1,61 @@
 """Services and checks that the files of a configuration define.
 
-In TOML they are `[[service]]` and `[[check]]`, in Consul's own JSON `service`, `services`, `check` and `checks`. Both
-have the fields of /v1/agent/service/register and /v1/agent/check/register. Unknown ones are ignored in JSON, as by the
-routes, and refused in TOML, as unknown settings are.
-
-The routes reject fields for features that Shoal lacks. In a file such a field is dropped with a warning instead,
-because an error would keep the agent from starting. Only a definition's own `namespace` is an error here too.
+In TOML they are `[[service]]` and `[[check]]`. Consul's JSON and HCL files have `service`, `services`, `check` and
+`checks`, possibly beside the settings of a Consul agent, which are ignored. A definition has the fields of
+/v1/agent/service/register or /v1/agent/check/register, and must also pass `definition_rules`.
 """
 
 import json
-import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal, NoReturn
 
 from shoal.node.config.config import Definitions
+from shoal.node.config.definition_rules import DefinitionRules, find_blocks, reject_typo
 from shoal.node.config.parse import ConfigError
-from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.config.repeated import collect, occurrences
 from shoal.node.services.checks.result import clip_text
 from shoal.node.services.naming import check_definition, name_checks, name_service
 from shoal.node.services.quota import ServiceQuota, check_need, service_need
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.fields import Fields, Undecoded
 from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.registration import CHECK_FIELDS, SERVICE_FIELDS, read_check, read_service
+from shoal.protocol.catalog.registration import read_check, read_service
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.catalog.text import quote
-from shoal.protocol.catalog.unsupported import NAMESPACE, OF_SERVICE, TENANCY, Unsupported, reject_unsupported
 from shoal.protocol.error import InvalidRequest
 
 KEYS = ("service", "services", "check", "checks")
-DURATIONS = frozenset({"interval", "timeout", "ttl", "deregistercriticalserviceafter"})
-"""Fields that Consul reads as nanoseconds where they are numbers."""
+CONSUL_SUFFIXES = (".json", ".hcl")
+LISTED_SETTINGS_MAX = 64
+"""Ignored settings of one file that the warning names."""
+WARNINGS_MAX = 256
+"""Further warnings are only counted."""
 
 What = Literal["service", "check"]
 
-_log = logging.getLogger("shoal.service")
 
-
-def read_json(text: str, file: Path) -> dict[str, Any]:
-    """Read a file of Consul's definitions.
+def read_consul_file(text: str, file: Path) -> dict[str, Any]:
+    """Parse one of Consul's files, which may be empty. As in Consul, an HCL file may also contain JSON.
 
     Raises:
-        ConfigError: it is no JSON object, or has settings of a Consul: each is named.
+        ConfigError: a syntax error, or the file does not contain an object.
     """
+    if not text.strip():
+        return {}
+    is_hcl = file.suffix == ".hcl" and not text.lstrip().startswith("{")
     try:
-        values = json.loads(text, parse_constant=_refuse_constant)
+        if is_hcl:
+            from shoal.node.config.hcl import parse_hcl  # only a node with such a file pays for the library
+
+            return parse_hcl(text)
+        values = json.loads(text, parse_constant=_refuse_constant, object_pairs_hook=collect)
     except ValueError as error:
-        raise ConfigError(f"in {file}: not JSON: {error}") from None
-    if not isinstance(values, dict):
+        raise ConfigError(f"in {file}: not {'HCL' if is_hcl else 'JSON'}: {error}") from None
+    if not isinstance(values, dict | None):
         raise ConfigError(f"in {file}: not an object with {', '.join(KEYS[:-1])} or {KEYS[-1]}")
-    if foreign := [quote(key) for key in values if key not in KEYS]:
-        raise ConfigError(
-            f"in {file}: {', '.join(foreign)}: a JSON file defines service, services, check and checks alone, and "
-            "settings are written in TOML"
-        )
-    return values
+    return values or {}
 
 
 def _refuse_constant(name: str) -> NoReturn:
@@ -71,29 +70,50 @@ class DefinitionReader:
         """By `service ID` and `check ID`."""
         self._services: dict[str, Service] = {}
         self._checks: dict[str, CheckDefinition] = {}
+        self._warnings: list[str] = []
+        self._ignored_settings: list[str] = []
+        """A phrase for each file that has some."""
 
     def read(self, file: Path, values: Mapping[str, Any], *, is_ours: bool = False) -> None:
-        """Read the definitions of a file; with `is_ours` it is TOML, and unknown fields are refused.
+        """Read the definitions of a file; with `is_ours` it is TOML.
 
         Raises:
             ConfigError: one sentence that names the file and the definition.
         """
+        self._skip_settings(file, values)
         for key, value in values.items():
-            what: What = "service" if key.startswith("service") else "check"
-            parts = [value] if isinstance(value, dict) else value
-            if not isinstance(parts, list) or not all(isinstance(part, dict) for part in parts):
+            if key.lower() not in KEYS:
+                continue
+            what: What = "service" if key.lower().startswith("service") else "check"
+            parts = find_blocks(occurrences(value))
+            if parts is None:
                 raise ConfigError(f"in {file}: {key} is no definition" + (f": write [[{what}]]" if is_ours else ""))
             for number, part in enumerate(parts, 1):
                 where = f"in {file}: {_describe(what, number, part)}"
+                warnings: list[str] = []
+                rules = DefinitionRules(warnings.append, is_toml=is_ours)
                 try:
-                    if is_ours:
-                        _check_fields(SERVICE_FIELDS if what == "service" else CHECK_FIELDS, part)
-                    table = [row for row in (OF_SERVICE if what == "service" else TENANCY) if row is not NAMESPACE]
-                    self._read_part(what, Fields(_drop_unsupported(part, table, where)), file)
-                except Undecoded as error:
-                    raise ConfigError(f"{where}: {error.reason}") from None
+                    self._read_part(what, Fields(rules.service(part) if what == "service" else rules.check(part)), file)
                 except InvalidRequest as error:
-                    raise ConfigError(f"{where}: {error}") from None
+                    reason = error.reason if isinstance(error, Undecoded) else str(error)
+                    hint = f" ({warnings[0]})" if warnings else ""  # an ignored key may be why a field is missing
+                    raise ConfigError(f"{where}: {reason}{hint}") from None
+                self._warnings += [f"{where}: {warning}" for warning in dict.fromkeys(warnings)]
+
+    def _skip_settings(self, file: Path, values: Mapping[str, Any]) -> None:
+        """Record the keys that define nothing, unless they are a mistake in a definition."""
+        settings = [key for key in values if key.lower() not in KEYS]
+        if not settings:
+            return
+        try:
+            for key in settings:
+                reject_typo("key", key, KEYS)
+        except InvalidRequest as error:
+            raise ConfigError(f"in {file}: {error}") from None
+        if {key.lower() for key in settings} & {"name", "kind"} == {"name"}:  # with a kind it is a configuration entry
+            raise ConfigError(f'in {file}: "name" is outside of a definition: put it inside "service" or "check"')
+        listed = ", ".join(map(quote, settings[:LISTED_SETTINGS_MAX])) + ", ..." * (len(settings) > LISTED_SETTINGS_MAX)
+        self._ignored_settings.append(f"{listed} in {file}")
 
     def _read_part(self, what: What, fields: Fields, file: Path) -> None:
         if what == "check":
@@ -103,6 +123,8 @@ class DefinitionReader:
             service, given = read_service(fields)
             service = name_service(service)
             checks = name_checks(service, given)
+            if len(checks) < len(given):
+                _reject_shared_ids(given)
             self._note("service", service.id, file)
             self._services[service.id] = service
         for one in checks:
@@ -125,14 +147,25 @@ class DefinitionReader:
             if check.service_id and check.service_id not in self._services:
                 raise ConfigError(f"{where} is of the service {quote(check.service_id)}, which no file defines")
             if check.runs_programs and not scripts_enabled:
-                raise ConfigError(f"{where} runs a program: allow that with enable_script_checks")
+                raise ConfigError(f"{where} runs a program: allow that with enable_script_checks, as a flag or in TOML")
         services = {service_key(one.id): service_need(one) for one in self._services.values()}
         try:
             checks = {check_key(one.id): check_need(one.begin(), one) for one in self._checks.values()}
             ServiceQuota().check(services | checks)
         except InvalidRequest as error:
             raise ConfigError(f"the files define too much: {error}") from None
-        return Definitions(tuple(self._services.values()), tuple(self._checks.values()))
+        return Definitions(tuple(self._services.values()), tuple(self._checks.values()), self._all_warnings())
+
+    def _all_warnings(self) -> tuple[str, ...]:
+        warnings = self._warnings[:WARNINGS_MAX]
+        if len(self._warnings) > WARNINGS_MAX:
+            warnings.append(f"{len(self._warnings) - WARNINGS_MAX} more warnings about definitions are not shown")
+        if self._ignored_settings:
+            listed = "; ".join(self._ignored_settings)
+            warnings.append(
+                f"ignored agent settings, because JSON and HCL files only define services and checks: {listed}"
+            )
+        return tuple(warnings)
 
 
 def _describe(what: What, number: int, part: Mapping[str, Any]) -> str:
@@ -140,36 +173,9 @@ def _describe(what: What, number: int, part: Mapping[str, Any]) -> str:
     return f"{what} {quote(name)}" if name and isinstance(name, str) else f"{what} {number}"
 
 
-def _drop_unsupported(part: Mapping[str, Any], table: Iterable[Unsupported], where: str) -> dict[str, Any]:
-    """Return a definition without the fields in a table, and its checks without tenancy; log those that were set."""
-    rows = {row.key.lower(): row for row in table}
-    kept: dict[str, Any] = {}
-    for key, value in part.items():
-        name = key.lower().replace("_", "")
-        if name in rows:
-            try:
-                reject_unsupported(Fields({key: value}), [rows[name]])
-            except Undecoded:
-                _log.warning("%s: ignored %s: %s", where, quote(key), rows[name].reason)
-        elif name == "check" and isinstance(value, dict):
-            kept[key] = _drop_unsupported(value, TENANCY, where)
-        elif name == "checks" and isinstance(value, list):
-            kept[key] = [_drop_unsupported(one, TENANCY, where) if isinstance(one, dict) else one for one in value]
-        else:
-            kept[key] = value
-    return kept
-
-
-def _check_fields(names: Iterable[str], part: Mapping[str, Any]) -> None:
-    """Check the names of a table's fields, and that durations have a unit."""
-    known = {name.replace("_", ""): name for name in names}
-    for key, value in part.items():
-        name = key.lower().replace("_", "")
-        if name not in known:
-            raise InvalidRequest(unknown_sentence("field", key, known.values()))
-        if name in DURATIONS and not isinstance(value, str):
-            raise InvalidRequest(f'{key} is {value!r}: write a time with its unit, such as "10s"')
-        if name in ("check", "checks"):
-            for check in value if isinstance(value, list) else [value]:
-                if isinstance(check, dict):
-                    _check_fields(set(CHECK_FIELDS) - {"service_id"}, check)
+def _reject_shared_ids(checks: list[CheckDefinition]) -> None:
+    """Raise InvalidRequest if one of a service's checks would replace a different one."""
+    by_id: dict[str, CheckDefinition] = {}
+    for check in checks:
+        if check.id and by_id.setdefault(check.id, check) != check:
+            raise InvalidRequest(f"the check id {quote(check.id)} is defined twice")

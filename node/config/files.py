@@ -1,7 +1,7 @@
 """The files of a configuration: found, read, and merged.
 
-`--config` names one, `--config-dir` directories, whose `*.toml` and `*.json` are read in order of name. A later file
-overrides an earlier one; lists are joined and tags merged, as by Serf and Consul.
+`--config` names one, `--config-dir` directories, whose `*.toml`, `*.json` and `*.hcl` are read in order of name. A
+later file overrides an earlier one; lists are joined and tags merged, as by Serf and Consul.
 """
 
 import os
@@ -11,7 +11,7 @@ from typing import Any
 
 from shoal.decoding import decode_text
 from shoal.node.config.config import ALIASES, BY_KEY, SETTINGS, merge_aliases
-from shoal.node.config.definitions import KEYS, DefinitionReader, read_json
+from shoal.node.config.definitions import CONSUL_SUFFIXES, KEYS, DefinitionReader, read_consul_file
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.suggestion import unknown_sentence
@@ -54,8 +54,8 @@ class ConfigFiles:
         self.files += (file,)
 
     def _read_content(self, text: str, file: Path) -> None:
-        if file.suffix == ".json":
-            self.definitions.read(file, read_json(text, file))
+        if file.suffix in CONSUL_SUFFIXES:
+            self.definitions.read(file, read_consul_file(text, file))
             return
         values = read_toml(text, file)
         defined = {key: values.pop(key) for key in KEYS if key in values}
@@ -79,7 +79,7 @@ def find_files(file: str | None, directories: Iterable[str]) -> list[Path]:
     Hidden files and other endings are left out.
 
     Raises:
-        ConfigError: a directory cannot be read, or has files of HCL, whose services would be missed.
+        ConfigError: a directory cannot be read.
     """
     found = [Path(file).expanduser()] if file else []
     for directory in map(Path, directories):
@@ -89,9 +89,7 @@ def find_files(file: str | None, directories: Iterable[str]) -> list[Path]:
         except OSError as error:
             raise ConfigError(f"the config directory {path} cannot be read: {error.strerror}") from None
         shown = [path / name for name in names if not name.startswith(".")]
-        if hcl := next((one for one in shown if one.suffix == ".hcl"), None):
-            raise ConfigError(f"{hcl} is HCL, which is not read here: write it as TOML, or definitions as JSON")
-        found += [one for one in shown if one.suffix in (".toml", ".json")]
+        found += [one for one in shown if one.suffix in (".toml", *CONSUL_SUFFIXES)]
     return list({os.path.realpath(one): one for one in found}.values())
 
 

@@ -13,8 +13,8 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 
 _FILE = "TOML file with settings, services and checks."
 _DIRECTORY = (
-    "Directory of additional TOML files (*.toml) and Consul service and check definitions (*.json). They are read in "
-    "name order, after --config."
+    "Directory of additional TOML files (*.toml) and Consul service and check definitions (*.json, *.hcl). They are "
+    "read in name order, after --config."
 )
 
 

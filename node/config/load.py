@@ -1,12 +1,13 @@
 """Loading a node's settings, in order of precedence: flag, SHOAL_* variable, file, default."""
 
+import logging
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS, Config, merge_aliases
+from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS, Config, Definitions, merge_aliases
 from shoal.node.config.parse import ConfigError, read_text
 from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.suggestion import unknown_sentence
@@ -57,8 +58,18 @@ class Loaded:
 
 
 def load_config(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Config:
-    """Return the settings of a node from all sources, as `load`."""
-    return load(flags, environ).config
+    """Return the settings of a node from all sources, as `load`, and log the warnings about its definitions."""
+    config = load(flags, environ).config
+    log_warnings(config.definitions)
+    return config
+
+
+def log_warnings(definitions: Definitions) -> None:
+    """Log the warnings about the files. Empty fields exempt them from the repeat limit, so a reload shows them."""
+    for warning in definitions.warnings:
+        from shoal.node.process.log import FIELDS  # slow to import, and rarely needed here
+
+        logging.getLogger("shoal.service").warning("%s", warning, extra={FIELDS: {}})
 
 
 def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:

@@ -5,6 +5,10 @@ from collections.abc import Iterable
 
 NEARNESS_MIN = 0.75
 """By difflib's measure: one letter of four is another ("joim"), or left out ("nme")."""
+TYPO_NEARNESS_MIN = 0.82
+"""Stricter, because a typo is an error: "intrvl" is one for "interval", but "servers" is none for "services"."""
+LONG_WORD_MIN = 7
+"""A shorter word is too similar to unrelated ones to allow for more than one mistake."""
 WORD_LENGTH_MAX = 64
 SUGGESTIONS_MAX = 2
 
@@ -38,6 +42,36 @@ def find_near(word: str, known: Iterable[str]) -> list[str]:
         parts = _parts(wanted)
         near = [rest for rest in rests if parts and (parts <= _parts(rest) or set() < _parts(rest) <= parts)]
     return [rests[rest] for rest in near] if len(near) <= SUGGESTIONS_MAX else []
+
+
+def find_typo(word: str, known: Iterable[str]) -> str | None:
+    """Return the known word that this one almost certainly misspells, ignoring case and separators.
+
+    A word that begins with punctuation, such as "#port", was commented out on purpose.
+    """
+    from difflib import get_close_matches
+
+    names = {_letters(name): name for name in known}
+    wanted = _letters(word[:WORD_LENGTH_MAX])
+    if wanted in names:
+        return names[wanted]
+    if len(wanted) < 3 or not wanted[0].isalnum():
+        return None
+    near = [name for name in names if len(name) >= 3 and _is_one_edit(wanted, name)]
+    long = [name for name in names if len(name) >= LONG_WORD_MIN]
+    best = get_close_matches(wanted, near or long, n=1, cutoff=0 if near else TYPO_NEARNESS_MIN)
+    return names[best[0]] if best else None
+
+
+def _letters(word: str) -> str:
+    return re.sub(r"[\s_-]", "", word.lower())
+
+
+def _is_one_edit(a: str, b: str) -> bool:
+    """Return whether two words differ by one inserted, dropped or replaced letter, or by two swapped neighbors."""
+    at = next((at for at, (x, y) in enumerate(zip(a, b, strict=False)) if x != y), min(len(a), len(b)))
+    a, b = a[at:], b[at:]
+    return a[1:] in (b, b[1:]) or a == b[1:] or a == b[1::-1] + b[2:]
 
 
 def _shared_start(words: list[str]) -> str:

@@ -14,6 +14,7 @@ from random import Random
 from typing import TypeVar
 
 from shoal.node.config.config import Config
+from shoal.node.config.load import log_warnings
 from shoal.node.services.naming import check_definition, maintenance_check, name_service
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.services import CONFIGURED, NODE, Edit, ServiceStore, StoredServices, StoredState
@@ -46,6 +47,7 @@ async def open_services(
     dropped = _restore(registry, found, unix_time())
     if dropped:
         await services.save(dropped)
+    log_warnings(config.definitions)
     for change in await registry.configure(config.definitions):
         _log.info("%s", change)
     return registry

@@ -46,13 +46,18 @@ class IgnoredKey:
         return ".".join(self.path)
 
 
+def fold_key(key: str) -> str:
+    """Return the form in which keys are compared."""
+    return key.lower().replace("_", "")
+
+
 class Fields:
     """One JSON object; a missing value is empty or zero. All methods that read raise InvalidRequest."""
 
     __slots__ = ("_discarded", "_keys", "_parts", "_read", "_values")
 
     def __init__(self, values: Mapping[str, Any]) -> None:
-        self._keys = {key.lower().replace("_", ""): key for key, value in values.items() if value is not None}
+        self._keys = {fold_key(key): key for key, value in values.items() if value is not None}
         self._values = {name: values[key] for name, key in self._keys.items()}
         self._read: set[str] = set()
         self._discarded: set[str] = set()

@@ -55,7 +55,7 @@ def test_files_of_other_kinds_are_left_out(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("files", "sentence"),
     [
-        ({"a.hcl": "service {}"}, "DIR/a.hcl is HCL, which is not read here"),
+        ({"a.hcl": "service {}"}, "in DIR/a.hcl: service 1: Missing service name"),
         ({"a.toml": "bnid = 1"}, "in DIR/a.toml: unknown setting 'bnid'; did you mean 'bind'?"),
         ({"a.toml": "[[servce]]"}, "in DIR/a.toml: unknown setting 'servce'; did you mean 'service'?"),
         (
@@ -66,7 +66,6 @@ def test_files_of_other_kinds_are_left_out(tmp_path: Path) -> None:
         ({"a.json": "{"}, "in DIR/a.json: not JSON: "),
         ({"a.json": "[]"}, "in DIR/a.json: not an object with service, services, check or checks"),
         ({"a.json": "[" * 100_000}, "in DIR/a.json: its values are nested too deeply"),
-        ({"a.json": '{"server": true, "ports": {}}'}, 'in DIR/a.json: "server", "ports": a JSON file defines service'),
         ({"a.json": '{"services": {"name": "web", "port": NaN}}'}, "in DIR/a.json: not JSON: NaN is no number"),
     ],
 )

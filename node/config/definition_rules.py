@@ -1,0 +1,217 @@
+"""Rules that apply to a definition in a file, on top of those of the registration routes.
+
+The routes accept whatever Consul's clients send. A file is written by a person, so a misspelled key, a duration without
+a unit and parts that contradict each other are errors. Any other key without effect is dropped with a warning, because
+an error would keep the agent from starting.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final
+
+from shoal.node.config.config import ALIASES, BY_KEY
+from shoal.node.config.repeated import collect, occurrences
+from shoal.node.config.suggestion import find_typo, suggest, unknown_sentence
+from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, format_duration
+from shoal.protocol.catalog.fields import Fields, Undecoded, fold_key
+from shoal.protocol.catalog.registration import ABSENT_KINDS, CHECK_FIELDS, SERVICE_FIELDS
+from shoal.protocol.catalog.text import quote, shorten
+from shoal.protocol.catalog.unsupported import NAMESPACE, OF_SERVICE, TENANCY, Unsupported, reject_unsupported
+from shoal.protocol.error import InvalidRequest
+
+NANOSECONDS_MIN: Final = SECOND // 10
+"""A smaller number in JSON or HCL was meant as seconds or milliseconds. A larger one is read as the routes read it."""
+
+_DURATIONS: Final = ("interval", "timeout", "ttl", "deregister_critical_service_after")
+_COUNTS: Final = ("success_before_passing", "failures_before_warning", "failures_before_critical")
+_WEIGHTS: Final = {"passing": 1, "warning": 1}
+"""In Consul's files each weight has its own default, unlike in a request."""
+_TOKEN: Final = Unsupported("Token", "tokens for definitions in files")
+_SERVICE_EXTRAS: Final = (
+    *(row for row in OF_SERVICE if row is not NAMESPACE),
+    _TOKEN,
+    Unsupported("Connect", "mesh proxies"),
+    Unsupported("Locality", "localities"),
+)
+_NESTED_CHECK_EXTRAS: Final = (*TENANCY, _TOKEN, Unsupported("H2PingUseTLS", "H2PING checks"))
+_CHECK_EXTRAS: Final = tuple(row for row in _NESTED_CHECK_EXTRAS if row is not NAMESPACE)
+
+_TLS: Final = ("tls_server_name", "tls_skip_verify")
+_RUN: Final = ("interval", "timeout", *_COUNTS)
+_OPTIONS: Final = {
+    "ttl": (),
+    "http": (*_RUN, *_TLS, "method", "header", "body", "disable_redirects"),
+    "tcp": (*_RUN, *_TLS, "tcp_use_tls"),
+    "grpc": (*_RUN, *_TLS, "grpc_use_tls"),
+    "args": _RUN,
+    "script_args": _RUN,
+    "script": (*_RUN, "shell"),
+    "alias_service": (),
+    "alias_node": (),
+}
+"""Each key that selects a type of check, with the options that apply to only some types."""
+_PROGRAMS: Final = ("args", "script_args", "script")
+
+
+class DefinitionRules:
+    """Checks one definition, and returns it in the form that the routes read.
+
+    Its methods raise InvalidRequest.
+    """
+
+    def __init__(self, warn: Callable[[str], None], *, is_toml: bool) -> None:
+        self._warn = warn
+        self._is_toml = is_toml
+
+    def service(self, given: Mapping[str, Any]) -> dict[str, Any]:
+        """Return a service, with all of its checks in `checks`."""
+        found = self._known(given, SERVICE_FIELDS, _SERVICE_EXTRAS)
+        checks = _blocks("checks", found.pop("checks", []))
+        checks += [check for check in _blocks("check", found.pop("check", [])) if any(check.values())]
+        service = {name: _single(name, values) for name, values in found.items()}
+        if isinstance(service.get("meta"), dict):
+            service["meta"] = _entries("meta", service["meta"])
+        if isinstance(service.get("weights"), dict):
+            service["weights"] = _WEIGHTS | self._flat(service["weights"], _WEIGHTS)
+        if isinstance(service.get("tagged_addresses"), dict):
+            service["tagged_addresses"] = {
+                network: self._flat(one, ("address", "port")) if isinstance(one, dict) else one
+                for network, one in _entries("tagged_addresses", service["tagged_addresses"]).items()
+            }
+        service["checks"] = [self._nested_check(check, service.get("id") or service.get("name")) for check in checks]
+        return service
+
+    def check(self, given: Mapping[str, Any]) -> dict[str, Any]:
+        """Return a check that is defined outside of a service."""
+        check = self._check(given, CHECK_FIELDS, _CHECK_EXTRAS)
+        check["name"] = check.get("name") or check.get("id") or check.get("check_id")
+        if check.get("deregister_critical_service_after") and not check.get("service_id"):
+            self._warn('ignored "deregister_critical_service_after": the check has no service_id')
+        return check
+
+    def _nested_check(self, given: Mapping[str, Any], service_id: object) -> dict[str, Any]:
+        fields = [name for name in CHECK_FIELDS if name != "service_id" or not self._is_toml]
+        check = self._check(given, fields, _NESTED_CHECK_EXTRAS)
+        if (check.get("service_id") or service_id) != service_id:
+            self._warn('ignored "service_id": a check inside a service belongs to that service')
+        return check
+
+    def _check(self, given: Mapping[str, Any], names: Iterable[str], extras: Iterable[Unsupported]) -> dict[str, Any]:
+        check = self._flat(given, (*names, *ABSENT_KINDS), extras)
+        if isinstance(check.get("header"), dict):
+            check["header"] = _entries("header", check["header"])
+        fields = Fields(check)
+        for name in _DURATIONS:
+            self._check_unit(name, check.get(name))
+        numbers = {name: fields.duration_s(fold_key(name)) for name in _DURATIONS}
+        numbers |= {name: fields.integer(fold_key(name)) for name in _COUNTS}
+        if negative := [name for name, number in numbers.items() if number < 0]:
+            raise InvalidRequest(f"{negative[0]} must not be negative")
+        if check.get("id") and check.get("check_id") and check["id"] != check["check_id"]:
+            raise InvalidRequest("id and check_id differ: keep one of them")
+        self._check_type({name for name, value in check.items() if numbers.get(name, value)})
+        return check
+
+    def _check_unit(self, name: str, value: object) -> None:
+        if isinstance(value, bool) or not isinstance(value, int | float) or (value == 0 and not self._is_toml):
+            return
+        if self._is_toml or not NANOSECONDS_MIN <= value <= DURATION_MAX:
+            shown = f"{value}" if abs(value) <= DURATION_MAX else "a number"
+            raise InvalidRequest(f'{name} is {shown}: write a time with its unit, such as "10s"')
+        self._warn(f'{name} has no unit and is read as nanoseconds: write "{format_duration(int(value))}"')
+
+    def _check_type(self, used: set[str]) -> None:
+        """Check that the keys in use select one type of check, and warn about the options of other types."""
+        types = [name for name in _OPTIONS if name in used]
+        if "alias_service" in used and "alias_node" in used:
+            types.remove("alias_node")
+        if "docker_container_id" in used and types and types[0] not in _PROGRAMS:
+            types.append("docker_container_id")
+        if types == ["ttl"] and "interval" in used:
+            raise InvalidRequest(
+                "ttl and interval contradict each other: a TTL check is not run, so remove one of them"
+            )
+        if len(types) > 1:
+            raise InvalidRequest(f"{' and '.join(types)} contradict each other: define a separate check for each")
+        if not types:
+            return
+        unused = {name for options in _OPTIONS.values() for name in options} - set(_OPTIONS[types[0]])
+        if types == ["tcp"] and "tcp_use_tls" not in used:
+            unused.update(_TLS)
+        if "docker_container_id" not in used:
+            unused.add("shell")
+        for name in sorted(unused & used):
+            self._warn(f'ignored "{name}": it has no effect on this {types[0]} check')
+
+    def _flat(
+        self, given: Mapping[str, Any], names: Iterable[str], extras: Iterable[Unsupported] = ()
+    ) -> dict[str, Any]:
+        return {name: _single(name, values) for name, values in self._known(given, names, extras).items()}
+
+    def _known(
+        self, given: Mapping[str, Any], names: Iterable[str], extras: Iterable[Unsupported]
+    ) -> dict[str, list[Any]]:
+        """Return the values of each known field, however it is spelled; `extras` are Consul's other fields."""
+        known = {fold_key(name): name for name in names}
+        unsupported = {fold_key(row.key): row for row in extras}
+        found: dict[str, list[Any]] = {}
+        for key, value in given.items():
+            folded = fold_key(key)
+            if folded in unsupported:
+                self._drop_unsupported(key, value, unsupported[folded])
+            elif folded not in known:
+                self._drop_unknown(key, list(known.values()))
+            elif values := [one for one in occurrences(value) if one is not None]:
+                found.setdefault(known[folded], []).extend(values)
+        return found
+
+    def _drop_unsupported(self, key: str, value: object, row: Unsupported) -> None:
+        is_sidecar = row.key == "Connect" and bool(value)  # even an empty sidecar_service asks for a proxy
+        try:
+            reject_unsupported(Fields({key: is_sidecar or value}), [row])
+        except Undecoded:
+            self._warn(f"ignored {quote(key)}: {row.reason}")
+
+    def _drop_unknown(self, key: str, known: list[str]) -> None:
+        reject_typo("field", key, known)
+        if self._is_toml and (key in BY_KEY or key in ALIASES):
+            raise InvalidRequest(f"{key} is a setting of the agent: move it above the first table of the file")
+        if self._is_toml and fold_key(key) == "serviceid":
+            raise InvalidRequest(unknown_sentence("field", key, known))
+        self._warn(f"ignored the unknown field {quote(key)}{suggest(key, known)}")
+
+
+def reject_typo(what: str, key: str, known: Iterable[str]) -> None:
+    """Check that an unknown key is not a misspelling of a known one.
+
+    Raises:
+        InvalidRequest: it is.
+    """
+    if meant := find_typo(key, known):
+        raise InvalidRequest(f"unknown {what} '{shorten(key)}'; did you mean {meant!r}?")
+
+
+def find_blocks(values: Iterable[Any]) -> list[dict[str, Any]] | None:
+    """Return the objects among values and lists of values, skipping null; None if there is anything else."""
+    items = [item for value in values for item in (value if isinstance(value, list) else [value]) if item is not None]
+    return items if all(isinstance(item, dict) for item in items) else None
+
+
+def _blocks(name: str, values: list[Any]) -> list[dict[str, Any]]:
+    blocks = find_blocks(values)
+    if blocks is None:
+        raise InvalidRequest(f"{name} must be an object or a list of objects")
+    return blocks
+
+
+def _single(name: str, values: list[Any]) -> Any:
+    """Return the value of a key that may be repeated. Objects are merged, also those in a list, as in HCL."""
+    if blocks := find_blocks(values):
+        return collect(pair for block in blocks for pair in block.items())
+    if any(value != values[0] for value in values[1:]):
+        raise InvalidRequest(f"{name} is given more than once, with different values")
+    return values[0]
+
+
+def _entries(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an object whose keys are the user's own."""
+    return {key: _single(f"{quote(key)} in {name}", occurrences(value)) for key, value in given.items()}
