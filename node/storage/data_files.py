@@ -14,6 +14,7 @@ from pathlib import Path
 import trio
 
 from shoal.node.process.chores import sleep_until_due
+from shoal.node.process.shell import quote_path
 from shoal.node.storage.database import Database
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import open_file
@@ -140,7 +141,8 @@ class DataFiles:
             return False
         had_other_keys, self._has_other_keys = self._has_other_keys, found != wanted and _has_more(found, keyring)
         if self._has_other_keys and not had_other_keys:
-            _log.warning("%s has keys that this node does not use: start it with --key-file %s to use them", path, path)
+            remedy = f"--key-file {quote_path(path)}"
+            _log.warning("%s has keys that this node does not use: start it with %s to use them", path, remedy)
         if found == wanted or self._has_other_keys:
             return False
         write(path, wanted.encode())
