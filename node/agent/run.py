@@ -21,7 +21,7 @@ from shoal.node.process import log, log_queue
 from shoal.node.process.shell import quote_path
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
 from shoal.node.process.systemd import Notifier
-from shoal.node.startup import bring_up
+from shoal.node.startup import StartFailed, bring_up
 from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
@@ -81,7 +81,10 @@ class _Agent:
         with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._handle_signals, nursery, signals)
-                listening = await self._start_http(nursery)
+                try:
+                    listening = await self._start_http(nursery)
+                except InvalidRequest as error:
+                    raise StartFailed(str(error)) from None
                 self._announce(listening)
                 self._start_seeds(nursery)
                 nursery.start_soon(self._ping_watchdog)
