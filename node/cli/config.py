@@ -104,6 +104,8 @@ def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
             dry_run.check_on_this_machine(loaded.config)
     except InvalidRequest as error:
         raise BadSetting(str(error)) from None
+    for warning in loaded.config.definitions.warnings:
+        print_text(f"shoal: warning: {escape(warning)}", err=True)
     return loaded
 
 

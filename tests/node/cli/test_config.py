@@ -107,7 +107,8 @@ def test_check_says_what_the_agent_says(run: Run, starts: list[Config], director
         agent = run("agent", "--config-dir", str(directory))
         check = run("config", "check", "--config-dir", str(directory))
         if starts:
-            assert (check.exit_code, check.stderr) == (0, ""), (number, text)
+            assert check.exit_code == 0, (number, text)
+            assert all(name in warning for warning in check.stderr.splitlines()), (number, text)
         else:
             assert (check.exit_code, check.stderr) == (agent.exit_code, agent.stderr) == (2, agent.stderr), (
                 number,
@@ -137,6 +138,12 @@ def test_check_finds_what_a_start_would(run: Run, arguments: list[str], sentence
     assert result.exit_code == 2
     assert sentence in result.stderr
     assert result.stderr.count("\n") == 1
+
+
+def test_check_prints_warnings_and_succeeds(run: Run, directory: Path) -> None:
+    (directory / "40-consul.hcl").write_text('bootstrap_expect = 3\nservice { name = "cache", owner = "me" }')
+    result = run("config", "check", "--config-dir", str(directory))
+    assert (result.exit_code, result.stderr.count("bootstrap_expect"), result.stderr.count("owner")) == (0, 1, 1)
 
 
 def test_check_starts_and_writes_nothing(run: Run, starts: list[Config], directory: Path, tmp_path: Path) -> None:
