@@ -1,8 +1,9 @@
 # make up       start five local nodes with a live table (NODES=3 for another size); installs only what a node needs
 # make test     lint, types, import layers and tests, including the Python Consul clients
 # make test-long
-#               the tests that are too slow for every change: seed sweeps, whole benchmarks, mixed-version clusters and
-#               package builds (those need root, lintian, buildah and debootstrap)
+#               the tests that are too slow for every change: seed sweeps, whole benchmarks, mixed-version clusters, the
+#               lowest and newest dependencies on each installed Python, and package builds (those need root, lintian,
+#               buildah and debootstrap)
 # make coverage branch coverage of protocol, node and api under the tests of `make test`
 # make setup    install the development environment in .venv
 # make format   fix what ruff can fix
@@ -58,7 +59,7 @@ define install_shoal
 endef
 
 $(BIN)/pip:
-	@for python in $(if $(PYTHON),"$(PYTHON)",python3 python3.13 python3.12 python3.11); do \
+	@for python in $(if $(PYTHON),"$(PYTHON)",python3 python3.14 python3.13 python3.12 python3.11); do \
 	    "$$python" -c 'import sys, venv; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || continue; \
 	    exec "$$python" -m venv $(VENV); \
 	done; \
