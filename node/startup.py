@@ -17,6 +17,8 @@ from shoal.node.cluster.operator_key import operator_key
 from shoal.node.config.config import Config
 from shoal.node.node import Node
 from shoal.node.process import log_queue
+from shoal.node.process.green_threads import reject_green_threads
+from shoal.node.process.inherited_loop import close_event_loop_in_children
 from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.services.restore import open_services
 from shoal.node.storage.error import StoreError, damage_sentence
@@ -62,7 +64,10 @@ async def open_node(config: Config) -> AsyncIterator[Node]:
         StoreError: the data directory cannot be used.
         JoinRefused: every seed refused this node for good, and no member is known.
         NodeEnded: the node cannot go on; a copy of its data directory is in use.
+        RuntimeError: gevent or eventlet has patched the standard library.
     """
+    reject_green_threads()
+    close_event_loop_in_children()
     only: BaseException
     try:
         async with bring_up(config) as node, trio.open_nursery() as nursery:

@@ -41,9 +41,10 @@ class Lost:
 class Subscription:
     """The changes that wait for one reader. All methods may be called in any thread."""
 
-    def __init__(self, wake: Callable[[], None]) -> None:
+    def __init__(self, wake: Callable[[], None], held_max: int = HELD_MAX) -> None:
         """`wake` is called in the engine's thread when there is something to take."""
         self._wake = wake
+        self._held_max = held_max
         self._lock = threading.Lock()
         self._held: deque[MemberChange] = deque()
         self._lost_count = 0
@@ -55,7 +56,7 @@ class Subscription:
     def add(self, change: MemberChange) -> None:
         """Add a change; the oldest is lost where too many wait."""
         with self._lock:
-            if len(self._held) >= HELD_MAX:
+            if len(self._held) >= self._held_max:
                 self._held.popleft()
                 self._lost_count += 1
             self._held.append(change)

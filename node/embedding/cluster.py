@@ -11,7 +11,7 @@ import trio
 
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
-from shoal.node.embedding.engine_thread import EngineThread
+from shoal.node.embedding.engine_thread import EngineThread, configure_temporary
 from shoal.node.embedding.member import Member, read_member
 from shoal.node.node import Node
 from shoal.protocol.address import format_host_port, split_host_port
@@ -55,7 +55,7 @@ class BaseCluster:
 
     def __init__(self, config: Config, *, is_temporary: bool = False) -> None:
         self._config = config
-        self._engine = EngineThread(config, is_temporary=is_temporary)
+        self._engine = EngineThread(config, configure_temporary if is_temporary else None)
 
     @property
     def config(self) -> Config:

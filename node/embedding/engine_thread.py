@@ -4,22 +4,25 @@ The program can sleep, wait for I/O or block its own event loop without delaying
 needs the GIL, so a single call that holds it for several seconds gets the member declared failed.
 """
 
-import atexit
 import os
+import shutil
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
+from pathlib import Path
 from secrets import token_hex
 from typing import Any, TypeVar
 
 import trio
 
 from shoal.node.config.config import Config
+from shoal.node.embedding import process_exit
 from shoal.node.embedding.temporary import temporary_directory
 from shoal.node.embedding.view import MembersView
 from shoal.node.event_log import RING_MAX
 from shoal.node.node import Node, NodeEnded
+from shoal.node.process.green_threads import reject_green_threads
 from shoal.node.startup import open_node
 from shoal.protocol.wire.statement import NAME_LENGTH_MAX
 
@@ -27,6 +30,8 @@ T = TypeVar("T")
 
 LEAVE_LONGEST_S = 6.0
 """At the end of a program; a leave itself takes 5 s at most."""
+STOP_LONGEST_S = 3.0
+"""At the end of a program. A signal handler may have interrupted a thread that holds a lock that the node needs."""
 SUFFIX_SIZE = 3
 """Bytes: two of a hundred workers have one name in 3,000 starts, and then one of them is shown with its id, too."""
 
@@ -37,17 +42,25 @@ FORKED = (
 )
 
 
+def configure_temporary(config: Config, directory: Path) -> Config:
+    """Return the configuration with its data in a temporary directory, and with a unique suffix on its name."""
+    name = f"{config.name[: NAME_LENGTH_MAX - 2 * SUFFIX_SIZE - 1]}-{token_hex(SUFFIX_SIZE)}"
+    return config.replace(data_dir=directory / "node", name=name)
+
+
 class EngineThread:
     """One node and its thread. All methods but `run` may be called in any thread."""
 
-    def __init__(self, config: Config, *, is_temporary: bool) -> None:
-        """`is_temporary`: the data directory is a new one that is removed at the end, and the name gets a suffix."""
+    def __init__(self, config: Config, configure: Callable[[Config, Path], Config] | None = None) -> None:
+        """With `configure`, the node runs in a temporary directory, to which that function adapts the configuration."""
         self._config = config
-        self._is_temporary = is_temporary
+        self._configure = configure
+        self._temporary_directory: Path | None = None
         self.view = MembersView()
         self._pid = 0
         self._thread: threading.Thread | None = None
         self._started: Future[None] = Future()
+        self._started.set_running_or_notify_cancel()  # a caller that stops waiting must not cancel it
         self._token: trio.lowlevel.TrioToken | None = None
         self._node: Node | None = None
         self._nursery: trio.Nursery | None = None
@@ -63,14 +76,15 @@ class EngineThread:
         """Start the thread; the result comes when the node listens, or an exception of `open_node`.
 
         Raises:
-            RuntimeError: it was started before.
+            RuntimeError: it was started before, or gevent or eventlet has patched the standard library.
         """
+        reject_green_threads()
         if self._thread is not None:
             raise RuntimeError("the cluster was started before: make another one")
         self._pid = os.getpid()
         self._thread = threading.Thread(target=self._main, name=f"shoal {self._config.name}", daemon=True)
+        process_exit.register(self._leave_at_exit)
         self._thread.start()
-        atexit.register(self._leave_at_exit)
         return self._started
 
     def submit(self, function: Callable[[Node], Awaitable[T]]) -> Future[T]:
@@ -89,23 +103,31 @@ class EngineThread:
             raise NodeEnded(self._reason) from None
         return future
 
-    def stop(self) -> None:
+    def stop(self, timeout_s: float | None = None) -> None:
         """Stop the node, and wait until its thread has ended; a second call does nothing."""
         if self._thread is None or self._pid != os.getpid():
             return
-        atexit.unregister(self._leave_at_exit)
         self._is_stopping = True  # before the token is read: `_run` looks in the other order
         if self._token is not None:
             with suppress(trio.RunFinishedError):
                 self._token.run_sync_soon(self._stopping.set)
-        self._thread.join()
+        if self._thread.is_alive():
+            self._thread.join(timeout_s)
+        if not self._thread.is_alive():
+            process_exit.unregister(self._leave_at_exit)
 
     def _leave_at_exit(self) -> None:
         """Leave, and stop: the program ends in order, though it closed nothing."""
         with suppress(Exception):
-            if self._pid == os.getpid():
-                self.submit(lambda node: node.leave(stay=True)).result(LEAVE_LONGEST_S)
-        self.stop()
+            self.submit(lambda node: node.leave(stay=True)).result(LEAVE_LONGEST_S)
+        self.stop(STOP_LONGEST_S)
+        if self._temporary_directory is not None and not self._is_over:
+            shutil.rmtree(self._temporary_directory, ignore_errors=True)
+
+    @property
+    def ended_node(self) -> Node | None:
+        """The node, once `stop` has ended it in this process. Any thread may then read its last state."""
+        return self._node if self._is_over and self._is_stopping and self._pid == os.getpid() else None
 
     def check(self) -> None:
         """Check that the node runs; raises as `submit`."""
@@ -140,10 +162,9 @@ class EngineThread:
             self._stopping.set()
         with ExitStack() as stack:
             config = self._config
-            if self._is_temporary:
-                directory = stack.enter_context(temporary_directory())
-                name = f"{config.name[: NAME_LENGTH_MAX - 2 * SUFFIX_SIZE - 1]}-{token_hex(SUFFIX_SIZE)}"
-                config = config.replace(data_dir=directory, name=name)
+            if self._configure is not None:
+                self._temporary_directory = stack.enter_context(temporary_directory())
+                config = self._configure(config, self._temporary_directory)
             async with open_node(config) as node, trio.open_nursery() as nursery:
                 self._index = node.event_log.index
                 self.view.read(node)

@@ -18,11 +18,11 @@ STARTED_WITHIN_S = 60.0
 
 @contextmanager
 def temporary_directory() -> Iterator[Path]:
-    """Make a data directory that is removed with the block; it has keys, so those of dead processes go first."""
+    """Make a parent for the data directory `node`, and remove it with the block. Abandoned ones are removed first."""
     remove_abandoned()
     directory = Path(tempfile.mkdtemp(prefix=PREFIX))  # a TemporaryDirectory is removed by forked children, too
     try:
-        yield directory / "node"
+        yield directory
     finally:
         shutil.rmtree(directory, ignore_errors=True)
 

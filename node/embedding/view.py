@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 from weakref import WeakSet
 
-from shoal.node.embedding.change import MemberChange, Subscription
+from shoal.node.embedding.change import HELD_MAX, MemberChange, Subscription
 from shoal.node.embedding.member import Member, read_member
 from shoal.node.event_log import ChangeBatch
 from shoal.node.node import Node
@@ -26,15 +26,18 @@ class MembersView:
         self._subscriptions: WeakSet[Subscription] = WeakSet()
         """A reader that nobody holds any more is gone with its subscription."""
         self._is_over = False
+        self.held_max = HELD_MAX
+        """How many changes each new subscription buffers."""
 
     def members(self) -> list[Member]:
         """Return all members, by id."""
         with self._lock:
-            return sorted(self._members.values(), key=lambda member: member.id)
+            members = [*self._members.values()]
+        return sorted(members, key=lambda member: member.id)
 
     def subscribe(self, wake: Callable[[], None]) -> Subscription:
         """Return the changes from now on."""
-        subscription = Subscription(wake)
+        subscription = Subscription(wake, self.held_max)
         with self._lock:
             subscription.is_over = self._is_over
             self._subscriptions.add(subscription)

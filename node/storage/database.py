@@ -22,6 +22,7 @@ from typing import Any, Self
 
 import trio
 
+from shoal.node.process import inherited
 from shoal.node.storage.error import StoreError, os_sentence, sqlite_sentence
 from shoal.node.storage.file import sync_path
 from shoal.node.storage.lock import DirectoryLock, FileNumber, file_number, prepare_directory
@@ -79,6 +80,7 @@ class Database:
         self.failure = ""
         """Why the last write failed; empty if it succeeded."""
         self.failure_count = 0
+        inherited.abandon_in_children(self)
 
     @classmethod
     def open(cls, data_dir: Path) -> Self:
@@ -189,6 +191,30 @@ class Database:
     def path(self) -> Path:
         """The database's file."""
         return self._path
+
+    # --- forking --------------------------------------------------------------------------------
+
+    def prepare_fork(self, until_forked: ExitStack) -> None:
+        """Keep other threads out of SQLite, whose mutexes would stay locked in the child."""
+        if self._connection_lock.acquire(timeout=inherited.WAIT_S):
+            until_forked.callback(self._connection_lock.release)
+
+    def abandon(self) -> None:
+        """Close the connection in a forked child, without touching the parent's files.
+
+        The connection cannot simply be leaked: SQLite tracks open files by inode, and would apply its stale state to
+        the next database with that inode. On closing, SQLite checkpoints and deletes the WAL if it can lock the
+        database, so its descriptors are first replaced with ones that cannot be locked.
+        """
+        if self._closed:
+            return
+        self._closed = True
+        bases = (self._path, draft_of(self._path))
+        paths = (Path(f"{base}{suffix}") for base in bases for suffix in ("", LOG_SUFFIX, "-shm"))
+        inherited.disconnect_files({*map(file_number, paths), *self._files.values()})
+        closing = threading.Thread(target=self._connection.close, daemon=True)
+        closing.start()
+        closing.join(inherited.WAIT_S)  # it hangs if one of the program's threads held a global mutex of SQLite
 
     # --- reading and writing --------------------------------------------------------------------
 

@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 
+from shoal.node.process.inherited import close_in_children
 from shoal.node.process.shell import quote_path
 from shoal.node.storage.error import StoreError, os_sentence
 from shoal.node.storage.file_access import INNER_NAME, ROOT, can_others_write, explain_owner, own_name
@@ -128,6 +129,12 @@ class DirectoryLock:
     def __init__(self, path: Path, descriptor: int) -> None:
         self._path = path
         self._descriptor = descriptor
+        self._pid = os.getpid()
+        close_in_children(self)
+
+    def fileno(self) -> int:
+        """Return the lock file's descriptor, or -1 after `release`."""
+        return self._descriptor
 
     @classmethod
     def acquire(cls, directory: Path) -> "DirectoryLock":
@@ -173,5 +180,8 @@ class DirectoryLock:
     def release(self) -> None:
         """Release the lock; a second call does nothing."""
         if self._descriptor >= 0:
-            os.close(self._descriptor)
-            self._descriptor = -1
+            if self._pid == os.getpid():  # a child that was forked by C code, or has yet to exec, shares the lock
+                with suppress(OSError):
+                    fcntl.flock(self._descriptor, fcntl.LOCK_UN)
+            descriptor, self._descriptor = self._descriptor, -1
+            os.close(descriptor)

@@ -15,12 +15,14 @@ If that is not possible (no epoll, a clock that is not the system's, Trio as a g
 the same run, a Trio with other internals) tasks serve instead, with the same effect.
 """
 
+import os
 import select
 from collections.abc import Callable, Sized
 from dataclasses import dataclass
 
 import trio
 
+from shoal.node.process.inherited import close_in_children
 from shoal.node.transport.driver import Driver
 from shoal.node.transport.udp import DatagramSocket
 
@@ -41,7 +43,8 @@ async def serve(driver: Driver, datagrams: DatagramSocket) -> None:
     with select.epoll() as epoll:
         epoll.register(loop.fileno, select.EPOLLIN)
         epoll.register(datagrams.fileno, select.EPOLLIN)
-        hook = IdleLoop(driver, datagrams, epoll, loop)
+        hook = close_in_children(IdleLoop(driver, datagrams, epoll, loop))
+        pid = os.getpid()
         _is_hooked.set(True)
         trio.lowlevel.add_instrument(hook)
         try:
@@ -49,7 +52,7 @@ async def serve(driver: Driver, datagrams: DatagramSocket) -> None:
         finally:
             _is_hooked.set(False)
             trio.lowlevel.remove_instrument(hook)
-        if hook.error is not None:
+        if hook.error is not None and os.getpid() == pid:  # a forked child has nothing left to poll
             raise hook.error
 
 
@@ -83,6 +86,7 @@ class IdleLoop(trio.abc.Instrument):
         self._driver = driver
         self._datagrams = datagrams
         self._poll: Callable[[float, int], list[tuple[int, int]]] = epoll.poll
+        self.fileno = epoll.fileno
         self._trio_fileno = loop.fileno
         self._waiting_for_idle = loop.waiting_for_idle
         self._wake = trio.lowlevel.current_trio_token().run_sync_soon

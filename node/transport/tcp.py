@@ -14,6 +14,7 @@ import trio
 
 from shoal.node.cluster.attempt import name_peer
 from shoal.node.cluster.contact_refusals import ContactRefusals
+from shoal.node.process.inherited import close_in_children
 from shoal.node.transport.connection import ConnectionEnded, StreamConnection
 from shoal.node.transport.driver import Driver, StreamEffect
 from shoal.node.transport.stream_places import StreamPlaces
@@ -101,6 +102,7 @@ class StreamServer:
                         await trio.sleep(0.1)  # until some are closed; trio.serve_listeners waits as long
                         continue
                     raise
+                close_in_children(stream.socket)
                 nursery.start_soon(self._accept, stream)
 
     # --- opening --------------------------------------------------------------------------------
@@ -249,7 +251,7 @@ async def connect(address: Address, timeout_s: float) -> trio.SocketStream:
         OSError: it could not be opened; TimeoutError after `timeout_s`.
     """
     family = trio.socket.AF_INET6 if ":" in address.host else trio.socket.AF_INET
-    connection = trio.socket.socket(family, trio.socket.SOCK_STREAM)
+    connection = close_in_children(trio.socket.socket(family, trio.socket.SOCK_STREAM))
     try:
         with trio.fail_after(timeout_s):
             await connection.connect((address.host, address.port))

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 
 import trio
 
+from shoal.node.process.inherited import close_in_children
 from shoal.node.transport.resolver import bind_sentence, versions_heard
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
@@ -115,7 +116,7 @@ class DatagramSocket:
             return
         if self._other_sender is None:
             family = socket.AF_INET if self._versions[0] == 6 else socket.AF_INET6
-            self._other_sender = socket.socket(family, socket.SOCK_DGRAM)
+            self._other_sender = close_in_children(socket.socket(family, socket.SOCK_DGRAM))
             self._other_sender.setblocking(False)
         self._other_sender.sendto(datagram, to)
 
@@ -216,7 +217,7 @@ def _bind_stream(address: Address) -> socket.socket:
 def _open_socket(address: Address, kind: socket.SocketKind) -> socket.socket:
     """Return a socket to bind to an address, which receives the versions of IP that the address stands for."""
     versions = versions_heard(address)
-    opened = socket.socket(socket.AF_INET6 if versions[0] == 6 else socket.AF_INET, kind)
+    opened = close_in_children(socket.socket(socket.AF_INET6 if versions[0] == 6 else socket.AF_INET, kind))
     try:
         if versions[0] == 6:
             opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, len(versions) == 1)

@@ -12,6 +12,7 @@ from typing import Final
 
 import trio
 
+from shoal.node.process.inherited import close_in_children
 from shoal.node.services.checks.result import reason_of
 from shoal.protocol.address import PORT_MAX, format_host_port
 
@@ -43,16 +44,22 @@ async def dial(address: str) -> trio.SocketStream:
         raise DialError(f"dial tcp: {error}") from None
     for tried in hosts[:-1]:
         try:
-            return await trio.open_tcp_stream(tried, port)
+            return await _connect(tried, port)
         except OSError:
             continue
     try:
-        return await trio.open_tcp_stream(hosts[-1], port)
+        return await _connect(hosts[-1], port)
     except (socket.gaierror, UnicodeError):
         raise DialError(f"dial tcp: lookup {host}: no such host") from None
     except (OSError, ValueError) as error:
         shown = format_host_port(hosts[-1] if host else "", port)
         raise DialError(f"dial tcp {shown}: connect: {reason_of(error)}") from None
+
+
+async def _connect(host: str, port: int) -> trio.SocketStream:
+    stream = await trio.open_tcp_stream(host, port)
+    close_in_children(stream.socket)
+    return stream
 
 
 def split_address(text: str) -> tuple[str, str]:

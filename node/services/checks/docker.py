@@ -8,6 +8,7 @@ from urllib.parse import quote
 import msgspec
 import trio
 
+from shoal.node.process.inherited import close_in_children
 from shoal.node.services.checks.exchange import Ask, HttpExchange
 from shoal.node.services.checks.response_head import NoHttp
 from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, reason_of, show_duration
@@ -96,6 +97,7 @@ async def _talk(
             received.extend(part[: ANSWER_SIZE_MAX - len(received)])
 
     stream = await trio.open_unix_socket(_socket_path())
+    close_in_children(stream.socket)
     try:
         await exchange.run(stream, take, received_max=received_max)
     finally:
