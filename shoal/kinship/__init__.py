@@ -1,13 +1,14 @@
 """The interface of kinship 0.4 over a node of Shoal.
 
-A program written for it runs after `import shoal.kinship as kinship`. What differs: members prove who they are, so a
-name cannot be taken over; a change of keys reaches all members by itself; and there are no messages between members
-(`send`, `broadcast`), as Shoal has none. New programs use `shoal.aio`.
+A program written for it runs after `import shoal.kinship as kinship`, unless it uses `send` or `broadcast`.
+docs/coming-from.md lists the other differences. New programs should use `shoal.aio` or `shoal.blocking`.
+
+Reading order: `config`, `event`, `run` (the operations), then `cluster` for asyncio and `blocking` for threads.
 """
 
 from shoal.kinship import blocking, rendezvous, ring
 from shoal.kinship.cluster import Cluster, EventStream, Keyring
-from shoal.kinship.config import Config, ConfigError
+from shoal.kinship.config import Config
 from shoal.kinship.event import (
     Event,
     EventsLost,
@@ -22,7 +23,19 @@ from shoal.kinship.event import (
     State,
     UserMessage,
 )
-from shoal.kinship.failure import JoinError, KinshipClosed, KinshipError, MetaTooLarge
+from shoal.kinship.failure import (
+    ConfigError,
+    JoinError,
+    KeyringError,
+    KinshipClosed,
+    KinshipError,
+    MessageTooLarge,
+    MetaTooLarge,
+    NotAMember,
+)
+from shoal.kinship.log import log_to_python
+from shoal.kinship.stats import Stats
+from shoal.protocol.version import PROTOCOL
 
 __all__ = [
     "Cluster",
@@ -33,6 +46,7 @@ __all__ = [
     "EventsLost",
     "JoinError",
     "Keyring",
+    "KeyringError",
     "KinshipClosed",
     "KinshipError",
     "Member",
@@ -42,11 +56,25 @@ __all__ = [
     "MemberRecovered",
     "MemberSuspect",
     "MemberUpdated",
+    "MessageTooLarge",
     "MetaTooLarge",
     "NameConflict",
+    "NotAMember",
     "State",
+    "Stats",
     "UserMessage",
+    "__version__",
     "blocking",
+    "log_to_python",
     "rendezvous",
     "ring",
+    "wire_version",
 ]
+
+__version__ = "0.4.0"
+"""The version of kinship whose interface this package follows."""
+
+
+def wire_version() -> int:
+    """Return the version of Shoal's wire protocol, which is unrelated to kinship's."""
+    return PROTOCOL.highest

@@ -1,37 +1,46 @@
-"""kinship's cluster for programs that block."""
+"""kinship's cluster for synchronous programs. A call whose `timeout` expires raises TimeoutError, unless it leaves."""
 
+import time
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import timedelta
-from typing import Self
+from typing import Self, TypeVar
 
 from shoal.kinship import run
-from shoal.kinship.event import Event, convert_change
-from shoal.kinship.failure import KinshipClosed, translated
+from shoal.kinship.event import Event, EventConverter
+from shoal.kinship.failure import KeyringError, KinshipClosed, KinshipError, MetaTooLarge, translated
+from shoal.kinship.values import Timeout, read_seconds, read_timeout
 from shoal.node.embedding import blocking
 from shoal.node.embedding.cluster import Raised
+from shoal.node.node import Node
 from shoal.protocol.wire.key_change import KeyStep
 
+__all__ = ["Cluster", "EventStream", "Keyring"]
 
-class Cluster(run.Base[blocking.Cluster]):
+T = TypeVar("T")
+
+
+class Cluster(run.Base):
     """One node: `with Cluster(config) as cluster`."""
 
-    _cluster: blocking.Cluster | None = None
+    def start(self, *, timeout: Timeout = None) -> Self:
+        """Start the node and try its seeds. If none responds, it keeps trying in the background.
 
-    @property
-    def _running(self) -> blocking.Cluster:
-        if self._cluster is None:
-            raise RuntimeError("the cluster is not started; use `with` or call start()")
-        return self._cluster
-
-    def start(self) -> Self:
-        """Start the node, and try to join the seeds once; it goes on trying by itself."""
-        self._cluster = blocking.Cluster(self._config.convert(self._directory))
-        with translated():
-            self._cluster.start()
-        if self._config.seeds:
-            self._cluster.ask(lambda node: node.join(list(self._config.seeds), run.JOIN_TIMEOUT_S))
+        Raises:
+            OSError: the address cannot be bound.
+            JoinError: no seed could be resolved within `resolve_timeout`, or a live member has this name.
+        """
+        deadline = time.monotonic() + read_timeout(timeout)
+        started = self._start_engine()
+        try:
+            with translated(OSError):
+                started.result()
+            self._call(self._join_at_start, None if timeout is None else max(0.0, deadline - time.monotonic()))
+        except BaseException:
+            self._stop_engine()
+            self._engine = None
+            raise
         return self
 
     def __enter__(self) -> Self:
@@ -40,59 +49,64 @@ class Cluster(run.Base[blocking.Cluster]):
     def __exit__(self, *raised: *Raised) -> None:
         self.close()
 
-    def join(self, seeds: Iterable[str] | None = None) -> int:
-        """Join through the seeds; return how many answered.
+    def join(self, seeds: Iterable[str] | None = None, *, timeout: Timeout = None) -> int:
+        """Join through these seeds, or the configured ones, and return how many responded.
 
         Raises:
-            JoinError: none did.
+            JoinError: none did. This node's own address is skipped.
         """
-        addresses = list(self._config.seeds if seeds is None else seeds)
-        with translated():
-            attempts = self._running.ask(lambda node: node.join(addresses, run.JOIN_TIMEOUT_S))
-        return run.count_answered(attempts)
+        return self._call(lambda node: self._join(node, seeds), timeout)
 
-    def events(self, timeout: float | timedelta | None = None) -> "EventStream":
-        """Return the events from now on; with `timeout` also None, whenever nothing happened for so long."""
-        with translated():
-            return EventStream(self._running.watch(None if timeout is None else run.seconds(timeout)))
+    def events(self, timeout: Timeout = None) -> "EventStream":
+        """Return an independent iterator of the events from now on. It yields None after `timeout` without one."""
+        changes = blocking.Changes(self._view, None if timeout is None else read_seconds(timeout))
+        return EventStream(changes, self._make_converter())
 
     @property
     def keyring(self) -> "Keyring":
         """The cluster's keys."""
-        return Keyring(self._running)
+        _ = self._running
+        return Keyring(self)
 
-    def set_meta(self, meta: Mapping[str, str]) -> None:
+    def set_meta(self, meta: Mapping[str, str], *, timeout: Timeout = None) -> None:
         """Replace this node's metadata."""
-        with translated():
-            self._running.set_tags(meta, run.removed_by(self._running.local.tags, meta))
+        self._call(lambda node: self._set_meta(node, meta), timeout, MetaTooLarge)
 
-    def update_meta(self, **changes: str | None) -> None:
-        """Change some metadata; None removes one."""
-        with translated():
-            self._running.set_tags(*run.split_changes(changes))
+    def update_meta(self, *, timeout: Timeout | str = None, **changes: str | None) -> None:
+        """Change some keys of the metadata. None removes a key."""
+        if isinstance(timeout, str):  # only metadata can be a string
+            changes, timeout = {**changes, "timeout": timeout}, None
+        self._call(lambda node: self._update_meta(node, changes), timeout, MetaTooLarge)
 
     def leave(self, timeout: float | timedelta = run.LEAVE_TIMEOUT_S) -> None:
-        """Announce a leave, and wait until it has spread, 5 s at most."""
-        del timeout
-        with translated():
-            self._running.leave()
+        """Announce a leave and wait for it to spread. After the timeout, this logs a warning and returns."""
+        self._call(lambda node: self._leave(node, timeout))
 
     def close(self, timeout: float | timedelta = run.LEAVE_TIMEOUT_S) -> None:
-        """Leave, and stop the node."""
+        """Leave, and stop the node. Calling this twice is safe."""
+        if self._engine is None:
+            return
         try:
-            if self._cluster is not None:
-                with suppress(KinshipClosed):
-                    self.leave(timeout)
+            with suppress(KinshipClosed):
+                self.leave(timeout)
         finally:
-            if self._cluster is not None:
-                self._cluster.close()
-            self._remove_directory()
+            self._stop_engine()
+
+    def _call(
+        self,
+        operation: Callable[[Node], Awaitable[T]],
+        timeout: Timeout = None,
+        invalid: type[Exception] = KinshipError,
+    ) -> T:
+        with translated(invalid):
+            return self._submit(operation, timeout).result()
 
 
 class EventStream:
-    """An iterator of events."""
+    """An iterator of events. It ends when the cluster closes."""
 
-    def __init__(self, changes: blocking.Changes) -> None:
+    def __init__(self, changes: blocking.Changes, converter: EventConverter | None = None) -> None:
+        self._converter = converter or EventConverter(list)
         self._changes = changes
         self._held: deque[Event] = deque()
 
@@ -101,36 +115,41 @@ class EventStream:
 
     def __next__(self) -> Event | None:
         while not self._held:
-            change = next(self._changes)
+            try:
+                change = next(self._changes)
+            except StopIteration:
+                self._converter.check_end()
+                raise
             if change is None:
                 return None
-            self._held.extend(convert_change(change))
+            self._held.extend(self._converter.convert(change))
         return self._held.popleft()
 
 
 class Keyring:
-    """The cluster's keys. Each step is done for all members at once."""
+    """The cluster's keys. Each change applies to all members, and raises KeyringError if it is rejected."""
 
-    def __init__(self, cluster: blocking.Cluster) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
-    def install(self, key: str | bytes) -> None:
+    def install(self, key: str | bytes, *, timeout: Timeout = None) -> None:
         """Add a key."""
-        self._change(KeyStep.ADD, key)
+        self._change(KeyStep.ADD, key, timeout)
 
-    def use(self, key: str | bytes) -> None:
-        """Encrypt with a key from now on."""
-        self._change(KeyStep.USE, key)
+    def use(self, key: str | bytes, *, timeout: Timeout = None) -> None:
+        """Encrypt with an installed key from now on."""
+        self._change(KeyStep.USE, key, timeout)
 
-    def remove(self, key: str | bytes) -> None:
-        """Remove a key."""
-        self._change(KeyStep.RETIRE, key)
+    def remove(self, key: str | bytes, *, timeout: Timeout = None) -> None:
+        """Remove a key that is not in use."""
+        self._change(KeyStep.RETIRE, key, timeout)
 
     def key_ids(self) -> list[str]:
-        """Return the ids of the keys, the one in use first."""
-        with translated():
-            return self._cluster.read(run.list_keys)
+        """Return the IDs of the keys, starting with the one in use."""
+        return self._cluster._list_keys()
 
-    def _change(self, step: KeyStep, key: str | bytes) -> None:
-        with translated():
-            self._cluster.ask(lambda node: run.change_key(node, step, key))
+    def __repr__(self) -> str:
+        return f"Keyring(key_ids={self.key_ids()})"
+
+    def _change(self, step: KeyStep, key: str | bytes, timeout: Timeout) -> None:
+        self._cluster._call(lambda node: self._cluster._change_key(node, step, key), timeout, KeyringError)

@@ -1,97 +1,107 @@
 """kinship's cluster for asyncio."""
 
+import asyncio
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import timedelta
-from typing import Self
+from typing import Self, TypeVar
 
 from shoal.kinship import run
-from shoal.kinship.event import Event, convert_change
-from shoal.kinship.failure import KinshipClosed, translated
+from shoal.kinship.event import Event, EventConverter
+from shoal.kinship.failure import KeyringError, KinshipClosed, KinshipError, MetaTooLarge, translated
 from shoal.node.embedding import aio
 from shoal.node.embedding.cluster import Raised
+from shoal.node.node import Node
 from shoal.protocol.wire.key_change import KeyStep
 
+T = TypeVar("T")
 
-class Cluster(run.Base[aio.Cluster]):
+
+class Cluster(run.Base):
     """One node: `async with Cluster(config) as cluster`."""
 
-    _cluster: aio.Cluster | None = None
-
-    @property
-    def _running(self) -> aio.Cluster:
-        if self._cluster is None:
-            raise RuntimeError("the cluster is not started; use `async with` or call start()")
-        return self._cluster
-
     async def start(self) -> Self:
-        """Start the node, and try to join the seeds once; it goes on trying by itself."""
-        self._cluster = aio.Cluster(self._config.convert(self._directory))
-        with translated():
-            await self._cluster.start()
-        if self._config.seeds:
-            await self._cluster.ask(lambda node: node.join(list(self._config.seeds), run.JOIN_TIMEOUT_S))
+        """Start the node and try its seeds. If none responds, it keeps trying in the background.
+
+        Raises:
+            OSError: the address cannot be bound.
+            JoinError: no seed could be resolved within `resolve_timeout`, or a live member has this name.
+        """
+        started = self._start_engine()
+        try:
+            with translated(OSError):
+                await asyncio.wrap_future(started)
+            await self._call(self._join_at_start)
+        except BaseException:
+            await self.close()
+            self._engine = None
+            raise
         return self
 
     async def __aenter__(self) -> Self:
         return await self.start()
 
     async def __aexit__(self, *raised: *Raised) -> None:
-        try:
-            with suppress(KinshipClosed):
-                await self.leave()
-        finally:
-            await self.close()
+        with suppress(KinshipClosed):
+            await self.shut_down()
 
     async def join(self, seeds: Iterable[str] | None = None) -> int:
-        """Join through the seeds; return how many answered.
+        """Join through these seeds, or the configured ones, and return how many responded.
 
         Raises:
-            JoinError: none did.
+            JoinError: none did. This node's own address is skipped.
         """
-        addresses = list(self._config.seeds if seeds is None else seeds)
-        with translated():
-            attempts = await self._running.ask(lambda node: node.join(addresses, run.JOIN_TIMEOUT_S))
-        return run.count_answered(attempts)
+        return await self._call(lambda node: self._join(node, seeds))
 
     def events(self) -> "EventStream":
-        """Return the events from now on."""
-        with translated():
-            return EventStream(self._running.watch())
+        """Return an independent iterator of the events from now on."""
+        return EventStream(aio.Changes(self._view), self._make_converter())
 
     @property
     def keyring(self) -> "Keyring":
         """The cluster's keys."""
-        return Keyring(self._running)
+        _ = self._running
+        return Keyring(self)
 
     async def set_meta(self, meta: Mapping[str, str]) -> None:
         """Replace this node's metadata."""
-        with translated():
-            await self._running.set_tags(meta, run.removed_by(self._running.local.tags, meta))
+        await self._call(lambda node: self._set_meta(node, meta), MetaTooLarge)
 
     async def update_meta(self, **changes: str | None) -> None:
-        """Change some metadata; None removes one."""
-        with translated():
-            await self._running.set_tags(*run.split_changes(changes))
+        """Change some keys of the metadata. None removes a key."""
+        await self._call(lambda node: self._update_meta(node, changes), MetaTooLarge)
 
     async def leave(self, timeout: float | timedelta = run.LEAVE_TIMEOUT_S) -> None:  # noqa: ASYNC109  # kinship's
-        """Announce a leave, and wait until it has spread, 5 s at most."""
-        del timeout
-        with translated():
-            await self._running.leave()
+        """Announce a leave and wait for it to spread. After the timeout, this logs a warning and returns."""
+        await self._call(lambda node: self._leave(node, timeout))
 
     async def close(self) -> None:
-        """Stop the node."""
-        if self._cluster is not None:
-            await self._cluster.close()
-        self._remove_directory()
+        """Stop the node. Unless it has left, other members declare it dead. Calling this twice is safe."""
+        await asyncio.to_thread(self._stop_engine)
+
+    async def shut_down(self, leave_timeout: float | timedelta = run.LEAVE_TIMEOUT_S) -> None:
+        """Leave and then close. Both finish even if the caller is canceled."""
+
+        def leave_and_stop() -> None:
+            try:
+                with translated():
+                    self._submit(lambda node: self._leave(node, leave_timeout)).result()
+            finally:
+                self._stop_engine()
+
+        await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, leave_and_stop))
+
+    async def _call(self, operation: Callable[[Node], Awaitable[T]], invalid: type[Exception] = KinshipError) -> T:
+        with translated(invalid):
+            return await asyncio.wrap_future(self._submit(operation))
 
 
 class EventStream:
-    """An async iterator of events."""
+    """An async iterator of events. It ends when the cluster closes."""
 
-    def __init__(self, changes: aio.Changes) -> None:
+    def __init__(self, changes: aio.Changes, converter: EventConverter | None = None) -> None:
+        self._converter = converter or EventConverter(list)
         self._changes = changes
         self._held: deque[Event] = deque()
 
@@ -100,14 +110,17 @@ class EventStream:
 
     async def __anext__(self) -> Event:
         while not self._held:
-            self._held.extend(convert_change(await anext(self._changes)))
+            if (change := await anext(self._changes, None)) is None:
+                self._converter.check_end()
+                raise StopAsyncIteration
+            self._held.extend(self._converter.convert(change))
         return self._held.popleft()
 
 
 class Keyring:
-    """The cluster's keys. Each step is done for all members at once."""
+    """The cluster's keys. Each change applies to all members, and raises KeyringError if it is rejected."""
 
-    def __init__(self, cluster: aio.Cluster) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
     async def install(self, key: str | bytes) -> None:
@@ -115,18 +128,19 @@ class Keyring:
         await self._change(KeyStep.ADD, key)
 
     async def use(self, key: str | bytes) -> None:
-        """Encrypt with a key from now on."""
+        """Encrypt with an installed key from now on."""
         await self._change(KeyStep.USE, key)
 
     async def remove(self, key: str | bytes) -> None:
-        """Remove a key."""
+        """Remove a key that is not in use."""
         await self._change(KeyStep.RETIRE, key)
 
     def key_ids(self) -> list[str]:
-        """Return the ids of the keys, the one in use first."""
-        with translated():
-            return self._cluster.read(run.list_keys)
+        """Return the IDs of the keys, starting with the one in use."""
+        return self._cluster._list_keys()
+
+    def __repr__(self) -> str:
+        return f"Keyring(key_ids={self.key_ids()})"
 
     async def _change(self, step: KeyStep, key: str | bytes) -> None:
-        with translated():
-            await self._cluster.ask(lambda node: run.change_key(node, step, key))
+        await self._cluster._call(lambda node: self._cluster._change_key(node, step, key), KeyringError)

@@ -1,125 +1,344 @@
-"""kinship's settings as far as they mean something here."""
+"""kinship's settings: validated by kinship's rules, and converted to Shoal's."""
 
-import socket
-from base64 import b64decode
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, fields, replace
 from hashlib import blake2b
 from pathlib import Path
 from secrets import token_hex
 from typing import Any, Literal, Self
 
-from shoal.kinship.failure import KinshipError
+from shoal.kinship import values
+from shoal.kinship.failure import ConfigError, UnknownSetting
+from shoal.kinship.meta import encoded_size, read_meta, to_tags
 from shoal.node.config.config import Config as ShoalConfig
+from shoal.node.config.config import default_name
 from shoal.node.config.parse import ConfigError as ShoalConfigError
 from shoal.node.storage.file import write_new_file
 from shoal.protocol.security.key_file import encode_key_file
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.security.keyring import KEY_COUNT_MAX, Keyring
+from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import ULID_SIZE, ClusterId
-from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE
+from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, derive_key_id
 
-IGNORED = frozenset({"event_buffer", "runtime_threads", "max_members", "insecure_plaintext", "resolve_timeout"})
-"""Settings without a counterpart that need none."""
-FORMS = {"lan": "0.0.0.0:7946", "wan": "0.0.0.0:7946", "local": "127.0.0.1:0"}
-"""Where each preset binds."""
+UNSET: Any = object()
+"""The default of a setting that depends on the preset."""
+PRESETS: Mapping[str, Mapping[str, Any]] = {
+    "lan": {
+        "bind": "0.0.0.0:7946",
+        "probe_interval": 1.0,
+        "probe_timeout": 0.5,
+        "gossip_interval": 0.2,
+        "tcp_fallback_ping": True,
+        "suspicion_mult": 4,
+        "push_pull_interval": 30.0,
+    },
+    "wan": {
+        "bind": "0.0.0.0:7946",
+        "probe_interval": 5.0,
+        "probe_timeout": 3.0,
+        "gossip_interval": 0.5,
+        "tcp_fallback_ping": True,
+        "suspicion_mult": 6,
+        "push_pull_interval": 60.0,
+    },
+    "local": {
+        "bind": "127.0.0.1:0",
+        "probe_interval": 0.2,
+        "probe_timeout": 0.1,
+        "gossip_interval": 0.2,
+        "tcp_fallback_ping": False,
+        "suspicion_mult": 3,
+        "push_pull_interval": 15.0,
+    },
+}
+ENGINE_SETTINGS = {
+    "probe_interval": "probe_interval_s",
+    "probe_timeout": "probe_timeout_s",
+    "gossip_interval": "gossip_interval_s",
+    "indirect_checks": "indirect_probes",
+    "tcp_fallback_ping": "stream_fallback",
+    "suspicion_mult": "suspicion_alpha",
+    "suspicion_max_mult": "suspicion_beta",
+    "awareness_max": "awareness_max",
+    "local_health": "lha_probe",
+    "dynamic_suspicion": "lha_suspicion",
+    "buddy_system": "buddy",
+    "dead_reclaim": "reap_after_s",
+    "gossip_nodes": "gossip_fanout",
+    "gossip_to_the_dead": "gossip_to_failed_s",
+    "retransmit_mult": "retransmit_mult",
+    "push_pull_interval": "sync_interval_s",
+    "tcp_timeout": "stream_timeout_s",
+}
+"""The engine's name for each setting that tunes it. An unchanged setting keeps the value of Shoal's profile."""
+INTERVALS = frozenset({"probe_interval", "probe_timeout", "gossip_interval"})
+"""These are validated against each other, so changing one applies all of them."""
+POSITIVE = (
+    "probe_interval",
+    "probe_timeout",
+    "gossip_interval",
+    "suspicion_mult",
+    "suspicion_max_mult",
+    "expected_confirmations",
+    "retransmit_mult",
+    "tcp_timeout",
+    "tcp_header_timeout",
+    "max_inbound_streams",
+    "max_inbound_streams_per_ip",
+    "join_retries",
+    "max_members",
+    "max_new_members_per_packet",
+    "user_broadcast_queue",
+    "event_buffer",
+    "runtime_threads",
+)
+COUNTS_32_BIT = (
+    "suspicion_mult",
+    "suspicion_max_mult",
+    "expected_confirmations",
+    "awareness_max",
+    "retransmit_mult",
+    "join_retries",
+)
+PUBLIC_KEY = blake2b(b"no key", digest_size=CLUSTER_KEY_SIZE, person=b"kinship").digest()
+"""Stands in for kinship's plaintext mode, because Shoal always encrypts. It protects nothing."""
+LABEL_SIZE_MAX = 255
+SIZE_RULES = (
+    ("max_meta_bytes", 309, "udp_max_payload"),
+    ("max_user_broadcast", 292, "udp_max_payload"),
+    ("max_user_message", 203, "max_stream_frame"),
+)
+"""A payload's limit, kinship's overhead in bytes, and the limit of the packet that must hold both."""
+FRAME_PREFIX_SIZE = 4
 
 
-class ConfigError(KinshipError, ValueError):
-    """A setting is unknown, or wrong."""
+class _GeneratedName(str):
+    """A default name. Only the first node that starts with it, in the process that generated it, may use it."""
+
+    free_in_pid = 0
+
+    @classmethod
+    def generate(cls) -> Self:
+        name = cls(f"{default_name()[:50]}-{token_hex(3)}")
+        name.free_in_pid = os.getpid()
+        return name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class _TunedConfig(ShoalConfig):
+    tuning: Mapping[str, Any] = field(default_factory=dict)
+
+    def engine_settings(self, **changes: Any) -> Settings:
+        return ShoalConfig.engine_settings(self, **{**self.tuning, **changes})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, repr=False)
 class Config:
-    """The settings of one node. Nothing is kept between two runs, as in kinship."""
+    """The settings of one node. Durations are seconds or timedeltas. Nothing is kept between runs, as in kinship.
+
+    Raises:
+        ConfigError: a setting is unknown or invalid, or the node would be reachable from other machines without a key.
+    """
 
     preset: Literal["lan", "wan", "local"] = "lan"
-    name: str = ""
-    bind: str = ""
+    name: str = field(default_factory=_GeneratedName.generate)
+    bind: str = UNSET
     advertise: str | None = None
     cluster: str = "default"
     seeds: Sequence[str] = ()
     meta: Mapping[str, str] = field(default_factory=dict)
-    keys: Sequence[str | bytes] = field(default=(), repr=False)
-    """32 bytes each, or base64 of them; the first one encrypts. Without one, anybody who reaches the port can join."""
+    keys: Sequence[str | bytes] = ()
+    """32 bytes each, or their base64 text. The first one encrypts."""
+    insecure_plaintext: bool = False
+    """Allows a node without keys that other machines can reach. Anyone can then join its cluster."""
+    resolve_timeout: float = 30.0
+    max_meta_bytes: int = 512
+    event_buffer: int = 1_024
+
+    # These tune the engine; see ENGINE_SETTINGS.
+    probe_interval: float = UNSET
+    probe_timeout: float = UNSET
+    gossip_interval: float = UNSET
+    indirect_checks: int = 3
+    tcp_fallback_ping: bool = UNSET
+    suspicion_mult: int = UNSET
+    suspicion_max_mult: int = 6
+    awareness_max: int = 8
+    local_health: bool = True
+    dynamic_suspicion: bool = True
+    buddy_system: bool = True
+    dead_reclaim: float = 30.0
+    gossip_nodes: int = 3
+    gossip_to_the_dead: float = 30.0
+    retransmit_mult: int = 4
+    push_pull_interval: float = UNSET
+    tcp_timeout: float = 10.0
+
+    # These are validated, but have no effect.
+    expected_confirmations: int = 3
+    nacks: bool = True
+    reconnect_interval: float = 30.0
+    rejoin_interval: float = 60.0
+    join_retries: int = 3
+    udp_max_payload: int = 1_400
+    max_stream_frame: int = 8 * 1024 * 1024
+    tcp_header_timeout: float = 1.0
+    max_inbound_streams: int = 64
+    max_inbound_streams_per_ip: int = 16
+    max_inbound_bytes_per_ip: int | None = None
+    max_members: int = 8_192
+    max_new_members_per_packet: int = 1_024
+    max_user_message: int = 65_536
+    max_user_broadcast: int = 256
+    user_broadcast_queue: int = 256
+    runtime_threads: int = 1
+
+    def __post_init__(self) -> None:
+        if self.preset not in PRESETS:
+            raise ConfigError(f"preset: expected lan, wan or local, got {self.preset!r}", "preset")
+        for setting in fields(self):
+            value = getattr(self, setting.name)
+            read = READERS.get(setting.name) or READERS[setting.type]
+            try:
+                object.__setattr__(
+                    self, setting.name, PRESETS[self.preset][setting.name] if value is UNSET else read(value)
+                )
+            except (TypeError, ValueError) as error:
+                raise ConfigError(f"{setting.name}: {error}", setting.name) from None
+        for name, problem in self._find_problems():
+            raise ConfigError(f"{name}: {problem}", name)
 
     @classmethod
     def lan(cls, **settings: Any) -> Self:
-        """Return the settings for one data centre.
-
-        Raises:
-            ConfigError: one is unknown, or wrong.
-        """
-        return cls._of("lan", settings)
+        """Return the settings for one datacenter."""
+        return cls(**_check_names(settings), preset="lan")
 
     @classmethod
     def wan(cls, **settings: Any) -> Self:
-        """Return the settings for members in different places; raises as `lan`."""
-        return cls._of("wan", settings)
+        """Return the settings for members in several regions."""
+        return cls(**_check_names(settings), preset="wan")
 
     @classmethod
     def local(cls, **settings: Any) -> Self:
-        """Return the settings for one machine; raises as `lan`."""
-        return cls._of("local", settings)
-
-    @classmethod
-    def _of(cls, preset: Literal["lan", "wan", "local"], settings: Mapping[str, Any]) -> Self:
-        known = {name: value for name, value in settings.items() if name not in IGNORED}
-        try:
-            config = cls(preset=preset, **known)
-        except TypeError:
-            unknown = sorted(known.keys() - cls.__dataclass_fields__.keys())
-            raise ConfigError(f"Shoal has no setting {', '.join(unknown)}: its timing is that of the preset") from None
-        config.convert(Path("unused"))
-        return config
+        """Return the settings for one machine."""
+        return cls(**_check_names(settings), preset="local")
 
     def replace(self, **settings: Any) -> Self:
-        """Return a copy with other settings; raises as `lan`."""
-        return replace(self, **settings)
+        """Return a copy with some settings changed."""
+        preset = settings.pop("preset", self.preset)
+        return replace(self, **_check_names(settings), preset=preset)
+
+    @property
+    def key_ids(self) -> list[str]:
+        """The IDs of the keys, which are safe to log."""
+        return [derive_key_id(values.read_key(key)).hex() for key in self.keys]
+
+    def __repr__(self) -> str:
+        shown = ("name", "bind", "cluster", "seeds", "key_ids")
+        return f"Config.{self.preset}({', '.join(f'{name}={getattr(self, name)!r}' for name in shown)})"
+
+    def claim_name(self) -> str:
+        """Return the name for a node that starts now. Nodes that share a default name each get their own."""
+        if isinstance(self.name, _GeneratedName):
+            if self.name.free_in_pid != os.getpid():
+                return str(_GeneratedName.generate())
+            self.name.free_in_pid = 0
+        return str(self.name)
 
     def convert(self, directory: Path) -> ShoalConfig:
-        """Return Shoal's settings, with all files in a directory.
-
-        Raises:
-            ConfigError: a value is wrong.
-        """
-        self._read_keys()
-        make = {"lan": ShoalConfig.lan, "wan": ShoalConfig.wan, "local": ShoalConfig.local}[self.preset]
-        try:
-            return make(
-                name=self.name or f"{socket.gethostname()[:50]}-{token_hex(3)}",
-                bind=self.bind or FORMS[self.preset],
-                advertise=self.advertise,
-                join=list(self.seeds),
-                tags=dict(self.meta),
-                data_dir=directory / "node",
-                key_file=directory / "cluster.key",
-                http="off",
-            )
-        except ShoalConfigError as error:
-            raise ConfigError(str(error)) from None
+        """Return Shoal's configuration, with all files in one directory."""
+        defaults = {setting.name: setting.default for setting in fields(self)} | dict(PRESETS[self.preset])
+        changed = {name for name in ENGINE_SETTINGS if getattr(self, name) != defaults[name]}
+        changed -= {name for name in ("push_pull_interval", "awareness_max") if not getattr(self, name)}  # never off
+        if changed & INTERVALS:
+            changed |= INTERVALS
+        tuning = {ENGINE_SETTINGS[name]: getattr(self, name) for name in changed}
+        config = _TunedConfig(profile=self.preset, data_dir=directory / "node", http=None, tuning=tuning)
+        for settings in self._shoal_settings().values():
+            config = config.replace(**settings)
+        return config.replace(key_file=directory / "cluster.key")
 
     def write_key_file(self, directory: Path) -> None:
-        """Write the key file that `convert` names: the same cluster for all that have these keys and this label."""
+        """Write the key file that `convert` names. Nodes with the same keys and `cluster` label form one cluster."""
         cluster_id = ClusterId(blake2b(self.cluster.encode(), digest_size=ULID_SIZE, person=b"kinship").digest())
-        keys = [(len(self.keys) - place, key) for place, key in enumerate(self._read_keys())]
-        keyring = Keyring.from_keys(cluster_id, keys, 0, max(1, len(keys)))
+        keys = list(dict.fromkeys(map(values.read_key, self.keys))) or [PUBLIC_KEY]
+        keyring = Keyring.from_keys(
+            cluster_id, [(len(keys) - index, key) for index, key in enumerate(keys)], 0, len(keys)
+        )
         write_new_file(directory / "cluster.key", encode_key_file(keyring), 0o600)
 
-    def _read_keys(self) -> list[bytes]:
-        keys = [read_key(key) for key in self.keys]
-        return keys or [blake2b(b"no key", digest_size=CLUSTER_KEY_SIZE, person=b"kinship").digest()]
+    def _shoal_settings(self) -> dict[str, dict[str, Any]]:
+        """Return Shoal's settings, grouped by the kinship setting that each comes from."""
+        return {
+            "name": {"name": str(self.name)},
+            "bind": {"bind": self.bind},
+            "advertise": {"advertise": self.advertise},
+            "seeds": {"join": list(self.seeds)},
+            "meta": {"tags": to_tags(self.meta)},
+        }
+
+    def _find_problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the name of each invalid setting, with the reason."""
+        for name, settings in self._shoal_settings().items():
+            try:
+                ShoalConfig.local(data_dir="unused", **settings)
+            except ShoalConfigError as error:
+                yield name, str(error).split(": ", 2)[-1]
+        for name in POSITIVE:
+            if not getattr(self, name):
+                yield name, "must be greater than 0"
+        if self.probe_timeout >= self.probe_interval:
+            yield "probe_timeout", f"must be less than probe_interval, which is {self.probe_interval:g} s"
+        if self.gossip_interval > self.probe_interval:
+            yield "gossip_interval", f"must not exceed probe_interval, which is {self.probe_interval:g} s"
+        if len(self.cluster.encode()) > LABEL_SIZE_MAX:
+            yield "cluster", f"must not exceed {LABEL_SIZE_MAX} bytes"
+        yield from self._find_size_problems()
+        if len(set(self.keys)) > KEY_COUNT_MAX:
+            yield "keys", f"Shoal holds at most {KEY_COUNT_MAX} keys"
+        is_private = self.preset == "local" and values.is_loopback(self.bind)
+        if not (self.keys or self.insecure_plaintext or is_private):
+            yield (
+                "keys",
+                (
+                    "a key is required, except for Config.local() on a loopback address: create one with "
+                    "`python -m shoal.kinship keygen`, or set insecure_plaintext=True to let anyone join"
+                ),
+            )
+
+    def _find_size_problems(self) -> Iterator[tuple[str, str]]:
+        for payload, overhead, packet in SIZE_RULES:
+            if getattr(self, payload) + overhead > getattr(self, packet):
+                yield payload, f"must be at least {overhead} bytes less than {packet}"
+        for name in COUNTS_32_BIT:
+            if getattr(self, name) >= 2**32:
+                yield name, "must fit in 32 bits"
+        per_ip = self.max_inbound_bytes_per_ip
+        if per_ip is not None and per_ip < self.max_stream_frame + FRAME_PREFIX_SIZE:
+            yield "max_inbound_bytes_per_ip", f"must be at least {FRAME_PREFIX_SIZE} bytes more than max_stream_frame"
+        if (size := encoded_size(self.meta)) > self.max_meta_bytes:
+            yield "meta", f"takes {size} bytes, and max_meta_bytes is {self.max_meta_bytes}"
 
 
-def read_key(key: str | bytes) -> bytes:
-    """Return a key's bytes.
+def _check_names(settings: dict[str, Any]) -> dict[str, Any]:
+    for name in sorted(settings.keys() - ({setting.name for setting in fields(Config)} - {"preset"})):
+        raise UnknownSetting(f"there is no setting {name}", name)
+    return settings
 
-    Raises:
-        ConfigError: it does not have 32.
-    """
-    try:
-        raw = key if isinstance(key, bytes) else b64decode(key, validate=True)
-    except ValueError:
-        raw = b""
-    if len(raw) != CLUSTER_KEY_SIZE:
-        raise ConfigError(f"keys: a key has {CLUSTER_KEY_SIZE} bytes, or is base64 of them")
-    return raw
+
+READERS: Mapping[object, Callable[[Any], object]] = {
+    "preset": values.read_text,
+    "name": lambda value: _GeneratedName.generate() if value is None else values.read_text(value),
+    "bind": values.read_address,
+    "advertise": lambda value: None if value is None else values.read_address(value),
+    "seeds": lambda value: [] if value is None else values.read_list(value, values.read_seed),
+    "keys": lambda value: [] if value is None else values.read_list(value, values.read_key),
+    "meta": lambda value: {} if value is None else read_meta(value),
+    int | None: lambda value: None if value is None else values.read_count(value),
+    int: values.read_count,
+    float: values.read_seconds,
+    bool: values.read_switch,
+    str: values.read_text,
+}
+"""How a setting is read, by its name or else by its type."""

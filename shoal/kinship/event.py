@@ -1,10 +1,12 @@
 """Members and events as kinship has them."""
 
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from types import MappingProxyType
 
+from shoal.kinship.meta import from_tags
+from shoal.kinship.names import choose_holder, group_by_name, name_of
 from shoal.node.embedding.change import Lost, MemberChange
 from shoal.node.embedding.member import Member as ShoalMember
 from shoal.protocol.status import Status
@@ -18,6 +20,9 @@ class State(Enum):
     SUSPECT = 1
     DEAD = 2
     LEFT = 3
+
+    def __repr__(self) -> str:
+        return str(self)
 
 
 STATES = {Status.ALIVE: State.ALIVE, Status.SUSPECT: State.SUSPECT, Status.FAILED: State.DEAD, Status.LEFT: State.LEFT}
@@ -33,12 +38,19 @@ class Member:
     incarnation: int = field(hash=False)
     meta: Mapping[str, str] = field(hash=False, default_factory=lambda: MappingProxyType({}))
     epoch: int = field(hash=False, default=0)
-    """Which run of the node it is."""
+    """Identifies one process of the node. It increases with each restart."""
+
+    def __repr__(self) -> str:
+        values = {name: getattr(self, name) for name in ("name", "addr", "state", "incarnation", "epoch")}
+        return f"Member({', '.join(f'{name}={value!r}' for name, value in values.items())}, meta={dict(self.meta)})"
 
 
 @dataclass(frozen=True, slots=True)
 class _OfMember:
     member: Member
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self.member.name})"
 
 
 class MemberJoined(_OfMember):
@@ -61,7 +73,7 @@ class MemberLeft(_OfMember):
     """A member left, or its process was replaced by another."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, repr=False)
 class MemberUpdated(_OfMember):
     """A member changed its metadata."""
 
@@ -73,6 +85,9 @@ class NameConflict(_OfMember):
     """Two live members have one name."""
 
     other_addr: str
+
+    def __repr__(self) -> str:
+        return f"NameConflict({self.member.name}, {self.other_addr})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +104,9 @@ class EventsLost:
     """The reader was too slow: read the members again."""
 
     count: int
+
+    def __repr__(self) -> str:
+        return f"EventsLost({self.count})"
 
 
 Event = (
@@ -107,23 +125,63 @@ PLAIN: Mapping[ChangeKind, Callable[[Member], Event]] = {
 def convert_member(member: ShoalMember) -> Member:
     """Return a member as kinship has it."""
     state = STATES[member.status]
-    return Member(member.name, member.address, state, member.incarnation, member.tags, member.begun)
+    return Member(name_of(member), member.address, state, member.incarnation, from_tags(member.tags), member.begun)
 
 
-def convert_change(change: MemberChange | Lost) -> Iterator[Event]:
-    """Return what kinship would report: nothing of the local member, and of a restart two events."""
-    if isinstance(change, Lost):
-        yield EventsLost(change.count)
-        return
+class EventConverter:
+    """Turns one reader's changes into the events that kinship would report."""
+
+    def __init__(self, read_members: Callable[[], Iterable[ShoalMember]]) -> None:
+        self._read_members = read_members
+        self._by_name = group_by_name(read_members())
+
+    def convert(self, change: MemberChange | Lost) -> Iterator[Event]:
+        """Yield the events for a change: none for this node itself, and two for a restart."""
+        if isinstance(change, Lost):
+            self._by_name = group_by_name(self._read_members())
+            yield EventsLost(change.count)
+            return
+        subject = change.member
+        before, after = self._apply(change)
+        if subject.id not in (before and before.id, after and after.id):
+            if (
+                after is not None
+                and after.is_live
+                and change.kind is ChangeKind.JOIN
+                and subject.address != after.address
+            ):
+                yield NameConflict(convert_member(after), subject.address)
+        elif before is not None and after is not None and before.is_live and before.id != after.id:
+            gone = subject if subject.id == before.id else replace(before, status=Status.LEFT)
+            yield (MemberDead if gone.status is Status.FAILED else MemberLeft)(convert_member(gone))
+            if after.is_live:
+                yield MemberJoined(convert_member(after))
+        elif not subject.is_local:
+            yield from _convert_change(change)
+
+    def check_end(self) -> None:
+        """Raise KinshipClosed if the changes ended because the node failed."""
+        self._read_members()
+
+    def _apply(self, change: MemberChange) -> tuple[ShoalMember | None, ShoalMember | None]:
+        """Record a change, and return who held the member's name before and after it."""
+        name = name_of(change.member)
+        namesakes = self._by_name.pop(name, {})
+        before = choose_holder(namesakes.values())
+        namesakes[change.member.id] = change.member
+        if change.new is None:
+            del namesakes[change.member.id]
+        if namesakes:
+            self._by_name[name] = namesakes
+        return before, choose_holder(namesakes.values())
+
+
+def _convert_change(change: MemberChange) -> Iterator[Event]:
     member = convert_member(change.member)
-    if change.member.is_local and change.kind is not ChangeKind.CONFLICT:
-        return
     if change.kind in PLAIN:
         yield PLAIN[change.kind](member)
     elif change.kind is ChangeKind.UPDATE:
-        yield MemberUpdated(member, change.old.tags if change.old else {})
+        yield MemberUpdated(member, from_tags(change.old.tags if change.old else {}))
     elif change.kind is ChangeKind.RESTART:
         yield MemberLeft(convert_member(change.old) if change.old else member)
         yield MemberJoined(member)
-    elif change.kind is ChangeKind.CONFLICT:
-        yield NameConflict(member, member.addr)

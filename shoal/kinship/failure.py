@@ -8,15 +8,39 @@ from shoal.protocol.error import InvalidRequest
 
 
 class KinshipError(Exception):
-    """Every exception of this interface is one."""
+    """The base class of this package's exceptions."""
+
+
+class ConfigError(KinshipError, ValueError):
+    """A setting is invalid. `field` is its name."""
+
+    def __init__(self, message: str = "", field: str | None = None, *details: object) -> None:
+        super().__init__(message, *details)
+        self.field = field
+
+
+class UnknownSetting(ConfigError, TypeError):
+    """There is no such setting. kinship raises TypeError for this."""
 
 
 class MetaTooLarge(KinshipError, ValueError):
-    """The metadata do not fit into a member's record."""
+    """The metadata does not fit into a member's record."""
+
+
+class MessageTooLarge(KinshipError, ValueError):
+    """Never raised, because `send` and `broadcast` are not implemented."""
+
+
+class NotAMember(KinshipError, LookupError):
+    """Never raised, because `send` is not implemented."""
 
 
 class JoinError(KinshipError):
-    """No seed answered."""
+    """No seed responded."""
+
+
+class KeyringError(KinshipError):
+    """The key is not installed or is in use, or the cluster was configured without keys."""
 
 
 class KinshipClosed(KinshipError):
@@ -24,11 +48,11 @@ class KinshipClosed(KinshipError):
 
 
 @contextmanager
-def translated() -> Iterator[None]:
-    """Raise kinship's exceptions where Shoal's are raised."""
+def translated(invalid: type[Exception] = KinshipError) -> Iterator[None]:
+    """Convert Shoal's exceptions. `invalid` is the class to raise for a request that the node rejects."""
     try:
         yield
     except NodeEnded as ended:
         raise KinshipClosed(str(ended)) from None
     except InvalidRequest as error:
-        raise MetaTooLarge(str(error)) from None
+        raise invalid(str(error)) from None

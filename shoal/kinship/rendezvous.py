@@ -4,6 +4,8 @@ from collections.abc import Iterable
 from hashlib import blake2b
 from typing import Protocol, TypeVar
 
+__all__ = ["owner", "owners", "weight"]
+
 
 class _Named(Protocol):
     @property
@@ -15,8 +17,7 @@ T = TypeVar("T", bound=_Named | str)
 
 def weight(key: str | bytes, name: str) -> int:
     """Return the number that a member draws for a key: 64 bits."""
-    encoded = name.encode()
-    data = key.encode() if isinstance(key, str) else key
+    encoded, data = (text.encode() if isinstance(text, str) else bytes(memoryview(text)) for text in (name, key))
     drawn = blake2b(len(encoded).to_bytes(4, "big") + encoded + data, digest_size=8, person=b"kinship-hrw-v1")
     return int.from_bytes(drawn.digest(), "big")
 
@@ -34,7 +35,13 @@ def owner(key: str | bytes, members: Iterable[T]) -> T:
 
 
 def owners(key: str | bytes, members: Iterable[T], n: int) -> list[T]:
-    """Return the owner of a key, and those that would follow it."""
+    """Return the owner of a key, and those that would follow it.
+
+    Raises:
+        ValueError: `n` is negative.
+    """
+    if n < 0:
+        raise ValueError(f"the number of owners cannot be negative, got {n}")
 
     def rank(member: T) -> tuple[int, str]:
         name = member if isinstance(member, str) else member.name

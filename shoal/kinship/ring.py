@@ -1,13 +1,17 @@
 """kinship's ring over a cluster."""
 
+import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from datetime import timedelta
-from typing import Generic, TypeVar, overload
+from typing import Any, Generic, TypeVar, overload
 
 from shoal.kinship import blocking, rendezvous
 from shoal.kinship.cluster import Cluster
-from shoal.kinship.event import Member, State
+from shoal.kinship.event import EventsLost, Member, State
+from shoal.kinship.values import read_timeout
+
+__all__ = ["Ring", "RingChanged"]
 
 Where = Mapping[str, str] | Callable[[Member], bool] | None
 C = TypeVar("C", Cluster, blocking.Cluster)
@@ -24,13 +28,33 @@ class RingChanged:
     recovered: tuple[Member, ...]
     members: tuple[Member, ...]
 
+    def __repr__(self) -> str:
+        names = (f"{one.name}={[member.name for member in getattr(self, one.name)]}" for one in fields(self))
+        return f"RingChanged({', '.join(names)})"
+
+
+def read_where(where: Where) -> Where:
+    """Return a ring's filter, with a mapping copied.
+
+    Raises:
+        TypeError: it is neither a mapping nor a function.
+    """
+    if where is None or callable(where):
+        return where
+    if not isinstance(where, Mapping):
+        raise TypeError(f"where takes a mapping or a function, got {type(where).__name__}")
+    return dict(where)
+
 
 class Ring(Generic[C]):
     """The live members whose metadata fit `where`."""
 
     def __init__(self, cluster: C, *, where: Where = None) -> None:
         self._cluster: C = cluster
-        self._where = where
+        self._where = read_where(where)
+
+    def __repr__(self) -> str:
+        return f"Ring(where={self._where!r})"
 
     @property
     def cluster(self) -> C:
@@ -43,8 +67,8 @@ class Ring(Generic[C]):
         if member.state not in (State.ALIVE, State.SUSPECT):
             return False
         if where is None or callable(where):
-            return where is None or where(member)
-        return where.items() <= member.meta.items()
+            return where is None or bool(where(member))
+        return all(member.meta.get(key) == value for key, value in where.items())
 
     def members(self) -> tuple[Member, ...]:
         """Return the members on the ring, by name."""
@@ -95,27 +119,26 @@ class Ring(Generic[C]):
         """Return the changes of the ring from now on; on a blocking cluster also None, after each quiet `timeout`."""
         cluster = self._cluster
         if isinstance(cluster, blocking.Cluster):
-            return self._changes(cluster.events(timeout), self._by_name())
-        return self._changes_async(cluster.events(), self._by_name())
+            return self._changes(cluster.events(timeout), self._by_name(), read_timeout(timeout))
+        if timeout is not None:
+            raise TypeError("only a blocking cluster takes a timeout: use asyncio.timeout() instead")
+        return _AsyncChanges(self, cluster.events(), self._by_name())
 
     def _by_name(self) -> dict[str, Member]:
         return {member.name: member for member in self.members()}
 
-    async def _changes_async(
-        self, events: AsyncIterator[object], held: dict[str, Member]
-    ) -> AsyncIterator[RingChanged]:
-        async for _ in events:
-            if (change := self._compare(held)) is not None:
-                yield change
-
-    def _changes(self, events: Iterator[object], held: dict[str, Member]) -> Iterator[RingChanged | None]:
+    def _changes(
+        self, events: Iterator[object], held: dict[str, Member], timeout_s: float
+    ) -> Iterator[RingChanged | None]:
+        deadline = time.monotonic() + timeout_s
         for event in events:
-            change = self._compare(held)
-            if change is not None or event is None:
+            change = self._compare(held, event)
+            if change is not None or event is None or time.monotonic() >= deadline:
                 yield change
+                deadline = time.monotonic() + timeout_s
 
-    def _compare(self, held: dict[str, Member]) -> RingChanged | None:
-        """Bring `held` up to date; return what changed."""
+    def _compare(self, held: dict[str, Member], event: object) -> RingChanged | None:
+        """Bring `held` up to date and return what changed. Lost events always count as a change."""
         present = self._by_name()
         both = [(held[name], member) for name, member in present.items() if name in held]
         restarted = {new.name for old, new in both if old.epoch != new.epoch}
@@ -128,4 +151,23 @@ class Ring(Generic[C]):
         )
         held.clear()
         held.update(present)
-        return change if change.added or change.removed or change.suspect or change.recovered else None
+        has_changed = change.added or change.removed or change.suspect or change.recovered
+        return change if has_changed or isinstance(event, EventsLost) else None
+
+
+@dataclass(slots=True)
+class _AsyncChanges:
+    """Unlike an async generator, this iterator remains usable after a timeout has canceled a read."""
+
+    ring: Ring[Any]
+    events: AsyncIterator[object]
+    held: dict[str, Member]
+
+    def __aiter__(self) -> AsyncIterator[RingChanged]:
+        return self
+
+    async def __anext__(self) -> RingChanged:
+        async for event in self.events:
+            if (change := self.ring._compare(self.held, event)) is not None:
+                return change
+        raise StopAsyncIteration

@@ -1,136 +1,226 @@
-"""What kinship's two clusters have in common: a node without a past, and reads that never wait."""
+"""What the asyncio and the blocking cluster share. Each operation is a Trio function that runs in the node's thread."""
 
-import os
-import shutil
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from datetime import timedelta
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from concurrent.futures import Future
+from contextlib import suppress
 from pathlib import Path
-from tempfile import mkdtemp
-from typing import Generic, TypeVar
-from weakref import finalize
+from typing import TypeVar
 
-from shoal.kinship.config import Config, read_key
-from shoal.kinship.event import Member, convert_member
-from shoal.kinship.failure import JoinError, translated
-from shoal.node.cluster.attempt import Attempt
-from shoal.node.embedding import aio, blocking
+import trio
+
+from shoal.kinship.config import Config
+from shoal.kinship.event import EventConverter, Member, convert_member
+from shoal.kinship.failure import JoinError, KeyringError, KinshipClosed, MetaTooLarge, translated
+from shoal.kinship.log import LOGGER
+from shoal.kinship.meta import encoded_size, from_tags, read_meta, to_tags
+from shoal.kinship.names import choose_holder, group_by_name, name_of
+from shoal.kinship.stats import Stats, read_stats
+from shoal.kinship.values import Timeout, is_loopback, read_key, read_list, read_seed, read_timeout
+from shoal.node.config.config import Config as ShoalConfig
+from shoal.node.embedding.engine_thread import EngineThread
+from shoal.node.embedding.view import MembersView
 from shoal.node.node import Node
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.refusal import Refusal
 from shoal.protocol.wire.key_change import KeyStep, derive_key_id
 
-C = TypeVar("C", aio.Cluster, blocking.Cluster)
+T = TypeVar("T")
 LEAVE_TIMEOUT_S = 5.0
 JOIN_TIMEOUT_S = 5.0
-"""Of a start: a node that reaches no seed begins alone, and goes on trying."""
+"""How long one join waits for its seeds. A node that reaches none at its start keeps trying in the background."""
+RESOLVE_INTERVAL_S = 0.5
 
 
-@dataclass(frozen=True, slots=True)
-class Stats:
-    """What the node has counted."""
-
-    local_health: int
-    probes_sent: int
-    probes_failed: int
-    suspicions: int
-    refutations: int
-    push_pulls: int
-
-
-def _remove(directory: Path, pid: int) -> None:
-    """Remove a directory, but not in a process that was forked from its owner."""
-    if pid == os.getpid():
-        shutil.rmtree(directory, ignore_errors=True)
-
-
-class Base(Generic[C]):
-    """A node over one of Shoal's clusters."""
+class Base:
+    """A node that keeps its state in a temporary directory. After it has closed, reads return its last state."""
 
     def __init__(self, cfg: Config) -> None:
+        if not isinstance(cfg, Config):
+            raise TypeError(f"expected a shoal.kinship.Config, got {type(cfg).__name__}")
         self._config = cfg
-        self._directory = Path(mkdtemp(prefix="shoal-kinship-"))
-        self._remove_directory: Callable[[], object] = finalize(self, _remove, self._directory, os.getpid())
-        cfg.write_key_file(self._directory)
+        self._engine: EngineThread | None = None
 
     @property
     def config(self) -> Config:
-        """The settings that it was made with."""
+        """The configuration that the cluster was created with."""
         return self._config
 
-    @property
-    def _running(self) -> C:
-        raise NotImplementedError
-
     def members(self) -> list[Member]:
-        """Return the members that are alive or suspect, this node included."""
-        with translated():
-            return [convert_member(member) for member in self._running.members() if member.is_live]
+        """Return the members that are alive or suspect, including this node."""
+        holders = (choose_holder(group.values()) for group in group_by_name(self._view.members()).values())
+        return [convert_member(member) for member in holders if member is not None and member.is_live]
 
     def member(self, name: str) -> Member | None:
-        """Return a member by name, also one that is dead or has left."""
-        with translated():
-            found = self._running.member(name)
-        return None if found is None else convert_member(found)
-
-    def stats(self) -> Stats:
-        """Return what the node has counted."""
-        with translated():
-            return self._running.read(read_stats)
+        """Return a member by name, even if it is dead or has left."""
+        named = choose_holder([member for member in self._view.members() if name in (name_of(member), member.id)])
+        return None if named is None else convert_member(named)
 
     @property
     def local(self) -> Member:
         """This node."""
+        return convert_member(next(member for member in self._view.members() if member.is_local))
+
+    def stats(self) -> Stats:
+        """Return the node's counters."""
+        return self._read(read_stats)
+
+    def __repr__(self) -> str:
+        state = "not running"
+        with suppress(KinshipClosed, RuntimeError):
+            state = f"{self.local.name} at {self.local.addr}"
+        return f"<{type(self).__module__}.{type(self).__name__} {state}>"
+
+    # --- calling the node -----------------------------------------------------------------------
+
+    @property
+    def _running(self) -> EngineThread:
+        if self._engine is None:
+            raise RuntimeError("the cluster is not started: use it in a `with` block, or call start()")
+        return self._engine
+
+    @property
+    def _view(self) -> MembersView:
+        if self._running.ended_node is None:
+            with translated():
+                self._running.check()
+        return self._running.view
+
+    def _make_converter(self) -> EventConverter:
+        return EventConverter(lambda: self._view.members())  # noqa: PLW0108  # `_view` checks the node each time
+
+    def _submit(self, operation: Callable[[Node], Awaitable[T]], timeout: Timeout = None) -> Future[T]:
+        timeout_s = read_timeout(timeout)
+
+        async def call(node: Node) -> T:
+            with trio.move_on_after(timeout_s):
+                return await operation(node)
+            raise TimeoutError(f"timed out after {timeout_s:g} s")
+
+        return self._running.submit(call)
+
+    def _read(self, function: Callable[[Node], T]) -> T:
+        async def call(node: Node) -> T:
+            return function(node)
+
+        if (ended := self._running.ended_node) is not None:
+            return function(ended)
         with translated():
-            return convert_member(self._running.local)
+            return self._submit(call).result()
+
+    def _start_engine(self) -> Future[None]:
+        if self._engine is not None:
+            raise RuntimeError("the cluster was already started: create another one")
+        engine = EngineThread(self._config.convert(Path()), self._configure)
+        engine.view.held_max = self._config.event_buffer
+        started = engine.start()
+        self._engine = engine
+        if not self._config.keys and not is_loopback(self._config.bind):
+            LOGGER.warning("insecure_plaintext is set: anyone who can reach %s can join", self._config.bind)
+        return started
+
+    def _configure(self, _: ShoalConfig, directory: Path) -> ShoalConfig:
+        self._config.write_key_file(directory)
+        return self._config.convert(directory).replace(name=self._config.claim_name())
+
+    def _stop_engine(self) -> None:
+        if self._engine is not None:
+            self._engine.stop()
+
+    def _list_keys(self) -> list[str]:
+        key_ids = self._read(lambda node: node.keyring.keyring.key_ids)
+        return [key_id.hex() for key_id in key_ids] if self._config.keys else []
+
+    # --- in the node's thread -------------------------------------------------------------------
+
+    async def _join_at_start(self, node: Node) -> None:
+        if seeds := list(self._config.seeds):
+            await self._wait_resolved(node, seeds)
+            attempts = await node.join(seeds, JOIN_TIMEOUT_S)
+            if any(attempt.refusal is Refusal.NAME_IN_USE for attempt in attempts):
+                raise JoinError(f"a live member already has the name {node.config.name}")
+            if not any(attempt.joined or attempt.is_self for attempt in attempts):
+                LOGGER.warning("no seed responded, so the node starts alone and keeps trying")
+
+    async def _join(self, node: Node, seeds: Iterable[str] | None) -> int:
+        addresses = read_list(self._config.seeds if seeds is None else seeds, read_seed)
+        _require_member(node)
+        if addresses:
+            await self._wait_resolved(node, addresses)
+        attempts = await node.join(addresses, JOIN_TIMEOUT_S)
+        joined_count = sum(attempt.joined for attempt in attempts)
+        if not joined_count and not all(attempt.is_self for attempt in attempts):
+            raise JoinError("; ".join(attempt.reason for attempt in attempts))
+        return joined_count
+
+    async def _wait_resolved(self, node: Node, seeds: list[str]) -> None:
+        """Wait until one of the seeds has an address, or raise JoinError after `resolve_timeout`."""
+
+        async def resolve(seed: str) -> None:
+            while True:
+                with suppress(InvalidRequest):
+                    await node.resolve(seed)
+                    nursery.cancel_scope.cancel()
+                await trio.sleep(RESOLVE_INTERVAL_S)
+
+        with trio.move_on_after(max(self._config.resolve_timeout, RESOLVE_INTERVAL_S)):
+            async with trio.open_nursery() as nursery:
+                for seed in seeds:
+                    nursery.start_soon(resolve, seed)
+            return
+        raise JoinError(f"no seed could be resolved within {self._config.resolve_timeout:g} s: {', '.join(seeds)}")
+
+    async def _set_meta(self, node: Node, meta: Mapping[str, str]) -> None:
+        _require_member(node)
+        tags = to_tags(self._check_meta(meta))
+        await node.set_tags(tags, [tag for tag in node.tags() if tag not in tags])
+
+    async def _update_meta(self, node: Node, changes: Mapping[str, str | None]) -> None:
+        _require_member(node)
+        merged = {**from_tags(node.tags()), **changes}
+        self._check_meta({key: value for key, value in merged.items() if value is not None})
+        changed = {key: value for key, value in changes.items() if value is not None}
+        deleted = dict.fromkeys(changes.keys() - changed.keys(), "")
+        await node.set_tags(to_tags(changed), list(to_tags(deleted)))  # only these, because updates may be concurrent
+
+    def _check_meta(self, meta: Mapping[str, str]) -> dict[str, str]:
+        checked = read_meta(meta)
+        if (size := encoded_size(checked)) > self._config.max_meta_bytes:
+            raise MetaTooLarge(f"the metadata takes {size} bytes, and max_meta_bytes is {self._config.max_meta_bytes}")
+        return checked
+
+    async def _leave(self, node: Node, limit: Timeout) -> None:
+        timeout_s = read_timeout(limit)
+        with trio.move_on_after(timeout_s) as scope:
+            await node.leave(stay=True)
+        if scope.cancelled_caught:
+            LOGGER.warning("the node has left, but the announcement was still spreading after %g s", timeout_s)
+
+    async def _change_key(self, node: Node, step: KeyStep, key: str | bytes) -> None:
+        """Apply one step of a rotation to the whole cluster. It does nothing if another member has done that."""
+        raw = read_key(key)
+        if not self._config.keys:
+            raise KeyringError("the cluster was configured without keys")
+        key_id = derive_key_id(raw)
+
+        def is_done() -> bool:
+            if step is KeyStep.USE:
+                return node.keyring.keyring.primary == key_id
+            return (key_id in node.keyring.keyring.key_ids) == (step is KeyStep.ADD)
+
+        if is_done():
+            return
+        try:
+            if step is KeyStep.ADD:
+                await node.keyring.add(raw)
+            elif step is KeyStep.USE:
+                await node.keyring.use(key_id)
+            else:
+                await node.keyring.retire(key_id, force=False)
+        except InvalidRequest:
+            if not is_done():  # else the same step arrived from another member meanwhile
+                raise
 
 
-def seconds(value: float | timedelta | None) -> float:
-    """Return a duration in seconds; None: the longest that a join may take."""
-    return value.total_seconds() if isinstance(value, timedelta) else JOIN_TIMEOUT_S if value is None else value
-
-
-def count_answered(attempts: Sequence[Attempt]) -> int:
-    """Return through how many addresses a join succeeded.
-
-    Raises:
-        JoinError: through none.
-    """
-    answered = sum(attempt.joined or attempt.is_self for attempt in attempts)
-    if not answered:
-        raise JoinError("; ".join(attempt.reason for attempt in attempts) or "there are no seeds")
-    return answered
-
-
-def split_changes(changes: Mapping[str, str | None]) -> tuple[dict[str, str], list[str]]:
-    """Return what is to be set, and what is to be removed."""
-    return {k: v for k, v in changes.items() if v is not None}, [k for k, v in changes.items() if v is None]
-
-
-def removed_by(present: Mapping[str, str], wanted: Mapping[str, str]) -> Sequence[str]:
-    """Return the tags that go when others take their place."""
-    return [key for key in present if key not in wanted]
-
-
-def read_stats(node: Node) -> Stats:
-    """Read the counters."""
-    held = node.engine.counters
-    return Stats(
-        node.engine.context.awareness.score, held.probes, held.probe_failures, held.suspicions, held.refutations,
-        held.syncs,
-    )  # fmt: skip
-
-
-async def change_key(node: Node, step: KeyStep, key: str | bytes) -> None:
-    """Do one step of a rotation, for the whole cluster; done already, it changes nothing."""
-    raw = read_key(key)
-    key_id, keyring = derive_key_id(raw), node.keyring.keyring
-    if step is KeyStep.ADD and key_id not in keyring.key_ids:
-        await node.keyring.add(raw)
-    elif step is KeyStep.USE and key_id != keyring.primary:
-        await node.keyring.use(key_id)
-    elif step is KeyStep.RETIRE and key_id in keyring.key_ids:
-        await node.keyring.retire(key_id, force=False)
-
-
-def list_keys(node: Node) -> list[str]:
-    """Return the ids of the keys held, the one in use first."""
-    return [key_id.hex() for key_id in node.keyring.keyring.key_ids]
+def _require_member(node: Node) -> None:
+    if node.is_leaving:
+        raise KinshipClosed("this node has left the cluster")

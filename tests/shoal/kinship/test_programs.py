@@ -99,10 +99,10 @@ class Wrong:
 @pytest.mark.parametrize(
     "wrong",
     [
-        Wrong({"probe_interval": 4.0}, "no setting probe_interval"),
+        Wrong({"probe_intervall": 4.0}, "probe_intervall"),
         Wrong({"keys": ["short"]}, "32 bytes"),
         Wrong({"bind": "nowhere"}, "bind"),
-        Wrong({"meta": {"region": "x"}}, "region"),
+        Wrong({"meta": {"zone": 1}}, "meta"),
     ],
     ids=lambda wrong: next(iter(wrong.settings)),
 )
@@ -112,9 +112,19 @@ def test_wrong_settings_are_refused_before_a_socket_opens(wrong: Wrong) -> None:
         kinship.Config.lan(**wrong.settings)
 
 
+def test_name_of_a_live_member_is_rejected() -> None:
+    """Unlike in kinship, the second process learns of the conflict. A shared default name is no conflict."""
+    config = kinship.Config.local()
+    with kinship.blocking.Cluster(config) as first, kinship.blocking.Cluster(config) as second:
+        assert first.local.name == config.name != second.local.name
+        with pytest.raises(kinship.JoinError):
+            kinship.blocking.Cluster(_config(first.local.name, first.local.addr)).start()
+
+
 def test_closed_cluster_says_so() -> None:
-    """After its end a cluster raises KinshipClosed."""
+    """A closed cluster rejects changes, and still shows its last state."""
     cluster = kinship.blocking.Cluster(_config("a")).start()
     cluster.close()
     with pytest.raises(kinship.KinshipClosed):
-        cluster.members()
+        cluster.set_meta({})
+    assert (cluster.local.state, cluster.members(), cluster.stats().suspicions) == (kinship.State.LEFT, [], 0)

@@ -1,0 +1,1 @@
+"""Integrations with web frameworks, which you install separately."""

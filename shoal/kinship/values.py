@@ -1,0 +1,103 @@
+"""Reads the arguments that kinship accepts. Each function raises TypeError or ValueError for anything else."""
+
+import re
+from base64 import b64decode
+from collections.abc import Callable, Iterable
+from datetime import timedelta
+from ipaddress import IPv4Address, IPv6Address
+from math import inf
+from typing import TypeVar
+
+from shoal.protocol.address import PORT_MAX
+from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE
+
+T = TypeVar("T")
+Timeout = float | timedelta | None
+_HOST = re.compile(r"[A-Za-z0-9._-]+|\[.+\]")
+
+
+def read_seconds(value: object) -> float:
+    """Read a duration, given in seconds or as a timedelta."""
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+        raise TypeError(f"expected seconds or a timedelta, got {value!r}")
+    if not 0 <= seconds < 2**64:
+        raise ValueError(f"a duration must be finite and not negative, got {value!r}")
+    return float(seconds)
+
+
+def read_timeout(value: Timeout) -> float:
+    """Read a timeout in seconds. None means no limit."""
+    return inf if value is None else read_seconds(value)
+
+
+def read_count(value: object) -> int:
+    """Read an unsigned integer."""
+    if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 2**64:
+        raise ValueError(f"expected an integer that is not negative, got {value!r}")
+    return value
+
+
+def read_switch(value: object) -> bool:
+    """Read True or False."""
+    if not isinstance(value, bool):
+        raise TypeError(f"expected True or False, got {value!r}")
+    return value
+
+
+def read_text(value: object) -> str:
+    """Read a string."""
+    if not isinstance(value, str):
+        raise TypeError(f"expected a string, got {value!r}")
+    return value
+
+
+def read_list(value: object, read_item: Callable[[object], T]) -> list[T]:
+    """Read any iterable but a single string."""
+    if isinstance(value, str | bytes | bytearray) or not isinstance(value, Iterable):
+        raise TypeError(f"expected a list, got {type(value).__name__}")
+    return [read_item(item) for item in value]
+
+
+def read_key(key: object) -> bytes:
+    """Read a cluster key, given as bytes or as base64 text. The error never shows the key."""
+    try:
+        raw = b64decode(key.strip().rstrip("=") + "=", validate=True) if isinstance(key, str) else key
+    except ValueError:
+        raw = b""
+    if not isinstance(raw, bytes) or len(raw) != CLUSTER_KEY_SIZE:
+        raise ValueError(f"a key must be {CLUSTER_KEY_SIZE} bytes, or the base64 text of {CLUSTER_KEY_SIZE} bytes")
+    return raw
+
+
+def read_seed(value: object) -> str:
+    """Read "host:port", where the host is a DNS name or an IP address."""
+    text = read_text(value)
+    host, _, port = text.rpartition(":")
+    if not (host and port.isascii() and port.isdigit() and int(port) <= PORT_MAX) or not _HOST.fullmatch(host):
+        raise ValueError(f'expected "host:port", got {text!r}')
+    if ":" in host:
+        ip_of(text)
+    return text
+
+
+def read_address(value: object) -> str:
+    """Read "host:port", where the host is an IP address."""
+    text = read_seed(value)
+    ip_of(text)
+    return text
+
+
+def is_loopback(address: str) -> bool:
+    """Return whether "host:port" can only be reached from this machine."""
+    ip = ip_of(address)
+    return ip.is_loopback and not getattr(ip, "ipv4_mapped", None)
+
+
+def ip_of(address: str) -> IPv4Address | IPv6Address:
+    """Return the IP address in "host:port"."""
+    host = address.rpartition(":")[0]
+    try:
+        return IPv6Address(host[1:-1]) if host.startswith("[") and host.endswith("]") else IPv4Address(host)
+    except ValueError:
+        raise ValueError(f'expected an IP address and a port, like "10.0.0.5:7946", got {address!r}') from None
