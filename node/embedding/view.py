@@ -30,10 +30,8 @@ class MembersView:
         """How many changes each new subscription buffers."""
 
     def members(self) -> list[Member]:
-        """Return all members, by id."""
-        with self._lock:
-            members = [*self._members.values()]
-        return sorted(members, key=lambda member: member.id)
+        """Return all members, by id. It takes no lock, so a signal handler that interrupts it can stop the node."""
+        return sorted(self._members.copy().values(), key=lambda member: member.id)
 
     def subscribe(self, wake: Callable[[], None]) -> Subscription:
         """Return the changes from now on."""

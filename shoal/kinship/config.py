@@ -196,7 +196,7 @@ class Config:
 
     def __post_init__(self) -> None:
         if self.preset not in PRESETS:
-            raise ConfigError(f"preset: expected lan, wan or local, got {self.preset!r}", "preset")
+            raise ConfigError.about("preset", f"expected lan, wan or local, got {self.preset!r}")
         for setting in fields(self):
             value = getattr(self, setting.name)
             read = READERS.get(setting.name) or READERS[setting.type]
@@ -205,9 +205,9 @@ class Config:
                     self, setting.name, PRESETS[self.preset][setting.name] if value is UNSET else read(value)
                 )
             except (TypeError, ValueError) as error:
-                raise ConfigError(f"{setting.name}: {error}", setting.name) from None
+                raise ConfigError.about(setting.name, str(error)) from None
         for name, problem in self._find_problems():
-            raise ConfigError(f"{name}: {problem}", name)
+            raise ConfigError.about(name, problem)
 
     @classmethod
     def lan(cls, **settings: Any) -> Self:
@@ -323,7 +323,7 @@ class Config:
 
 def _check_names(settings: dict[str, Any]) -> dict[str, Any]:
     for name in sorted(settings.keys() - ({setting.name for setting in fields(Config)} - {"preset"})):
-        raise UnknownSetting(f"there is no setting {name}", name)
+        raise UnknownSetting.about(name, "there is no such setting")
     return settings
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Self
 
 from shoal.node.node import NodeEnded
 from shoal.protocol.error import InvalidRequest
@@ -14,9 +15,14 @@ class KinshipError(Exception):
 class ConfigError(KinshipError, ValueError):
     """A setting is invalid. `field` is its name."""
 
-    def __init__(self, message: str = "", field: str | None = None, *details: object) -> None:
-        super().__init__(message, *details)
-        self.field = field
+    field: str | None = None
+
+    @classmethod
+    def about(cls, field: str, problem: str) -> Self:
+        """Return the error for one setting."""
+        error = cls(f"{field}: {problem}")
+        error.field = field
+        return error
 
 
 class UnknownSetting(ConfigError, TypeError):
