@@ -33,7 +33,7 @@ def imported_packages(folder):
     [
         ("protocol", ()),
         ("node", ()),
-        ("shoal", ()),
+        ("shoal", ("fastapi",)),
         ("api", ("matches",)),
         ("simulations", ("simulations", "dask")),
         ("benchmarks", ("simulations",)),
@@ -74,7 +74,8 @@ def test_declared_versions_work(tmp_path, version, choose):
 
     run(base, "-m", "venv", "--without-pip", "environment")
     python = tmp_path / "environment" / "bin" / "python"
-    requirements = map(choose, PROJECT["dependencies"] + PROJECT["optional-dependencies"]["matches"])
+    extras = PROJECT["optional-dependencies"]
+    requirements = map(choose, PROJECT["dependencies"] + extras["matches"] + extras["fastapi"])
     run(sys.executable, "-m", "pip", "--python", python, "install", "--no-compile", *requirements)
     (packages,) = tmp_path.glob("environment/lib/python*/site-packages")
     (packages / "checkout.pth").write_text(str(ROOT))
