@@ -157,6 +157,7 @@ async def test_pair_names_a_port_in_use(kind: socket.SocketKind) -> None:
     """A port that either kind of socket holds is refused in one sentence, and nothing stays bound."""
     with socket.socket(socket.AF_INET, kind) as holder:
         address = Address("127.0.0.1", free_port())  # the system assigns it to no other socket meanwhile
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)  # it may be in TIME_WAIT
         holder.bind(address)
         if kind == socket.SOCK_STREAM:
             holder.listen()
