@@ -29,7 +29,7 @@ class Cluster(run.Base):
 
         Raises:
             OSError: the address cannot be bound.
-            JoinError: no seed could be resolved within `resolve_timeout`, or a live member has this name.
+            JoinError: a live member has this name.
         """
         deadline = time.monotonic() + read_timeout(timeout)
         started = self._start_engine()

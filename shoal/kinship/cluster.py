@@ -26,7 +26,7 @@ class Cluster(run.Base):
 
         Raises:
             OSError: the address cannot be bound.
-            JoinError: no seed could be resolved within `resolve_timeout`, or a live member has this name.
+            JoinError: a live member has this name.
         """
         started = self._start_engine()
         try:

@@ -10,6 +10,7 @@ from typing import Any, Literal, Self
 
 from shoal.kinship import values
 from shoal.kinship.failure import ConfigError, UnknownSetting
+from shoal.kinship.log import LOGGER
 from shoal.kinship.meta import encoded_size, read_meta, to_tags
 from shoal.node.config.config import Config as ShoalConfig
 from shoal.node.config.config import default_name
@@ -103,7 +104,8 @@ COUNTS_32_BIT = (
 )
 PUBLIC_KEY = blake2b(b"no key", digest_size=CLUSTER_KEY_SIZE, person=b"kinship").digest()
 """Stands in for kinship's plaintext mode, because Shoal always encrypts. It protects nothing."""
-LABEL_SIZE_MAX = 255
+LENIENT = frozenset({"event_buffer", "runtime_threads", "max_members", "insecure_plaintext", "resolve_timeout"})
+"""An earlier release accepted any value for these, so an invalid one gets a warning and the default."""
 SIZE_RULES = (
     ("max_meta_bytes", 309, "udp_max_payload"),
     ("max_user_broadcast", 292, "udp_max_payload"),
@@ -200,12 +202,17 @@ class Config:
         for setting in fields(self):
             value = getattr(self, setting.name)
             read = READERS.get(setting.name) or READERS[setting.type]
+            is_unset = value is UNSET or (setting.name == "bind" and not value)
             try:
-                object.__setattr__(
-                    self, setting.name, PRESETS[self.preset][setting.name] if value is UNSET else read(value)
-                )
+                value = PRESETS[self.preset][setting.name] if is_unset else read(value)
+                if setting.name in POSITIVE and not value:
+                    raise ValueError("must be greater than 0")
             except (TypeError, ValueError) as error:
-                raise ConfigError.about(setting.name, str(error)) from None
+                if setting.name not in LENIENT:
+                    raise ConfigError.about(setting.name, str(error)) from None
+                LOGGER.warning("ignored %s: %s", setting.name, error)
+                value = setting.default
+            object.__setattr__(self, setting.name, value)
         for name, problem in self._find_problems():
             raise ConfigError.about(name, problem)
 
@@ -285,24 +292,18 @@ class Config:
                 ShoalConfig.local(data_dir="unused", **settings)
             except ShoalConfigError as error:
                 yield name, str(error).split(": ", 2)[-1]
-        for name in POSITIVE:
-            if not getattr(self, name):
-                yield name, "must be greater than 0"
         if self.probe_timeout >= self.probe_interval:
             yield "probe_timeout", f"must be less than probe_interval, which is {self.probe_interval:g} s"
         if self.gossip_interval > self.probe_interval:
             yield "gossip_interval", f"must not exceed probe_interval, which is {self.probe_interval:g} s"
-        if len(self.cluster.encode()) > LABEL_SIZE_MAX:
-            yield "cluster", f"must not exceed {LABEL_SIZE_MAX} bytes"
         yield from self._find_size_problems()
         if len(set(self.keys)) > KEY_COUNT_MAX:
             yield "keys", f"Shoal holds at most {KEY_COUNT_MAX} keys"
-        is_private = self.preset == "local" and values.is_loopback(self.bind)
-        if not (self.keys or self.insecure_plaintext or is_private):
+        if not (self.keys or self.insecure_plaintext or values.is_loopback(self.bind)):
             yield (
                 "keys",
                 (
-                    "a key is required, except for Config.local() on a loopback address: create one with "
+                    "a key is required, unless bind is a loopback address: create one with "
                     "`python -m shoal.kinship keygen`, or set insecure_plaintext=True to let anyone join"
                 ),
             )
@@ -329,10 +330,10 @@ def _check_names(settings: dict[str, Any]) -> dict[str, Any]:
 
 READERS: Mapping[object, Callable[[Any], object]] = {
     "preset": values.read_text,
-    "name": lambda value: _GeneratedName.generate() if value is None else values.read_text(value),
+    "name": lambda value: values.read_text(value) if value else _GeneratedName.generate(),
     "bind": values.read_address,
     "advertise": lambda value: None if value is None else values.read_address(value),
-    "seeds": lambda value: [] if value is None else values.read_list(value, values.read_seed),
+    "seeds": lambda value: [] if value is None else values.read_list(value, values.read_address),
     "keys": lambda value: [] if value is None else values.read_list(value, values.read_key),
     "meta": lambda value: {} if value is None else read_meta(value),
     int | None: lambda value: None if value is None else values.read_count(value),

@@ -15,7 +15,7 @@ from shoal.kinship.log import LOGGER
 from shoal.kinship.meta import encoded_size, from_tags, read_meta, to_tags
 from shoal.kinship.names import choose_holder, group_by_name, name_of
 from shoal.kinship.stats import Stats, read_stats
-from shoal.kinship.values import Timeout, is_loopback, read_key, read_list, read_seed, read_timeout
+from shoal.kinship.values import Timeout, is_loopback, read_address, read_key, read_list, read_timeout
 from shoal.node.config.config import Config as ShoalConfig
 from shoal.node.embedding.engine_thread import EngineThread
 from shoal.node.embedding.view import MembersView
@@ -134,7 +134,6 @@ class Base:
 
     async def _join_at_start(self, node: Node) -> None:
         if seeds := list(self._config.seeds):
-            await self._wait_resolved(node, seeds)
             attempts = await node.join(seeds, JOIN_TIMEOUT_S)
             if any(attempt.refusal is Refusal.NAME_IN_USE for attempt in attempts):
                 raise JoinError(f"a live member already has the name {node.config.name}")
@@ -142,8 +141,7 @@ class Base:
                 LOGGER.warning("no seed responded, so the node starts alone and keeps trying")
 
     async def _join(self, node: Node, seeds: Iterable[str] | None) -> int:
-        addresses = read_list(self._config.seeds if seeds is None else seeds, read_seed)
-        _require_member(node)
+        addresses = read_list(self._config.seeds if seeds is None else seeds, read_address)
         if addresses:
             await self._wait_resolved(node, addresses)
         attempts = await node.join(addresses, JOIN_TIMEOUT_S)
@@ -170,12 +168,10 @@ class Base:
         raise JoinError(f"no seed could be resolved within {self._config.resolve_timeout:g} s: {', '.join(seeds)}")
 
     async def _set_meta(self, node: Node, meta: Mapping[str, str]) -> None:
-        _require_member(node)
         tags = to_tags(self._check_meta(meta))
         await node.set_tags(tags, [tag for tag in node.tags() if tag not in tags])
 
     async def _update_meta(self, node: Node, changes: Mapping[str, str | None]) -> None:
-        _require_member(node)
         merged = {**from_tags(node.tags()), **changes}
         self._check_meta({key: value for key, value in merged.items() if value is not None})
         changed = {key: value for key, value in changes.items() if value is not None}
@@ -219,8 +215,3 @@ class Base:
         except InvalidRequest:
             if not is_done():  # else the same step arrived from another member meanwhile
                 raise
-
-
-def _require_member(node: Node) -> None:
-    if node.is_leaving:
-        raise KinshipClosed("this node has left the cluster")

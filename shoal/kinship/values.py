@@ -1,19 +1,18 @@
 """Reads the arguments that kinship accepts. Each function raises TypeError or ValueError for anything else."""
 
-import re
 from base64 import b64decode
 from collections.abc import Callable, Iterable
 from datetime import timedelta
-from ipaddress import IPv4Address, IPv6Address
+from ipaddress import ip_address
 from math import inf
 from typing import TypeVar
 
-from shoal.protocol.address import PORT_MAX
+from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.protocol.address import canonical_host, split_host_port
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE
 
 T = TypeVar("T")
 Timeout = float | timedelta | None
-_HOST = re.compile(r"[A-Za-z0-9._-]+|\[.+\]")
 
 
 def read_seconds(value: object) -> float:
@@ -70,34 +69,16 @@ def read_key(key: object) -> bytes:
     return raw
 
 
-def read_seed(value: object) -> str:
-    """Read "host:port", where the host is a DNS name or an IP address."""
-    text = read_text(value)
-    host, _, port = text.rpartition(":")
-    if not (host and port.isascii() and port.isdigit() and int(port) <= PORT_MAX) or not _HOST.fullmatch(host):
-        raise ValueError(f'expected "host:port", got {text!r}')
-    if ":" in host:
-        ip_of(text)
-    return text
-
-
 def read_address(value: object) -> str:
-    """Read "host:port", where the host is an IP address."""
-    text = read_seed(value)
-    ip_of(text)
+    """Read "host:port" or "host". Unlike in kinship, the port is optional."""
+    text = read_text(value)
+    split_host_port(text, DEFAULT_GOSSIP_PORT)
     return text
 
 
 def is_loopback(address: str) -> bool:
-    """Return whether "host:port" can only be reached from this machine."""
-    ip = ip_of(address)
-    return ip.is_loopback and not getattr(ip, "ipv4_mapped", None)
-
-
-def ip_of(address: str) -> IPv4Address | IPv6Address:
-    """Return the IP address in "host:port"."""
-    host = address.rpartition(":")[0]
-    try:
-        return IPv6Address(host[1:-1]) if host.startswith("[") and host.endswith("]") else IPv4Address(host)
-    except ValueError:
-        raise ValueError(f'expected an IP address and a port, like "10.0.0.5:7946", got {address!r}') from None
+    """Return whether a valid bind address can only be reached from this machine."""
+    host, _ = split_host_port(address, DEFAULT_GOSSIP_PORT)
+    if host.lower() == "localhost":
+        return True
+    return ip_address(canonical_host(host)).is_loopback

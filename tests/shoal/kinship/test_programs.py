@@ -1,6 +1,7 @@
 """Programs as kinship's README has them, with `shoal.kinship` in place of kinship."""
 
 import asyncio
+import socket
 from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -128,3 +129,34 @@ def test_closed_cluster_says_so() -> None:
     with pytest.raises(kinship.KinshipClosed):
         cluster.set_meta({})
     assert (cluster.local.state, cluster.members(), cluster.stats().suspicions) == (kinship.State.LEFT, [], 0)
+
+
+def test_settings_that_kinship_rejects_keep_working() -> None:
+    """An earlier release accepted these. An invalid `insecure_plaintext` does not lift the need for a key."""
+    config = kinship.Config.local(name="", bind="", seeds=["127.0.0.1", "::1"], cluster="a" * 256, event_buffer=0)
+    assert (bool(config.name), config.bind, config.event_buffer) == (True, "127.0.0.1:0", 1024)
+    for bind in ("127.0.0.1", "localhost:0", "::1"):
+        assert kinship.Config.lan(bind=bind, advertise="127.0.0.1", resolve_timeout=None).key_ids == []
+    for settings in ({"bind": ""}, {"bind": "0.0.0.0"}, {"bind": "::"}, {"insecure_plaintext": "no"}):
+        with pytest.raises(kinship.ConfigError) as raised:
+            kinship.Config.lan(**settings)
+        assert raised.value.field == "keys"
+
+
+def test_node_starts_with_unresolved_seed_and_returns_after_leave(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Unlike in kinship, neither ends the node."""
+    resolve = socket.getaddrinfo
+
+    def resolve_numeric(host, port, family=0, type=0, proto=0, flags=0):
+        return resolve(host, port, family, type, proto, flags | socket.AI_NUMERICHOST)
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve_numeric)
+    with (
+        kinship.blocking.Cluster(_config("a", "seed.invalid")) as first,
+        kinship.blocking.Cluster(_config("b", first.local.addr)) as second,
+    ):
+        second.leave()
+        second.set_meta({"x": "1"})
+        second.update_meta(y="2")
+        assert second.join() == 1
+        assert (second.local.state, second.local.meta) == (kinship.State.ALIVE, {"x": "1", "y": "2"})
