@@ -1,12 +1,15 @@
 """The files of a configuration: found, read, and merged.
 
 `--config` names one, `--config-dir` directories, whose `*.toml`, `*.json` and `*.hcl` are read in order of name. A
-later file overrides an earlier one; lists are joined and tags merged, as by Serf and Consul.
+later file overrides an earlier one; lists are joined and tags merged, as by Serf and Consul. HCL files set
+nothing and are read last, so that a definition in another format takes precedence.
 """
 
 import os
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from textwrap import dedent
 from typing import Any
 
 from shoal.decoding import decode_text
@@ -26,6 +29,9 @@ _TABLES = frozenset(setting.key for setting in SETTINGS if setting.kind is Kind.
 """Settings whose value is a table."""
 _OWN_NAMES = {Kind.LISTENER: "bind", Kind.PATH: "file"}
 """`http` and `[http]` cannot stand in one file, so inside the table the listener is `bind`, and a path is `file`."""
+_SUFFIXES = (".toml", *CONSUL_SUFFIXES)
+_HCL_DEFINITION = re.compile(r'(?im)^(?:\{\s*)?"?(?:service|check)s?"?\s*[={:]')
+"""An unindented, unlabeled block. Nomad's jobs indent their services, and Consul's policies label them."""
 
 
 class ConfigFiles:
@@ -39,6 +45,22 @@ class ConfigFiles:
         self.definitions = DefinitionReader()
         self.files: tuple[Path, ...] = ()
         """All that were read, in their order."""
+
+    def read_found(self, file: Path) -> None:
+        """Read a file from a directory, or skip it with a warning if it is not meant for the agent.
+
+        Raises:
+            ConfigError: as `read`.
+        """
+        if file.suffix not in _SUFFIXES:
+            self.definitions.warn(f"ignored {file}: only the lowercase extension {file.suffix.lower()} is read")
+            return
+        try:
+            self.read(file)
+        except ConfigError as error:
+            if file.suffix != ".hcl" or _has_definitions(file):
+                raise
+            self.definitions.warn(f"ignored an HCL file in which no service or check was found: {error}")
 
     def read(self, file: Path) -> None:
         """Read a file, which overrides those that were read before.
@@ -81,7 +103,8 @@ def find_files(file: str | None, directories: Iterable[str]) -> list[Path]:
     Raises:
         ConfigError: a directory cannot be read.
     """
-    found = [Path(file).expanduser()] if file else []
+    given = [Path(file).expanduser()] if file else []
+    found: list[Path] = []
     for directory in map(Path, directories):
         path = directory.expanduser()
         try:
@@ -89,8 +112,17 @@ def find_files(file: str | None, directories: Iterable[str]) -> list[Path]:
         except OSError as error:
             raise ConfigError(f"the config directory {path} cannot be read: {error.strerror}") from None
         shown = [path / name for name in names if not name.startswith(".")]
-        found += [one for one in shown if one.suffix in (".toml", *CONSUL_SUFFIXES)]
+        found += [one for one in shown if one.suffix.lower() in _SUFFIXES]
+    found = given + sorted(found, key=lambda one: one.suffix == ".hcl")
     return list({os.path.realpath(one): one for one in found}.values())
+
+
+def _has_definitions(file: Path) -> bool:
+    """Return whether an HCL file that failed to load appears to define a service or check."""
+    try:
+        return bool(_HCL_DEFINITION.search(dedent(_read_text(file))))
+    except ConfigError:
+        return False
 
 
 def _read_text(file: Path) -> str:

@@ -1,6 +1,7 @@
 """Loading a node's settings, in order of precedence: flag, SHOAL_* variable, file, default."""
 
 import logging
+import os
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -122,7 +123,10 @@ def _read_files(file: str | None, directories: Iterable[str]) -> "ConfigFiles":
 
     files = ConfigFiles()
     for path in find_files(file, directories):
-        files.read(path)
+        if file and os.path.realpath(path) == os.path.realpath(Path(file).expanduser()):
+            files.read(path)
+        else:
+            files.read_found(path)
     return files
 
 

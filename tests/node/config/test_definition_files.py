@@ -223,3 +223,29 @@ def test_no_file_ends_in_a_traceback(tmp_path: Path, suffix, clean):
         except ConfigError as error:
             messages = [str(error)]
         assert all(f"a.{suffix}" in message for message in messages), f"seed {seed}"
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("a.hcl", 'job "a" {\n  type = var.type\n  service {\n    name = "a"\n  }\n}'),
+        ("a.hcl", 'service "web" { policy = "write" }'),
+        ("a.hcl", 'name = "volume"'),
+        ("a.hcl", 'service { name = "web" port = 81 }'),
+        ("a.JSON", "{"),
+        ("a.TOML", "["),
+    ],
+)
+def test_other_file_in_the_directory_gets_a_warning(tmp_path, name, text):
+    (tmp_path / "web.json").write_text(json.dumps({"service": WEB}))
+    (tmp_path / name).write_text(text)
+    defined = load_config({"config_dir": (str(tmp_path),)}, {"HOME": "/h"}).definitions
+    assert [service.port for service in defined.services] == [80]
+    assert name in defined.warnings[0]
+
+
+@pytest.mark.parametrize("text", ['service { name = "a" prot = 1 }', '  services = [{ name = "a" }'])
+def test_broken_hcl_definition_in_the_directory_is_an_error(tmp_path, text):
+    (tmp_path / "a.hcl").write_text(text)
+    with pytest.raises(ConfigError, match=r"a\.hcl"):
+        load_config({"config_dir": (str(tmp_path),)}, {"HOME": "/h"})
