@@ -129,7 +129,10 @@ def test_consul_sd_requests(cluster: Cluster) -> None:
     ):
         change = threading.Timer(0.05, put, (owner, path), params)
         change.start()
-        index, targets = prometheus.targets("web%20app", index)
+        before = targets[0]["health"]
+        while targets[0]["health"] != health:  # maintenance changes two facts, which may arrive one after the other
+            index, targets = prometheus.targets("web%20app", index)
+            assert targets[0]["health"] in (before, "critical", health)
         change.join()
         assert [one["health"] for one in targets] == [health, "passing"]
 

@@ -26,7 +26,10 @@ def test_port_that_somebody_has_is_passed_by(kind: socket.SocketKind) -> None:
     """A port that is in use, by UDP or by TCP, is left out."""
     with socket.socket(socket.AF_INET, kind) as holder:
         taken = free_port() + 1
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)  # it may be in TIME_WAIT
         holder.bind(("127.0.0.1", taken))
+        if kind == socket.SOCK_STREAM:
+            holder.listen()
         assert taken not in [free_port() for _ in range(3)]
 
 
