@@ -90,6 +90,9 @@ def pytest_collection_finish() -> None:
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Behind a shell's `&` the tests, and all that they start, ignore SIGINT, and would interrupt in vain.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    # Under nohup, child processes would ignore SIGHUP too. Unlike SIG_IGN, a handler is not inherited across exec.
+    signal.signal(signal.SIGHUP, lambda *_: None)
 
 
 @pytest.fixture(autouse=True)

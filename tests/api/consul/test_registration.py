@@ -239,7 +239,7 @@ BODIES: list[Any] = [
     ("check", b'{"Name":"c","TTL":"1s"}{}', 200, ""),
     ("check", b'{"Name":"c","TTL":"1s"} x', 200, ""),
     ("check", b'{"Name":"c","TTL":"1s",}', 400, "Request decode failed: "),
-    ("check", b'\xef\xbb\xbf{"Name":"c","TTL":"1s"}', 400, "Request decode failed: "),
+    ("check", b'\xef\xbb\xbf{"Name":"c","TTL":"1s"}', 200, ""),  # unlike Consul, we skip a byte order mark
     ("check", b'{"Name":"c","name":"d","TTL":"1s"}', 200, ""),
     ("check", b'{"Name":"c","TTL":"1s","Notes":"\xe9"}', 200, ""),
     ("check", b'{"Name":"c","TTL":"1s","Notes":"\\ud800"}', 200, ""),
