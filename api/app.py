@@ -11,8 +11,11 @@ from quart_trio import QuartTrio
 from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
 from werkzeug.routing import PathConverter
 
-from shoal.api.absence import Absence, ListenerKind
-from shoal.api.access import (
+from shoal.api.consul import add_consul_routes
+from shoal.api.consul.refusals import ConsulRefusals, make_dialect_check
+from shoal.api.consul.routes import GET_PUT
+from shoal.api.facade.node import NodeView
+from shoal.api.http.auth import (
     CONSUL_WORDING,
     NATIVE_WORDING,
     NOMAD_WORDING,
@@ -22,20 +25,17 @@ from shoal.api.access import (
     consul_token,
     nomad_token,
 )
-from shoal.api.consul import add_consul_routes
-from shoal.api.consul.refusals import ConsulRefusals, make_dialect_check
-from shoal.api.consul.routes import GET_PUT
-from shoal.api.documentation.routes import add_documentation_routes
-from shoal.api.fast_path import FastPath
-from shoal.api.middleware import RULE, Middleware, RequestCounter
+from shoal.api.http.fast_path import FastPath
+from shoal.api.http.middleware import RULE, Middleware, RequestCounter
+from shoal.api.http.not_found import Absence, ListenerKind
+from shoal.api.http.responses import Problem, refusal_bytes
+from shoal.api.http.target import PathCleaner
+from shoal.api.http.validation import Changes, DialectCheck, RequestValidator
 from shoal.api.native.routes import add_native_routes
 from shoal.api.nomad import add_nomad_routes
+from shoal.api.openapi.routes import add_documentation_routes
 from shoal.api.peers import add_peer_routes
-from shoal.api.responses import Problem, refusal_bytes
-from shoal.api.target import PathCleaner
 from shoal.api.ui.routes import add_root_route, add_ui_routes
-from shoal.api.validator import Changes, DialectCheck, RequestValidator
-from shoal.api.view.node import NodeView
 from shoal.protocol.error import InvalidRequest
 
 
@@ -46,7 +46,7 @@ class HttpSettings:
     allowed_hosts: frozenset[str] = frozenset()
     """Host names, without port, that requests may use besides IP addresses and localhost; `*.` is any one label."""
     acl: bool = False
-    """Whether all routes but the open ones require a token with their scope; some always do (`api.access`)."""
+    """Whether all routes but the open ones require a token with their scope; some always do (`api.http.auth`)."""
     join_requires_token: bool = False
     """Whether `acl` also covers Nomad's join. It always covers Consul's."""
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from shoal.api import fast_path, read_pace
+from shoal.api.http import fast_path, read_pace
 from shoal.node.process.repeat_limit import REPEATS
 from tests.effort import examples
 

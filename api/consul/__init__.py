@@ -12,7 +12,6 @@ Requests are read as by 0.7 (GET where it says so, unknown keys ignored), answer
 
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
 from shoal.api.consul.acl import add_acl_routes
 from shoal.api.consul.agent.agent import add_agent_routes
 from shoal.api.consul.agent.check import add_check_routes
@@ -30,10 +29,11 @@ from shoal.api.consul.intention import add_intention_routes
 from shoal.api.consul.mesh import add_mesh_routes
 from shoal.api.consul.routes import prepare_routes
 from shoal.api.consul.status import add_status_routes
-from shoal.api.consul.vacancy import add_vacancy_routes
-from shoal.api.fast_path import FastPath
-from shoal.api.middleware import RequestCounter
-from shoal.api.view.node import NodeView
+from shoal.api.consul.stubs import add_vacancy_routes
+from shoal.api.facade.node import NodeView
+from shoal.api.http.auth import Access
+from shoal.api.http.fast_path import FastPath
+from shoal.api.http.middleware import RequestCounter
 
 __all__ = ["add_consul_routes"]
 

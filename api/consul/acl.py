@@ -5,10 +5,10 @@ from typing import Final
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
 from shoal.api.consul.routes import add_routes
-from shoal.api.documentation.operation import operation
-from shoal.api.responses import Problem
+from shoal.api.http.auth import Access
+from shoal.api.http.responses import Problem
+from shoal.api.openapi.operation import operation
 
 METHODS: Final = ("GET", "PUT", "DELETE", "POST")
 DISABLED: Final = "ACL support disabled"

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 from quart import request
 
-from shoal.api.query import current_body
+from shoal.api.http.query import current_body
 from shoal.decoding import EncodingError, decode_text
 from shoal.protocol.catalog.fields import Fields, Undecoded, kind_of
 from shoal.protocol.catalog.text import quote

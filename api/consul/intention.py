@@ -1,23 +1,23 @@
 """Single intentions of a service mesh: Shoal has no mesh, so they are answered as by a Consul without intentions.
 
-Their list is among the empty stores (`api.consul.vacancy`).
+Their list is among the empty stores (`api.consul.stubs`).
 """
 
 from typing import Any, Final, NoReturn
 
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
 from shoal.api.consul.answers import ConsulAllowed, Intentions
 from shoal.api.consul.messages import failed, uuid_failure
 from shoal.api.consul.query_options import is_pretty, read_block_options
 from shoal.api.consul.routes import GET, add_reads, add_routes, check_readable
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import BLOCKING, BY, DESTINATION, SERVICES, SOURCE, SOURCE_KIND
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.query import Query, current_query
-from shoal.api.responses import Problem, RawResponse, encode_json
-from shoal.api.view.node import NodeView
+from shoal.api.facade.node import NodeView
+from shoal.api.http.auth import Access
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.query import Query, current_query
+from shoal.api.http.responses import Problem, RawResponse, encode_json
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import BLOCKING, BY, DESTINATION, SERVICES, SOURCE, SOURCE_KIND
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 

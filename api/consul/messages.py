@@ -3,7 +3,7 @@
 from typing import Final
 from uuid import UUID
 
-from shoal.api.responses import Problem
+from shoal.api.http.responses import Problem
 from shoal.protocol.catalog.external import UUID_LENGTH
 from shoal.protocol.escape import escape
 

@@ -9,14 +9,14 @@ from quart import Response, request
 from quart_trio import QuartTrio
 from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
 
-from shoal.api.absence import Absence
 from shoal.api.consul.messages import QUERY_BAD
 from shoal.api.consul.tenancy import tenancy_errors
-from shoal.api.query import find_bad_escape
-from shoal.api.responses import TEXT_TYPE, is_native
-from shoal.api.validator import METHOD, DialectCheck, RequestRefusal, Scope
-from shoal.api.view.catalog import TopicWatch
-from shoal.api.view.node import NodeView
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.node import NodeView
+from shoal.api.http.not_found import Absence
+from shoal.api.http.query import find_bad_escape
+from shoal.api.http.responses import TEXT_TYPE, is_native
+from shoal.api.http.validation import METHOD, DialectCheck, RequestRefusal, Scope
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 

@@ -7,7 +7,7 @@ from urllib.parse import unquote_to_bytes
 from quart_trio import QuartTrio
 from werkzeug.routing import BaseConverter
 
-from shoal.api.fast_path import FastPath, RawRequest, Read, current_request
+from shoal.api.http.fast_path import FastPath, RawRequest, Read, current_request
 from shoal.protocol.error import InvalidRequest
 
 GET: Final = ("GET",)

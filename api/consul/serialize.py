@@ -5,7 +5,7 @@ from ipaddress import IPv4Address, ip_address
 from typing import Any, Final
 
 from shoal.api.consul.catalog.content_hash import content_hash
-from shoal.api.view.catalog import CatalogNode, Coordinate
+from shoal.api.facade.catalog import CatalogNode, Coordinate
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
 

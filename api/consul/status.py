@@ -2,15 +2,15 @@
 
 from quart_trio import QuartTrio
 
-from shoal.api.blocking import require_sync
 from shoal.api.consul.answers import Texts
 from shoal.api.consul.query_options import is_pretty, read_datacenter
 from shoal.api.consul.routes import add_reads
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import DC, PRETTY
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.responses import RawResponse, encode_json
-from shoal.api.view.node import NodeView
+from shoal.api.facade.node import NodeView
+from shoal.api.http.blocking import require_sync
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.responses import RawResponse, encode_json
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import DC, PRETTY
 
 
 def add_status_routes(app: QuartTrio, view: NodeView, fast_path: FastPath) -> None:

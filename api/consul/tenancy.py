@@ -7,7 +7,7 @@ route, cache or replay sees the request. `protocol.catalog.unsupported` does the
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from shoal.api.query import Query
+from shoal.api.http.query import Query
 from shoal.protocol.catalog.unsupported import NAMESPACE, PARTITION, PEER, SAMENESS_GROUP, Unsupported
 
 _NAMESPACED: Final = (

@@ -6,8 +6,8 @@ from typing import Final, TypeVar
 import msgspec
 from quart import Response
 
-from shoal.api.query import current_body, current_query
-from shoal.api.responses import encode_json, json_answer
+from shoal.api.http.query import current_body, current_query
+from shoal.api.http.responses import encode_json, json_answer
 from shoal.decoding import EncodingError, decode_text
 from shoal.protocol.error import InvalidRequest
 

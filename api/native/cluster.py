@@ -7,11 +7,15 @@ import trio
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access, describe_caller
-from shoal.api.detached import complete
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import MEMBER_TAG, NAME, PRETTY, STATUS, STAY
-from shoal.api.fast_path import FastPath, RawRequest
+from shoal.api.facade.node import ExplainedChange, Explanation, NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access, describe_caller
+from shoal.api.http.detached import complete
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.query import current_query
+from shoal.api.http.responses import Problem, RawResponse, encode_json, quote_input, write_response
+from shoal.api.http.steps import JsonList, JsonObject, Steps
+from shoal.api.http.timestamps import format_moment
 from shoal.api.native.answers import (
     EvictionAnswer,
     EvidenceAnswer,
@@ -26,12 +30,8 @@ from shoal.api.native.answers import (
 from shoal.api.native.body import json_response, read_body
 from shoal.api.native.member import MemberTexts
 from shoal.api.native.member_filter import read_filter
-from shoal.api.query import current_query
-from shoal.api.responses import Problem, RawResponse, encode_json, quote_input, write_response
-from shoal.api.steps import JsonList, JsonObject, Steps
-from shoal.api.timestamps import format_moment
-from shoal.api.view.node import ExplainedChange, Explanation, NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import MEMBER_TAG, NAME, PRETTY, STATUS, STAY
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 

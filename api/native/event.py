@@ -21,19 +21,19 @@ from msgspec import Raw
 from quart import Response, request
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import EVENTS_INDEX, PRETTY, SINCE
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.middleware import RequestCounter
+from shoal.api.facade.node import Event, NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.middleware import RequestCounter
+from shoal.api.http.query import current_query, parse_index
+from shoal.api.http.responses import RawResponse, encode_json, quote_input, write_response
+from shoal.api.http.steps import JsonList, JsonObject, Steps
+from shoal.api.http.streams import OpenStreams, current_closing, wait_unless_closing
+from shoal.api.http.timestamps import format_moment
 from shoal.api.native.answers import EventAnswer, HistoryAnswer
-from shoal.api.query import current_query, parse_index
-from shoal.api.responses import RawResponse, encode_json, quote_input, write_response
-from shoal.api.steps import JsonList, JsonObject, Steps
-from shoal.api.streams import OpenStreams, current_closing, wait_unless_closing
-from shoal.api.timestamps import format_moment
-from shoal.api.view.node import Event, NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import EVENTS_INDEX, PRETTY, SINCE
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 

@@ -6,17 +6,17 @@ import trio
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import PRETTY
-from shoal.api.fast_path import FastPath, RawRequest, current_request
+from shoal.api.facade.license import LicenseView, LicensingView
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.fast_path import FastPath, RawRequest, current_request
+from shoal.api.http.responses import RawResponse, encode_json
+from shoal.api.http.timestamps import format_moment
 from shoal.api.native.answers import LicenseAnswer, LicenseTermsAnswer
 from shoal.api.native.body import read_text_body
-from shoal.api.responses import RawResponse, encode_json
-from shoal.api.timestamps import format_moment
-from shoal.api.view.license import LicenseView, LicensingView
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.error import InvalidRequest
 
 LICENSE_PATH = "/v1/cluster/license"

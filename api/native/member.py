@@ -7,12 +7,12 @@ from typing import Final
 import trio
 from msgspec import Raw
 
+from shoal.api.facade.catalog import Coordinate
+from shoal.api.facade.node import MemberView, NodeView
+from shoal.api.http.responses import encode_json
+from shoal.api.http.steps import JsonList, Steps, gather
+from shoal.api.http.timestamps import format_moment
 from shoal.api.native.answers import CoordinateAnswer, MemberAnswer
-from shoal.api.responses import encode_json
-from shoal.api.steps import JsonList, Steps, gather
-from shoal.api.timestamps import format_moment
-from shoal.api.view.catalog import Coordinate
-from shoal.api.view.node import MemberView, NodeView
 
 AGE_MAX_S: Final = 1.0
 """For how long a list is used after it was built; its round trips, and the count of members that agree, go stale."""

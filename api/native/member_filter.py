@@ -5,9 +5,9 @@ from collections.abc import Callable
 from fnmatch import translate
 from typing import Final
 
-from shoal.api.query import Query
-from shoal.api.responses import quote_input
-from shoal.api.view.node import MemberView
+from shoal.api.facade.node import MemberView
+from shoal.api.http.query import Query
+from shoal.api.http.responses import quote_input
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 

@@ -4,17 +4,17 @@ from functools import partial
 
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import PRETTY
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.middleware import RequestCounter
+from shoal.api.facade.node import Health, NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.middleware import RequestCounter
+from shoal.api.http.responses import TEXT_TYPE, RawResponse, RecentAnswer, encode_json
+from shoal.api.metrics.prometheus import exposition_answer, wants_openmetrics
+from shoal.api.metrics.telemetry import metrics_version
 from shoal.api.native.answers import HealthAnswer
-from shoal.api.prometheus import exposition_answer, wants_openmetrics
-from shoal.api.responses import TEXT_TYPE, RawResponse, RecentAnswer, encode_json
-from shoal.api.telemetry import metrics_version
-from shoal.api.view.node import Health, NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import PRETTY
 
 
 def add_probe_routes(

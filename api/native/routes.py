@@ -2,9 +2,10 @@
 
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
-from shoal.api.fast_path import FastPath
-from shoal.api.middleware import RequestCounter
+from shoal.api.facade.node import NodeView
+from shoal.api.http.auth import Access
+from shoal.api.http.fast_path import FastPath
+from shoal.api.http.middleware import RequestCounter
 from shoal.api.native.cluster import add_cluster_routes
 from shoal.api.native.event import add_event_routes
 from shoal.api.native.key import add_key_routes
@@ -14,7 +15,6 @@ from shoal.api.native.revocation import add_revocation_routes
 from shoal.api.native.service import add_service_routes
 from shoal.api.native.sign_in import add_sign_in_routes
 from shoal.api.native.token import add_token_routes
-from shoal.api.view.node import NodeView
 
 
 def add_native_routes(

@@ -10,20 +10,20 @@ from typing import Final
 
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
-from shoal.api.blocking import bound_wait_s, index_of, require_change, require_sync
-from shoal.api.build_pace import BuildPace
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
-from shoal.api.fast_path import FastPath, RawRequest
+from shoal.api.facade.catalog import CatalogView, TopicWatch
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.service_health import Instance, NodeChecks, TagsByService, limit_repeats, read_instances
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.blocking import bound_wait_s, index_of, require_change, require_sync
+from shoal.api.http.build_pace import BuildPace
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.query import Query, parse_index
+from shoal.api.http.responses import RawResponse, write_response
+from shoal.api.http.steps import JsonList, JsonObject, Steps, gather
 from shoal.api.native.answers import InstanceAnswer, InstancesAnswer, ServicesAnswer
-from shoal.api.query import Query, parse_index
-from shoal.api.responses import RawResponse, write_response
-from shoal.api.service_health import Instance, NodeChecks, TagsByService, limit_repeats, read_instances
-from shoal.api.steps import JsonList, JsonObject, Steps, gather
-from shoal.api.view.catalog import CatalogView, TopicWatch
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest

@@ -10,14 +10,14 @@ import trio
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import PRETTY
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.responses import Problem
 from shoal.api.native.answers import CodeAnswer, SignedInAnswer
 from shoal.api.native.body import read_body, secret_response
-from shoal.api.responses import Problem
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import PRETTY
 
 CODE_LASTS_S: Final = 60.0
 """A browser opens the address at once; what is found later in a history or a log is of no use."""

@@ -11,24 +11,16 @@ import trio
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access, require_join
-from shoal.api.blocking import require_sync
-from shoal.api.detached import JOIN_S, complete, join
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import ADDRESS, FORMAT, HALF, NODE, NOMAD_READ, OF_REGION, PRETTY, PRUNE, REGION
-from shoal.api.fast_path import GET, FastPath, RawRequest, Read
-from shoal.api.middleware import RequestCounter
-from shoal.api.nomad.answers import NomadHealth, NomadJoin, NomadMembers, NomadSelf, Texts
-from shoal.api.nomad.config import config_answer
-from shoal.api.nomad.event import NomadEventStreams
-from shoal.api.nomad.member import alive_addresses, leader_address, local_answer, members_answer
-from shoal.api.nomad.monitor import NomadMonitor
-from shoal.api.nomad.region import check_region
-from shoal.api.nomad.service import service_reads
-from shoal.api.nomad.stats import stats_answer
-from shoal.api.query import Query, current_query, parse_bool
-from shoal.api.response_cache import AnswerCache
-from shoal.api.responses import (
+from shoal.api.facade.node import Health, NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access, require_join
+from shoal.api.http.blocking import require_sync
+from shoal.api.http.cache import AnswerCache
+from shoal.api.http.detached import JOIN_S, complete, join
+from shoal.api.http.fast_path import GET, FastPath, RawRequest, Read
+from shoal.api.http.middleware import RequestCounter
+from shoal.api.http.query import Query, current_query, parse_bool
+from shoal.api.http.responses import (
     RawResponse,
     ReadyJson,
     RecentAnswer,
@@ -37,10 +29,18 @@ from shoal.api.responses import (
     json_answer,
     write_response,
 )
-from shoal.api.steps import Steps
-from shoal.api.telemetry import GoMetrics, Telemetry
-from shoal.api.view.node import Health, NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.http.steps import Steps
+from shoal.api.metrics.telemetry import GoMetrics, Telemetry
+from shoal.api.nomad.answers import NomadHealth, NomadJoin, NomadMembers, NomadSelf, Texts
+from shoal.api.nomad.config import config_answer
+from shoal.api.nomad.event import NomadEventStreams
+from shoal.api.nomad.member import alive_addresses, leader_address, local_answer, members_answer
+from shoal.api.nomad.monitor import NomadMonitor
+from shoal.api.nomad.region import check_region
+from shoal.api.nomad.service import service_reads
+from shoal.api.nomad.stats import stats_answer
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import ADDRESS, FORMAT, HALF, NODE, NOMAD_READ, OF_REGION, PRETTY, PRUNE, REGION
 from shoal.protocol.error import InvalidRequest
 
 ADDRESS_COUNT_MAX: Final = 64

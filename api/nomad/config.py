@@ -5,7 +5,7 @@ It contains no secret; where Nomad has one (Vault's and Consul's tokens) the val
 
 from typing import Any, Final
 
-from shoal.api.view.node import OWN_VERSION_KEY, ConfigView
+from shoal.api.facade.node import OWN_VERSION_KEY, ConfigView
 
 API_VERSION: Final = "1.0.18"
 """The version of Nomad whose API this is: programs depend on it."""

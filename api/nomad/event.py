@@ -15,22 +15,22 @@ from typing import Final
 import trio
 from quart import Response
 
-from shoal.api.access import Access
-from shoal.api.blocking import await_sync
-from shoal.api.documentation.operation import Parameter, operation
-from shoal.api.documentation.parameters import OF_REGION, ONE_NAMESPACE, Index
-from shoal.api.fast_path import current_request
-from shoal.api.middleware import RequestCounter
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.blocking import await_sync
+from shoal.api.http.fast_path import current_request
+from shoal.api.http.middleware import RequestCounter
+from shoal.api.http.query import Query, parse_index
+from shoal.api.http.responses import JSON_TYPE, encode_json, quote_input
+from shoal.api.http.streams import OpenStreams, current_closing, wait_unless_closing
 from shoal.api.native.event import BATCH_MAX, PACE_S, STREAMS_MAX
 from shoal.api.nomad.answers import NomadEvents
 from shoal.api.nomad.event_buffer import NODE, SERVICE, Batch, Entry, EventBuffer
 from shoal.api.nomad.region import check_region
 from shoal.api.nomad.service import NAMESPACE, NAMESPACE_ANY
-from shoal.api.query import Query, parse_index
-from shoal.api.responses import JSON_TYPE, encode_json, quote_input
-from shoal.api.streams import OpenStreams, current_closing, wait_unless_closing
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.openapi.operation import Parameter, operation
+from shoal.api.openapi.parameters import OF_REGION, ONE_NAMESPACE, Index
 from shoal.protocol.error import InvalidRequest
 from shoal.turns import take_turn
 

@@ -16,12 +16,12 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from shoal.api.blocking import index_of, wait_for_any
+from shoal.api.facade.catalog import CatalogNode, TopicWatch
+from shoal.api.facade.node import NodeView
+from shoal.api.http.blocking import index_of, wait_for_any
 from shoal.api.nomad.answers import NomadEvent, NomadNode
 from shoal.api.nomad.selection import Registration
 from shoal.api.nomad.service import NAMESPACE, available, registration
-from shoal.api.view.catalog import CatalogNode, TopicWatch
-from shoal.api.view.node import NodeView
 from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID
 from shoal.turns import take_turn
 

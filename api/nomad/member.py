@@ -2,9 +2,9 @@
 
 from typing import Any, Final
 
+from shoal.api.facade.node import OWN_VERSION_KEY, MemberView, NodeView
+from shoal.api.http.steps import JsonList, JsonObject, Steps, gather
 from shoal.api.nomad.config import API_VERSION
-from shoal.api.steps import JsonList, JsonObject, Steps, gather
-from shoal.api.view.node import OWN_VERSION_KEY, MemberView, NodeView
 from shoal.protocol.status import Status
 
 ROLE: Final = "nomad"

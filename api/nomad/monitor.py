@@ -16,19 +16,19 @@ from uuid import UUID
 import trio
 from quart import Response
 
-from shoal.api.access import Access
 from shoal.api.consul.agent.log_line import JsonLine, TextLine
 from shoal.api.consul.agent.monitor import LogLines, stream_log
-from shoal.api.documentation.operation import Parameter, operation
-from shoal.api.documentation.parameters import REGION
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.query import Query, current_query
+from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, encode_json, quote_input
+from shoal.api.http.streams import OpenStreams, current_closing, wait_unless_closing
 from shoal.api.nomad.answers import NomadLogFrame
 from shoal.api.nomad.member import leader_address
 from shoal.api.nomad.region import check_region
-from shoal.api.query import Query, current_query
-from shoal.api.responses import JSON_TYPE, TEXT_TYPE, encode_json, quote_input
-from shoal.api.streams import OpenStreams, current_closing, wait_unless_closing
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.openapi.operation import Parameter, operation
+from shoal.api.openapi.parameters import REGION
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import parse_ulid
 

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from shoal.api.query import Query
-from shoal.api.responses import Problem
-from shoal.api.view.node import NodeView
+from shoal.api.facade.node import NodeView
+from shoal.api.http.query import Query
+from shoal.api.http.responses import Problem
 
 NO_PATH: Final = "No path to region"
 

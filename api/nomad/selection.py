@@ -9,12 +9,12 @@ from hashlib import sha256
 from operator import itemgetter
 from typing import Any, Final
 
-from shoal.api.consul.filter.expression import BadFilter
-from shoal.api.consul.filter.filter import bind_filter, keep_all, read_expression
-from shoal.api.consul.filter.regexp import SlowRegexp
-from shoal.api.consul.filter.schema import REGISTRATION
-from shoal.api.query import Query
-from shoal.api.steps import Steps, gather, sort
+from shoal.api.filter.expression import BadFilter
+from shoal.api.filter.filter import bind_filter, keep_all, read_expression
+from shoal.api.filter.regexp import SlowRegexp
+from shoal.api.filter.schema import REGISTRATION
+from shoal.api.http.query import Query
+from shoal.api.http.steps import Steps, gather, sort
 from shoal.protocol.error import InvalidRequest
 
 PER_PAGE_MAX: Final = (1 << 31) - 1

@@ -10,23 +10,23 @@ nodes and instances in maintenance are therefore left out. A failing check does 
 from collections.abc import Sequence, Set
 from typing import Any, Final
 
-from shoal.api.access import Access
-from shoal.api.blocking import index_of, require_change, require_sync
-from shoal.api.build_pace import BuildPace
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
-from shoal.api.fast_path import RawRequest, Read
+from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.service_health import TagsByService
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.blocking import index_of, require_change, require_sync
+from shoal.api.http.build_pace import BuildPace
+from shoal.api.http.cache import AnswerCache
+from shoal.api.http.fast_path import RawRequest, Read
+from shoal.api.http.query import Query, parse_index
+from shoal.api.http.responses import RawResponse
+from shoal.api.http.steps import JsonList, JsonObject, Steps, gather, write_json
 from shoal.api.nomad.answers import NomadRegistrations, NomadServicesList
 from shoal.api.nomad.region import check_region
 from shoal.api.nomad.selection import Registration, Selection
-from shoal.api.query import Query, parse_index
-from shoal.api.response_cache import AnswerCache
-from shoal.api.responses import RawResponse
-from shoal.api.service_health import TagsByService
-from shoal.api.steps import JsonList, JsonObject, Steps, gather, write_json
-from shoal.api.view.catalog import CatalogNode, CatalogView, TopicWatch
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.service import Service

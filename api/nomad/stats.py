@@ -6,8 +6,8 @@ import threading
 from typing import Final
 from uuid import UUID
 
+from shoal.api.facade.node import NodeView
 from shoal.api.nomad.member import leader_address
-from shoal.api.view.node import NodeView
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import parse_ulid
 

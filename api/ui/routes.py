@@ -4,9 +4,9 @@ from typing import Final
 
 from quart_trio import QuartTrio
 
-from shoal.api.documentation.operation import operation
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.responses import HTML_TYPE, TEXT_TYPE, Problem, RawResponse
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.responses import HTML_TYPE, TEXT_TYPE, Problem, RawResponse
+from shoal.api.openapi.operation import operation
 from shoal.api.ui.bundle import PAGE, File, load_bundle
 
 ASSET_RULE: Final = "/ui/<path:name>"

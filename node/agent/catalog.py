@@ -1,9 +1,9 @@
-"""`api.view.catalog.CatalogView` over `node.services.catalog`."""
+"""`api.facade.catalog.CatalogView` over `node.services.catalog`."""
 
 from collections.abc import Iterator, Sequence
 from uuid import UUID
 
-from shoal.api.view.catalog import CatalogNode, Coordinate, Offer, SyncView, TopicWatch
+from shoal.api.facade.catalog import CatalogNode, Coordinate, Offer, SyncView, TopicWatch
 from shoal.node.node import RESERVED_TAGS, Node
 from shoal.node.services.catalog import NodeFacts, datacenter_of
 from shoal.node.services.naming import serf_health

@@ -9,7 +9,7 @@ from random import Random
 
 import trio
 
-from shoal.api.server import ListenFailed, check_exposure
+from shoal.api.http.server import ListenFailed, check_exposure
 from shoal.node.agent.tls import open_tls
 from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file

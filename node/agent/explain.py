@@ -1,7 +1,7 @@
 """The evidence about a member in words, as an operator reads it."""
 
-from shoal.api.view.node import ExplainedChange as EvidenceView
-from shoal.api.view.node import Explanation as EvidenceLogView
+from shoal.api.facade.node import ExplainedChange as EvidenceView
+from shoal.api.facade.node import Explanation as EvidenceLogView
 from shoal.node.node import Node
 from shoal.protocol.swim.detector.evidence import Evidence, PathKind, PathResult, PathTried
 from shoal.protocol.swim.members.member import Member

@@ -1,9 +1,9 @@
-"""`api.view.external.ExternalNodesView` over `node.services.external_registry`."""
+"""`api.facade.external.ExternalNodesView` over `node.services.external_registry`."""
 
 from collections.abc import Sequence
 
-from shoal.api.view.catalog import Coordinate
-from shoal.api.view.external import MemberNamed
+from shoal.api.facade.catalog import Coordinate
+from shoal.api.facade.external import MemberNamed
 from shoal.node.agent.stored import stored
 from shoal.node.node import Node
 from shoal.node.services.external_registry import REMEMBERED_MAX

@@ -1,9 +1,9 @@
-"""`api.view.license.LicensingView` over `node.cluster.license`."""
+"""`api.facade.license.LicensingView` over `node.cluster.license`."""
 
 import time
 from collections.abc import Callable
 
-from shoal.api.view.license import LicenseView
+from shoal.api.facade.license import LicenseView
 from shoal.node.agent.stored import stored
 from shoal.node.cluster.license import ClusterLicense
 from shoal.protocol.license.license import License

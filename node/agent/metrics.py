@@ -3,7 +3,7 @@
 import time
 from collections.abc import Mapping
 
-from shoal.api.view.node import Histogram, Metric, Sample
+from shoal.api.facade.node import Histogram, Metric, Sample
 from shoal.node.node import Node
 from shoal.node.process import log_queue
 from shoal.protocol.catalog.check import CheckStatus

@@ -1,11 +1,11 @@
-"""`api.view.peers.PeersView` over `node.cluster`."""
+"""`api.facade.peers.PeersView` over `node.cluster`."""
 
 from collections.abc import Awaitable, Iterator, Sequence
 from http import HTTPStatus
 from typing import TypeVar
 
-from shoal.api.responses import Problem
-from shoal.api.view.peers import Departure, PeerView, RevocationView, Rotation
+from shoal.api.facade.peers import Departure, PeerView, RevocationView, Rotation
+from shoal.api.http.responses import Problem
 from shoal.node.agent.stored import stored
 from shoal.node.cluster.invitation import Invitation
 from shoal.node.cluster.key_rotation import RotationDone, RotationIncomplete

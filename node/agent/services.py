@@ -1,4 +1,4 @@
-"""`api.view.services.ServicesView` over `node.services.registry`: a node's own services and checks."""
+"""`api.facade.services.ServicesView` over `node.services.registry`: a node's own services and checks."""
 
 from collections.abc import Mapping, Sequence
 

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable
 from typing import TypeVar
 
-from shoal.api.responses import Problem
+from shoal.api.http.responses import Problem
 from shoal.node.cluster.operator_key import OperatorKeyRequired
 from shoal.node.storage.error import StoreError
 

@@ -2,7 +2,7 @@
 
 import ssl
 
-from shoal.api.server import ListenFailed, load_tls
+from shoal.api.http.server import ListenFailed, load_tls
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_key, read_certificates

@@ -1,9 +1,9 @@
-"""`api.view.tokens.TokensView` over `node.storage.tokens.TokenStore`."""
+"""`api.facade.tokens.TokensView` over `node.storage.tokens.TokenStore`."""
 
 from collections.abc import Sequence
 
-from shoal.api.responses import Problem
-from shoal.api.view.tokens import NewToken, Scope, TokenView
+from shoal.api.facade.tokens import NewToken, Scope, TokenView
+from shoal.api.http.responses import Problem
 from shoal.node.agent.stored import stored
 from shoal.node.config.suggestion import unknown_sentence
 from shoal.node.storage.tokens import ADMIN_SCOPE, HeldToken, LastAdminToken, TokenStore

@@ -1,10 +1,10 @@
-"""`api.view.node.NodeView` over `node.node.Node`."""
+"""`api.facade.node.NodeView` over `node.node.Node`."""
 
 import platform
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
 
-from shoal.api.view.node import (
+from shoal.api.facade.node import (
     ConfigView,
     Event,
     EventBatch,

@@ -1,13 +1,13 @@
-"""An in-memory catalog: satisfies `api.view.catalog.CatalogView`."""
+"""An in-memory catalog: satisfies `api.facade.catalog.CatalogView`."""
 
 from collections.abc import Callable, Iterator, Sequence
 from uuid import UUID
 
 import trio
 
-from shoal.api.view.catalog import CatalogNode, Coordinate, Offer, TopicWatch
-from shoal.api.view.node import MemberView
-from shoal.api.view.services import ServicesView
+from shoal.api.facade.catalog import CatalogNode, Coordinate, Offer, TopicWatch
+from shoal.api.facade.node import MemberView
+from shoal.api.facade.services import ServicesView
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service

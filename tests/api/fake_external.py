@@ -1,9 +1,9 @@
-"""In-memory external nodes: satisfies `api.view.external.ExternalNodesView`."""
+"""In-memory external nodes: satisfies `api.facade.external.ExternalNodesView`."""
 
 from collections.abc import Callable, Sequence
 
-from shoal.api.view.catalog import Coordinate
-from shoal.api.view.external import MemberNamed
+from shoal.api.facade.catalog import Coordinate
+from shoal.api.facade.external import MemberNamed
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.service import NoSuchService, Service

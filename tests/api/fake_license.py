@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from shoal.api.responses import Problem
-from shoal.api.view.license import LicenseView
+from shoal.api.facade.license import LicenseView
+from shoal.api.http.responses import Problem
 from shoal.protocol.error import InvalidRequest
 
 LICENSE = LicenseView(

@@ -1,9 +1,9 @@
-"""In-memory services and checks: satisfies `api.view.services.ServicesView`."""
+"""In-memory services and checks: satisfies `api.facade.services.ServicesView`."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
-from shoal.api.responses import Problem
+from shoal.api.http.responses import Problem
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition, NotTtl
 from shoal.protocol.catalog.listed import ListedCheck

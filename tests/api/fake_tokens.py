@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from shoal.api.responses import Problem
-from shoal.api.view.tokens import NewToken, Scope, TokenView
+from shoal.api.facade.tokens import NewToken, Scope, TokenView
+from shoal.api.http.responses import Problem
 from shoal.protocol.error import InvalidRequest
 
 ADMIN_TOKEN = "the-admin-token"

@@ -1,4 +1,4 @@
-"""An in-memory node: satisfies `api.view.node.NodeView` and records the calls."""
+"""An in-memory node: satisfies `api.facade.node.NodeView` and records the calls."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -6,8 +6,8 @@ from typing import Any
 
 import trio
 
-from shoal.api.view.catalog import TopicWatch
-from shoal.api.view.node import (
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.node import (
     ConfigView,
     Event,
     EventBatch,

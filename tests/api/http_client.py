@@ -12,8 +12,8 @@ from quart_trio import QuartTrio
 
 from shoal.api import app as app_module
 from shoal.api.app import HttpSettings, MatchedRule, build_consul_app, build_http_app
-from shoal.api.server import CONNECTIONS_MAX, ListenConfig, serve
-from shoal.api.view.node import NodeView
+from shoal.api.facade.node import NodeView
+from shoal.api.http.server import CONNECTIONS_MAX, ListenConfig, serve
 from shoal.protocol.address import Address
 from tests.api.fake_tokens import ADMIN_TOKEN
 from tests.api.fake_view import FakeView

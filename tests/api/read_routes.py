@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 from quart_trio import QuartTrio
 
+from shoal.api.facade.tokens import Scope
 from shoal.api.ui.bundle import load_bundle
-from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.service import Service
 from tests.api.fake_catalog import place, remote_service
 from tests.api.fake_peers import peer_id

@@ -7,8 +7,8 @@ import pytest
 from quart_trio import QuartTrio
 from werkzeug.datastructures import Headers
 
-from shoal.api.access import TOKEN_LENGTH_MAX, bearer_token, consul_header_token, consul_token, nomad_token
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import TOKEN_LENGTH_MAX, bearer_token, consul_header_token, consul_token, nomad_token
 from shoal.protocol.error import InvalidRequest
 from tests.api.fake_catalog import remote_service
 from tests.api.fake_tokens import ADMIN_TOKEN, WEAK_TOKEN, token_of, token_without

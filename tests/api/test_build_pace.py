@@ -6,8 +6,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.api.build_pace import REST_FACTOR, REST_MAX_S
-from shoal.api.view.catalog import CatalogNode, Offer
+from shoal.api.facade.catalog import CatalogNode, Offer
+from shoal.api.http.build_pace import REST_FACTOR, REST_MAX_S
 from tests.api.http_client import fetch_app
 from tests.node.agent.catalog_harness import CatalogHarness
 

@@ -6,8 +6,8 @@ import pytest
 import trio
 import trio.testing
 
-from shoal.api.responses import Problem
-from shoal.api.view.peers import PeerView
+from shoal.api.facade.peers import PeerView
+from shoal.api.http.responses import Problem
 from tests.api.fake_peers import fake_peer
 from tests.api.fake_tokens import ADMIN_TOKEN
 from tests.api.fake_view import FakeView

@@ -10,11 +10,11 @@ import trio.testing
 from quart_trio import QuartTrio
 
 from shoal.api.app import HttpSettings, build_http_app
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.middleware import SERVICE_MAX, RequestCounter
-from shoal.api.responses import RawResponse
-from shoal.api.view.node import Health
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.node import Health
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.middleware import SERVICE_MAX, RequestCounter
+from shoal.api.http.responses import RawResponse
 from shoal.protocol.status import Status
 from tests.api.fake_tokens import ADMIN_TOKEN, WEAK_TOKEN, token_of, token_without
 from tests.api.fake_view import FakeView

@@ -4,10 +4,10 @@ import pytest
 import trio
 import trio.testing
 
-from shoal.api.middleware import ASIDE_MAX, SERVICE_MAX, ConcurrencySlot, Middleware, RequestCounter
-from shoal.api.target import QUERY_SIZE_MAX
-from shoal.api.validator import BODY_SIZE_MAX, DRAIN_SIZE_MAX, RequestValidator
-from shoal.api.view.node import JoinReport
+from shoal.api.facade.node import JoinReport
+from shoal.api.http.middleware import ASIDE_MAX, SERVICE_MAX, ConcurrencySlot, Middleware, RequestCounter
+from shoal.api.http.target import QUERY_SIZE_MAX
+from shoal.api.http.validation import BODY_SIZE_MAX, DRAIN_SIZE_MAX, RequestValidator
 from tests.api.fake_view import FakeView
 from tests.api.http_client import HttpResponse, RawClient, fetch, fetch_app, make_app, serving
 

@@ -13,11 +13,11 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from shoal import turns
-from shoal.api import fast_path
 from shoal.api.app import build_consul_app, build_http_app
-from shoal.api.middleware import SERVICE_MAX, RequestCounter
-from shoal.api.read_pace import BURST_S, REST_MAX_S, ReadPace
-from shoal.api.view.catalog import Offer, TopicWatch
+from shoal.api.facade.catalog import Offer, TopicWatch
+from shoal.api.http import fast_path
+from shoal.api.http.middleware import SERVICE_MAX, RequestCounter
+from shoal.api.http.read_pace import BURST_S, REST_MAX_S, ReadPace
 from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, HttpResponse, fetch_app
 from tests.node.agent.catalog_harness import CatalogHarness

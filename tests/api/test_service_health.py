@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api import service_health
-from shoal.api.service_health import limit_repeats, read_instances, worst_status
-from shoal.api.view.catalog import CatalogNode
+from shoal.api.facade import service_health
+from shoal.api.facade.catalog import CatalogNode
+from shoal.api.facade.service_health import limit_repeats, read_instances, worst_status
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import Indexed, ListedCheck

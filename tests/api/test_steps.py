@@ -17,12 +17,13 @@ from hypothesis import strategies as st
 from trio.testing import MockClock
 
 from shoal import Config, open_node
-from shoal.api import fast_path, service_health, steps
 from shoal.api.app import build_consul_app, build_http_app
-from shoal.api.fast_path import FastPath
+from shoal.api.facade import service_health
+from shoal.api.http import fast_path, steps
+from shoal.api.http.fast_path import FastPath
+from shoal.api.http.responses import encode_json
+from shoal.api.http.steps import JsonList, JsonObject, Steps, sort, write_json
 from shoal.api.native import service
-from shoal.api.responses import encode_json
-from shoal.api.steps import JsonList, JsonObject, Steps, sort, write_json
 from shoal.benchmarks.http.server import ANY_PORT, fill
 from shoal.node.agent.view import AgentView
 from shoal.protocol.catalog.check import Check, CheckStatus
@@ -320,7 +321,7 @@ async def test_list_of_services_is_built_once_for_each_change(monkeypatch: pytes
 async def test_server_stops_amid_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     """The answer outlasts its client, and not the server."""
     monkeypatch.setattr(fast_path, "PORTION_S", 0.0)
-    monkeypatch.setattr(import_module("shoal.api.server.serve"), "GRACE_S", 0.0)
+    monkeypatch.setattr(import_module("shoal.api.http.server.serve"), "GRACE_S", 0.0)
     harness, is_under_way, left = _harness(), trio.Event(), iter(range(STEPS_MAX))
 
     def endless(_: object) -> Steps[None]:

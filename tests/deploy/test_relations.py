@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from shoal.api.server.connection import SUPERVISED
+from shoal.api.http.server.connection import SUPERVISED
 from shoal.node.config.load import load_config
 from tests.deploy.manifest import DEPLOY, KUBERNETES, pod_container, pod_environ, read_kind, read_yaml
 from tests.deploy.source import ROOT

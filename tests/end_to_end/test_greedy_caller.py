@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from shoal import Config, open_node
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.tokens import Scope
 from tests.api.fake_tokens import token_of
 from tests.api.fake_view import FakeView
 from tests.api.http_client import RawClient, make_app, serving

@@ -1,6 +1,6 @@
 """Passing the engine's effects to a catalog, as a node does, and reading its services."""
 
-from shoal.api.service_health import TagsByService
+from shoal.api.facade.service_health import TagsByService
 from shoal.node.services.catalog import Catalog
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.service import Service

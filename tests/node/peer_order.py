@@ -9,7 +9,7 @@ from random import Random
 import pytest
 import trio
 
-from shoal.api.responses import Problem
+from shoal.api.http.responses import Problem
 from shoal.node.agent.peers import AgentPeers
 from shoal.node.cluster import identity_lookup
 from shoal.node.cluster.attempt import Attempt

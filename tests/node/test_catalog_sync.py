@@ -7,8 +7,8 @@ import trio
 import trio.testing
 
 from shoal import Config, Service, open_node
-from shoal.api import blocking
 from shoal.api.app import build_consul_app, build_http_app
+from shoal.api.http import blocking
 from shoal.node import catalog_sync
 from shoal.node.agent.view import AgentView
 from shoal.node.catalog_sync import ABSENT_WAIT_S, GIVE_UP_S, SPREAD_WAIT_S, CatalogSync, SyncState

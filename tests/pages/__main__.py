@@ -6,7 +6,7 @@ Each of these modules writes its own pages, too, as `python -m MODULE`. Pictures
 """
 
 from tests import drawings
-from tests.api.documentation import http_page
+from tests.api.openapi import http_page
 from tests.node.agent import metrics_page
 from tests.node.cli import man_pages
 from tests.pages import diagram, reference

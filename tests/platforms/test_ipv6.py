@@ -13,7 +13,7 @@ import pytest
 
 import shoal
 from shoal import blocking
-from shoal.api.server.listener import ListenConfig, ListenFailed, listen
+from shoal.api.http.server.listener import ListenConfig, ListenFailed, listen
 from shoal.node.cli.services import _join_address
 from shoal.node.embedding.cluster import Instance
 from shoal.node.transport.udp import bind_pair

@@ -6,25 +6,26 @@ import trio
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import CONSUL_WORDING, Access, describe_caller
 from shoal.api.consul.agent.config import config_answer, debug_config_answer
 from shoal.api.consul.agent.member import find_by_wan_name, local_answer, members_answer
 from shoal.api.consul.agent.runtime_metrics import runtime_metrics
 from shoal.api.consul.agent.stats import stats_answer
 from shoal.api.consul.answers import ConsulSelf, Members
-from shoal.api.consul.filter.filter import keep_all, read_filter
-from shoal.api.consul.filter.schema import MEMBER
 from shoal.api.consul.messages import failed, one_line
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import ANY, GET, GET_PUT, PUT, add_routes, check_readable
 from shoal.api.consul.serialize import coordinate_shape
-from shoal.api.detached import complete, join
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import EXPRESSION, FORMAT, PRETTY, PRUNE, SEGMENT, WAN
-from shoal.api.fast_path import FastPath, RawRequest, current_request
-from shoal.api.middleware import RequestCounter
-from shoal.api.query import Query, current_query, parse_bool
-from shoal.api.responses import (
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.node import OWN_VERSION_KEY, NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.filter.filter import keep_all, read_filter
+from shoal.api.filter.schema import MEMBER
+from shoal.api.http.auth import CONSUL_WORDING, Access, describe_caller
+from shoal.api.http.detached import complete, join
+from shoal.api.http.fast_path import FastPath, RawRequest, current_request
+from shoal.api.http.middleware import RequestCounter
+from shoal.api.http.query import Query, current_query, parse_bool
+from shoal.api.http.responses import (
     TEXT_TYPE,
     Problem,
     RawResponse,
@@ -34,12 +35,11 @@ from shoal.api.responses import (
     encode_json,
     write_response,
 )
-from shoal.api.steps import JsonList, Steps
-from shoal.api.telemetry import PROMETHEUS, GoMetrics, Telemetry
+from shoal.api.http.steps import JsonList, Steps
+from shoal.api.metrics.telemetry import PROMETHEUS, GoMetrics, Telemetry
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import EXPRESSION, FORMAT, PRETTY, PRUNE, SEGMENT, WAN
 from shoal.api.ui.routes import TO_PAGE, is_browser
-from shoal.api.view.catalog import TopicWatch
-from shoal.api.view.node import OWN_VERSION_KEY, NodeView
-from shoal.api.view.tokens import Scope
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest

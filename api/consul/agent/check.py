@@ -4,24 +4,24 @@ import trio
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
 from shoal.api.consul.answers import LocalChecks
 from shoal.api.consul.bodies import ConsulCheckBody, ConsulReportBody
 from shoal.api.consul.body import body_fields
-from shoal.api.consul.filter.filter import read_late_filter
-from shoal.api.consul.filter.schema import CHECK
 from shoal.api.consul.messages import failed, one_line
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import GET_PUT, PUT, add_reads, add_routes, check_readable
 from shoal.api.consul.serialize import agent_check_shape
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import EXPRESSION, NOTE, PRETTY
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.query import current_query
-from shoal.api.responses import RawResponse, empty_answer, write_response
-from shoal.api.steps import JsonObject, Steps
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.filter.filter import read_late_filter
+from shoal.api.filter.schema import CHECK
+from shoal.api.http.auth import Access
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.query import current_query
+from shoal.api.http.responses import RawResponse, empty_answer, write_response
+from shoal.api.http.steps import JsonObject, Steps
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import EXPRESSION, NOTE, PRETTY
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import NotTtl
 from shoal.protocol.catalog.registration import read_check, read_status

@@ -6,7 +6,7 @@ is no key.
 
 from typing import Any, Final
 
-from shoal.api.view.node import ConfigView
+from shoal.api.facade.node import ConfigView
 from shoal.protocol.address import Address
 
 OFF: Final = -1

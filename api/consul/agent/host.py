@@ -15,15 +15,15 @@ import trio
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
 from shoal.api.consul.answers import ConsulHost
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import GET, add_routes
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import PRETTY
-from shoal.api.query import current_query
-from shoal.api.responses import encode_json, json_answer
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.query import current_query
+from shoal.api.http.responses import encode_json, json_answer
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import PRETTY
 
 READ_SIZE_MAX: Final = 1 << 20
 """Of one file: /proc/cpuinfo has 1.5 kB for each processor."""

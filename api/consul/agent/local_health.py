@@ -11,20 +11,20 @@ from typing import Any, Final
 
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
 from shoal.api.consul.answers import ConsulLocalHealth, LocalHealthList
 from shoal.api.consul.messages import failed, one_line
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import add_reads, check_readable
 from shoal.api.consul.serialize import local_check_shape, service_shape
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import HEALTH_FORMAT, PRETTY
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.responses import JSON_TYPE, RawResponse
-from shoal.api.service_health import NodeChecks, limit_repeats
-from shoal.api.steps import JsonList, JsonObject, Steps, write_json
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.service_health import NodeChecks, limit_repeats
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.responses import JSON_TYPE, RawResponse
+from shoal.api.http.steps import JsonList, JsonObject, Steps, write_json
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import HEALTH_FORMAT, PRETTY
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import ListedCheck
 from shoal.protocol.catalog.service import Service

@@ -4,15 +4,15 @@ import trio
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
 from shoal.api.consul.messages import ENABLE_MISSING, SERVICE_ID_MISSING
 from shoal.api.consul.routes import PUT, add_routes, check_readable
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import ENABLE, REASON
-from shoal.api.query import Query, current_query, parse_bool
-from shoal.api.responses import Problem, empty_answer
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.query import Query, current_query, parse_bool
+from shoal.api.http.responses import Problem, empty_answer
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import ENABLE, REASON
 from shoal.protocol.catalog.service import NoSuchService
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest

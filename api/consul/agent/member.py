@@ -5,8 +5,8 @@ from typing import Any, Final
 from uuid import UUID
 
 from shoal.api.consul.agent.config import API_VERSION
+from shoal.api.facade.node import OWN_VERSION_KEY, MemberView, NodeView
 from shoal.api.native.member_filter import NAME_LENGTH_MAX
-from shoal.api.view.node import OWN_VERSION_KEY, MemberView, NodeView
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import parse_ulid
 

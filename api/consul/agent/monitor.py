@@ -17,16 +17,16 @@ import trio
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
 from shoal.api.consul.agent.log_line import JsonLine, TextLine, stream_record
 from shoal.api.consul.messages import one_line
 from shoal.api.consul.routes import GET, add_routes
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import LOG_JSON, LOG_LEVEL
-from shoal.api.query import current_query
-from shoal.api.responses import TEXT_TYPE
-from shoal.api.streams import OpenStreams, current_closing, wait_unless_closing
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.query import current_query
+from shoal.api.http.responses import TEXT_TYPE
+from shoal.api.http.streams import OpenStreams, current_closing, wait_unless_closing
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import LOG_JSON, LOG_LEVEL
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 from shoal.protocol.error import InvalidRequest
 

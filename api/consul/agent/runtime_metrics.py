@@ -6,7 +6,7 @@ import threading
 from pathlib import Path
 from typing import Final
 
-from shoal.api.view.node import Metric, Sample
+from shoal.api.facade.node import Metric, Sample
 
 _STATM: Final = Path("/proc/self/statm")
 """Linux: total pages of the process, and resident ones."""

@@ -7,26 +7,26 @@ import trio
 from quart import Response, request
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
-from shoal.api.blocking import index_of, require_change
 from shoal.api.consul.answers import ConsulHashedService, LocalServices
 from shoal.api.consul.bodies import ConsulServiceBody
 from shoal.api.consul.body import body_fields
-from shoal.api.consul.filter.filter import read_filter
-from shoal.api.consul.filter.schema import NODE_SERVICE
 from shoal.api.consul.messages import failed, one_line
 from shoal.api.consul.query_options import is_pretty, read_wait_s
 from shoal.api.consul.routes import GET, GET_PUT, PUT, add_reads, add_routes, check_readable
 from shoal.api.consul.serialize import hashed_service_shape, service_shape
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.query import current_query, parse_bool
-from shoal.api.responses import Problem, RawResponse, empty_answer, encode_json, write_response
-from shoal.api.steps import JsonObject, Steps
-from shoal.api.view.catalog import TopicWatch
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.filter.filter import read_filter
+from shoal.api.filter.schema import NODE_SERVICE
+from shoal.api.http.auth import Access
+from shoal.api.http.blocking import index_of, require_change
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.query import current_query, parse_bool
+from shoal.api.http.responses import Problem, RawResponse, empty_answer, encode_json, write_response
+from shoal.api.http.steps import JsonObject, Steps
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
 from shoal.protocol.catalog.registration import OWN_SERVICE, read_service
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 from shoal.protocol.catalog.unsupported import reject_connect

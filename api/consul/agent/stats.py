@@ -3,8 +3,8 @@
 from typing import Final
 
 from shoal.api.consul.agent.config import API_VERSION
+from shoal.api.facade.node import NodeView
 from shoal.api.nomad.stats import raft_group, runtime_group, serf_group
-from shoal.api.view.node import NodeView
 
 NOT_RUN: Final = ("ttl", "maintenance", "")
 """Kinds of checks that the agent does not run itself."""

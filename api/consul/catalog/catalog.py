@@ -7,23 +7,23 @@ from typing import Any, Final
 
 from quart_trio import QuartTrio
 
-from shoal.api.blocking import require_sync
 from shoal.api.consul.answers import ConsulNodeServiceList, Instances, Nodes, NodeServices, ServiceTags, Texts
 from shoal.api.consul.catalog.listing import Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, choice_watches, node_watches, service_watches
-from shoal.api.consul.filter.schema import INSTANCE, NODE, NODE_SERVICE
 from shoal.api.consul.messages import NODE_NAME_MISSING
 from shoal.api.consul.query_options import is_pretty, read_options
 from shoal.api.consul.routes import add_reads, check_readable
 from shoal.api.consul.serialize import indexed_service_shape, instance_shape, node_shape
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import CACHED, LISTING, PRETTY, SERVICE_TAG
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.responses import RawResponse, encode_json
-from shoal.api.steps import JsonList, JsonObject, Steps
-from shoal.api.view.catalog import CatalogNode, TopicWatch
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.catalog import CatalogNode, TopicWatch
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.filter.schema import INSTANCE, NODE, NODE_SERVICE
+from shoal.api.http.blocking import require_sync
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.responses import RawResponse, encode_json
+from shoal.api.http.steps import JsonList, JsonObject, Steps
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import CACHED, LISTING, PRETTY, SERVICE_TAG
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
 from shoal.protocol.catalog.service import Service

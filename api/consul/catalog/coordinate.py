@@ -8,22 +8,22 @@ from typing import Any, Final
 
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
-from shoal.api.blocking import require_sync
 from shoal.api.consul.answers import DatacenterPlaces, Places
 from shoal.api.consul.catalog.listing import PLACES, Absent, Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, node_watches
 from shoal.api.consul.query_options import is_pretty, read_block_options
 from shoal.api.consul.routes import add_reads, check_readable
 from shoal.api.consul.serialize import place_shape
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import BLOCKING, PRETTY, SEGMENT
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.responses import RawResponse, write_response
-from shoal.api.steps import JsonList, JsonObject, Steps, gather
-from shoal.api.view.catalog import CatalogNode, TopicWatch
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.catalog import CatalogNode, TopicWatch
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.blocking import require_sync
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.responses import RawResponse, write_response
+from shoal.api.http.steps import JsonList, JsonObject, Steps, gather
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import BLOCKING, PRETTY, SEGMENT
 
 AREA: Final = "wan"
 """Consul's name of the pool that joins data centres."""

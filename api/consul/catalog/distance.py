@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from math import dist, inf
 
-from shoal.api.view.catalog import CatalogNode, CatalogView, Coordinate
+from shoal.api.facade.catalog import CatalogNode, CatalogView, Coordinate
 
 
 def distance_s(one: Coordinate, other: Coordinate) -> float:

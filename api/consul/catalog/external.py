@@ -13,22 +13,22 @@ from uuid import UUID
 from quart import Response
 from quart_trio import QuartTrio
 
-from shoal.api.access import Access
-from shoal.api.blocking import await_sync
 from shoal.api.consul.bodies import ConsulDeregistrationBody, ConsulPlaceBody, ConsulRegistrationBody
 from shoal.api.consul.body import body_fields
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import check_datacenter, is_pretty, named_datacenter
 from shoal.api.consul.routes import PUT, add_routes
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import DC, PRETTY
-from shoal.api.fast_path import current_request
-from shoal.api.query import current_query
-from shoal.api.responses import encode_json, json_answer
-from shoal.api.view.catalog import Coordinate
-from shoal.api.view.external import MemberNamed
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.catalog import Coordinate
+from shoal.api.facade.external import MemberNamed
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.blocking import await_sync
+from shoal.api.http.fast_path import current_request
+from shoal.api.http.query import current_query
+from shoal.api.http.responses import encode_json, json_answer
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import DC, PRETTY
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.external_definition import ExternalDefinition

@@ -7,20 +7,20 @@ from quart_trio import QuartTrio
 from shoal.api.consul.answers import Checks, HealthEntries
 from shoal.api.consul.catalog.listing import Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, choice_watches, node_watches, service_watches
-from shoal.api.consul.filter.schema import CHECK, ENTRY
 from shoal.api.consul.messages import NODE_NAME_MISSING, STATE_MISSING
 from shoal.api.consul.query_options import read_options
 from shoal.api.consul.routes import add_reads, check_readable
 from shoal.api.consul.serialize import check_shape, indexed_service_shape, node_shape
-from shoal.api.documentation.operation import operation
-from shoal.api.documentation.parameters import CACHED, LISTING, PASSING, PEER, SERVICE_TAG
-from shoal.api.fast_path import FastPath, RawRequest
-from shoal.api.query import Query, parse_bool
-from shoal.api.service_health import Instance
-from shoal.api.steps import JsonList, Steps, gather
-from shoal.api.view.catalog import TopicWatch
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.service_health import Instance
+from shoal.api.facade.tokens import Scope
+from shoal.api.filter.schema import CHECK, ENTRY
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.query import Query, parse_bool
+from shoal.api.http.steps import JsonList, Steps, gather
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import CACHED, LISTING, PASSING, PEER, SERVICE_TAG
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.registration import OWN_SERVICE, SERVICE_NAME_MISSING
 from shoal.protocol.error import InvalidRequest

@@ -17,18 +17,18 @@ from typing import Any, Final
 
 import trio
 
-from shoal.api.access import Access
-from shoal.api.blocking import index_of, require_change, require_rest, require_sync
-from shoal.api.build_pace import BuildPace
 from shoal.api.consul.catalog.query import Directory
 from shoal.api.consul.query_options import Options
-from shoal.api.fast_path import RawRequest, Read
-from shoal.api.response_cache import AnswerCache
-from shoal.api.responses import JSON_TYPE, RECENT_S, TEXT_TYPE, Problem, RawResponse
-from shoal.api.steps import Steps, write_json
-from shoal.api.view.catalog import TopicWatch
-from shoal.api.view.node import NodeView
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.node import NodeView
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.blocking import index_of, require_change, require_rest, require_sync
+from shoal.api.http.build_pace import BuildPace
+from shoal.api.http.cache import AnswerCache
+from shoal.api.http.fast_path import RawRequest, Read
+from shoal.api.http.responses import JSON_TYPE, RECENT_S, TEXT_TYPE, Problem, RawResponse
+from shoal.api.http.steps import Steps, write_json
 
 PLACES: Final = TopicWatch("coordinates")
 

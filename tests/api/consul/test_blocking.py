@@ -7,10 +7,10 @@ import trio
 import trio.testing
 from quart_trio import QuartTrio
 
-from shoal.api.blocking import FOREIGN_WAIT_MAX_S, JITTER_SHARE, WAIT_DEFAULT_S, WAIT_MAX_S
 from shoal.api.consul.catalog import listing
-from shoal.api.middleware import SERVICE_MAX
-from shoal.api.view.catalog import TopicWatch
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.http.blocking import FOREIGN_WAIT_MAX_S, JITTER_SHARE, WAIT_DEFAULT_S, WAIT_MAX_S
+from shoal.api.http.middleware import SERVICE_MAX
 from shoal.protocol.status import Status
 from tests.api.fake_catalog import FIRST_INDEX, remote_service
 from tests.api.fake_view import FakeView, fake_id

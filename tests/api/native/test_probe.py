@@ -2,7 +2,7 @@
 
 import trio
 
-from shoal.api.view.node import Health
+from shoal.api.facade.node import Health
 from tests.api.fake_view import FakeView
 from tests.api.http_client import RawClient, fetch, make_app, serving
 

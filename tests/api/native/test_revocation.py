@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 import trio
 
+from shoal.api.http.responses import Problem
 from shoal.api.native.revocation import STATEMENT_TEXT_MAX
-from shoal.api.responses import Problem
 from tests.api.fake_peers import peer_id
 from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, fetch, fetch_app, make_app

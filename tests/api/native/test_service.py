@@ -8,9 +8,9 @@ import trio
 from click.testing import CliRunner
 from trio.testing import MockClock
 
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.tokens import Scope
 from shoal.api.native.service import LIST_WATCHES
-from shoal.api.view.catalog import TopicWatch
-from shoal.api.view.tokens import Scope
 from shoal.node.cli.root import shoal
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
 from shoal.protocol.catalog.service import Service

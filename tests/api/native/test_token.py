@@ -5,7 +5,7 @@ import json
 import pytest
 import trio
 
-from shoal.api.responses import Problem
+from shoal.api.http.responses import Problem
 from tests.api.fake_tokens import ADMIN_ID, MADE_SECRET
 from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, fetch, fetch_app, make_app

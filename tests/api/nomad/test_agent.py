@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from shoal.api.view.node import Health, JoinReport
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.node import Health, JoinReport
+from shoal.api.facade.tokens import Scope
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
 from tests.api.fake_tokens import token_of, token_without

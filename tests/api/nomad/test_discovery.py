@@ -9,8 +9,8 @@ import pytest
 import trio
 import trio.testing
 
+from shoal.api.facade.tokens import Scope
 from shoal.api.nomad import event, event_buffer
-from shoal.api.view.tokens import Scope
 from shoal.protocol.catalog.check import CheckStatus
 from tests.api.fake_tokens import token_of
 from tests.api.fake_view import FakeView

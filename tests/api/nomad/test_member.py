@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from shoal.api.http.steps import write_json
 from shoal.api.nomad.member import OWN_TAGS, leader_address, local_answer, member_answer, members_answer
-from shoal.api.steps import write_json
 from shoal.protocol.status import Status
 from tests.api.fake_view import FakeView, fake_id, fake_member
 from tests.work import finish

@@ -6,7 +6,7 @@ import nomad
 import pytest
 import trio
 
-from shoal.api.view.node import Health
+from shoal.api.facade.node import Health
 from shoal.protocol.address import Address
 from tests.api.fake_view import FakeView
 from tests.api.http_client import make_app, serving

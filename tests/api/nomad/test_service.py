@@ -8,15 +8,15 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
-from shoal.api.consul.filter import regexp
-from shoal.api.consul.filter.filter import FILTER_LENGTH_MAX
+from shoal.api.facade.catalog import CatalogNode
+from shoal.api.facade.tokens import Scope
+from shoal.api.filter import regexp
+from shoal.api.filter.filter import FILTER_LENGTH_MAX
 from shoal.api.nomad.selection import Selection
-from shoal.api.view.catalog import CatalogNode
-from shoal.api.view.tokens import Scope
-from tests.api.consul.filter.test_regexp import HAS_RE2
 from tests.api.fake_catalog import remote_service
 from tests.api.fake_tokens import token_of
 from tests.api.fake_view import FakeView
+from tests.api.filter.test_regexp import HAS_RE2
 from tests.api.http_client import HttpResponse, fetch
 from tests.work import finish
 

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 import trio
 
-from shoal.api.responses import Problem
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.responses import Problem
 from tests.api.fake_peers import fake_peer, peer_id
 from tests.api.fake_tokens import ADMIN_TOKEN, WEAK_TOKEN, token_of, token_without
 from tests.api.fake_view import FakeView

@@ -5,7 +5,7 @@ from typing import Any, cast
 
 from quart_trio import QuartTrio
 
-from shoal.api.view.catalog import CatalogView
+from shoal.api.facade.catalog import CatalogView
 from shoal.node.agent.catalog import AgentCatalog
 from shoal.node.node import Node
 from shoal.node.services.catalog import Catalog

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import trio
 
-from shoal.api.middleware import RequestCounter
-from shoal.api.prometheus import http_metrics
-from shoal.api.view.node import Metric
+from shoal.api.facade.node import Metric
+from shoal.api.http.middleware import RequestCounter
+from shoal.api.metrics.prometheus import http_metrics
 from shoal.node.agent.metrics import measure, measure_certificate
 from shoal.node.cluster.license import ClusterLicense
 from shoal.node.config.config import Config

@@ -106,7 +106,7 @@ async def rig(tmp_path, mock_clock, monkeypatch) -> AsyncIterator[Rig]:
     """Run a node that sends nothing."""
     monkeypatch.setattr("shoal.node.transport.driver.Driver._send", lambda *_: None)
     monkeypatch.setattr("shoal.node.transport.tcp.StreamServer.perform", lambda *_: None)
-    monkeypatch.setattr("shoal.api.blocking.SYNC_WAIT_S", 0.0)  # the clock stands still during a request
+    monkeypatch.setattr("shoal.api.http.blocking.SYNC_WAIT_S", 0.0)  # the clock stands still during a request
     monkeypatch.setattr("shoal.node.node.Node.unix_time", lambda _, at: 1_700_000_000 + at)
     config = Config.lan(name="me", bind="127.0.0.1:0", data_dir=tmp_path, reap_after=REAP_AFTER_S)
     async with bring_up(config) as node:

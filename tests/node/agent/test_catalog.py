@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from shoal.api.view.catalog import TopicWatch
+from shoal.api.facade.catalog import TopicWatch
 from shoal.node.agent.catalog import AgentCatalog
 from shoal.node.agent.services import AgentServices
 from shoal.node.config.config import Config

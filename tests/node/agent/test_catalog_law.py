@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 from quart_trio import QuartTrio
 
-from shoal.api import response_cache
+from shoal.api.http import cache as response_cache
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.external import Part
 from shoal.protocol.ulid import format_ulid

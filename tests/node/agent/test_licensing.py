@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from shoal.api.responses import Problem
-from shoal.api.view.license import LicensingView
+from shoal.api.facade.license import LicensingView
+from shoal.api.http.responses import Problem
 from shoal.node.agent.licensing import AgentLicensing
 from shoal.node.agent.metrics import measure
 from shoal.node.agent.view import AgentView

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from shoal.api.view.node import Histogram, Sample
+from shoal.api.facade.node import Histogram, Sample
 from shoal.node.agent.metrics import measure
 from shoal.node.agent.offering import offer_metrics
 from shoal.node.config.config import Config

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.api.view.peers import PeersView
+from shoal.api.facade.peers import PeersView
 from shoal.node.agent.peers import AgentPeers
 from shoal.node.config.config import Config
 from shoal.node.node import Node

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from shoal.api.responses import Problem
-from shoal.api.view.node import NodeView, Sample
-from shoal.api.view.tokens import Scope
+from shoal.api.facade.node import NodeView, Sample
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.responses import Problem
 from shoal.node.agent.view import AgentView
 from shoal.node.config.config import Config
 from shoal.node.node import Node

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from trio.testing import MockClock
 
-from shoal.api.responses import RECENT_S
+from shoal.api.http.responses import RECENT_S
 from shoal.protocol.status import Status
 from tests.api.fake_catalog import FIRST_INDEX, place, remote_service
 from tests.api.fake_view import FakeView

@@ -3,7 +3,7 @@
 import pytest
 from trio.testing import MockClock
 
-from shoal.api.responses import RECENT_S
+from shoal.api.http.responses import RECENT_S
 from tests.api.fake_catalog import FIRST_INDEX, place
 from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_app, fetch_consul, make_consul_app

@@ -1,0 +1,121 @@
+"""What all dialects tell of services: their tags, and the checks of each instance, its own and its node's.
+
+A check of a node counts for each service there. One member may offer 8,000 instances of a service and have as many
+checks of its node: an answer that repeats each check beside each instance would have 64 million. So beyond a limit only
+the worst checks of each node are repeated, which leaves the status of each instance as it is.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, NamedTuple, Self
+
+from shoal.api.facade.catalog import CatalogNode, Offer
+from shoal.api.http.steps import Steps, sort
+from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.listed import Indexed, ListedCheck
+from shoal.protocol.catalog.service import Service
+
+SEVERITIES: Final = (CheckStatus.PASSING, CheckStatus.WARNING, CheckStatus.CRITICAL)
+"""From the best to the worst."""
+REPEATED_MAX: Final = 65_536
+"""Checks of nodes in one answer, counted once for each instance: four for each of 16,384 nodes, some 15 MB; ten times
+that where all have the longest notes and output."""
+
+
+class NodeChecks:
+    """A node's checks by service: read once for all its services, of which there may be thousands."""
+
+    def __init__(self, checks: Iterable[ListedCheck]) -> None:
+        self._by_service: dict[str, list[ListedCheck]] = {}
+        for listed in checks:
+            self._by_service.setdefault(listed.check.service_id, []).append(listed)
+        self.of_node = self._by_service.get("", [])
+        self._node_status = worst_status(self.of_node)
+
+    def of_service(self, service: Service) -> list[ListedCheck]:
+        """Return a service's own checks."""
+        return self._by_service.get(service.id, []) if service.id else []
+
+    def status(self, service: Service) -> CheckStatus:
+        """Return the worst status of the checks that count for a service."""
+        own = worst_status(self.of_service(service))
+        return max(own, self._node_status, key=SEVERITIES.index)
+
+    def cut(self, count: int) -> None:
+        """Keep so many checks of the node, the worst."""
+        if len(self.of_node) > count:
+            self.of_node = sorted(self.of_node, key=_severity, reverse=True)[:count]
+
+
+class Instance(NamedTuple):
+    """A service on a node, with the checks that the node had at the same moment."""
+
+    node: CatalogNode
+    service: Indexed[Service]
+    node_checks: NodeChecks
+
+    @property
+    def status(self) -> CheckStatus:
+        """Passing without a check."""
+        return self.node_checks.status(self.service.value)
+
+    @property
+    def checks(self) -> list[ListedCheck]:
+        """Those that are shown beside it: its node's, then its own."""
+        return self.node_checks.of_node + self.node_checks.of_service(self.service.value)
+
+
+def read_instances(
+    offers: Iterable[Offer], checks_of: Callable[[CatalogNode], Sequence[ListedCheck]]
+) -> Steps[list[Instance]]:
+    """Read a node a step: an instance that was deregistered between two steps would seem to pass, without a check."""
+    instances: list[Instance] = []
+    for node, services in offers:
+        if services:
+            checks = NodeChecks(checks_of(node))
+            instances += [Instance(node, service, checks) for service in services]
+        yield
+    return instances
+
+
+def limit_repeats(nodes: Sequence[NodeChecks]) -> Steps[None]:
+    """Cut the checks of nodes for an answer that would repeat too many; `nodes` has an entry for each instance."""
+    if sum(len(checks.of_node) for checks in nodes) > REPEATED_MAX:
+        for checks in nodes:
+            checks.cut(max(1, REPEATED_MAX // len(nodes)))
+            yield
+
+
+class TagsByService(dict[str, set[str]]):
+    """The tags of all instances, by the name of their service."""
+
+    @classmethod
+    def of(cls, offers: Iterable[Sequence[Indexed[Service]]]) -> Steps[Self]:
+        """Collect the tags of the services of some nodes."""
+        tags = cls()
+        for services in offers:
+            for service in services:
+                tags.add(service.value)
+                yield
+            yield
+        return tags
+
+    def add(self, service: Service) -> None:
+        """Add an instance's tags."""
+        self.setdefault(service.name, set()).update(service.tags)
+
+    def in_order(self) -> Steps[list[tuple[str, list[str]]]]:
+        """Return the names with their tags, both sorted."""
+        named = []
+        for name in (yield from sort(list(self))):
+            named.append((name, (yield from sort(list(self[name])))))
+            yield
+        return named
+
+
+def worst_status(checks: Iterable[ListedCheck]) -> CheckStatus:
+    """Return the worst status of some checks; of none: passing."""
+    return max((listed.check.status for listed in checks), key=SEVERITIES.index, default=CheckStatus.PASSING)
+
+
+def _severity(listed: ListedCheck) -> int:
+    return SEVERITIES.index(listed.check.status)

@@ -1,0 +1,122 @@
+"""The listening socket: its address, its TLS files, and one sentence where either fails."""
+
+import errno
+import ssl
+from dataclasses import dataclass
+from ipaddress import ip_address
+from os import strerror
+from socket import AF_INET, AF_INET6, IPPROTO_IPV6, IPV6_V6ONLY, SO_REUSEADDR, SOCK_STREAM, SOL_SOCKET, socket
+from typing import Final
+
+from shoal.api.http.server.places import CONNECTIONS_MAX
+from shoal.protocol.address import Address
+from shoal.sockets import ZONE_NEEDED, socket_address, tls_context
+
+BACKLOG: Final = 256
+"""Connections that the system queues until they are accepted."""
+
+
+class ListenFailed(Exception):
+    """An address cannot be used for listening. The text is one sentence for the operator."""
+
+
+@dataclass(slots=True)
+class TlsSlot:
+    """Holds the context of the next connections; a reload replaces it, and open connections keep theirs."""
+
+    context: ssl.SSLContext
+
+
+@dataclass(frozen=True, slots=True)
+class ListenConfig:
+    """Where to listen and how."""
+
+    address: Address
+    """An IP address; port 0 selects any free port."""
+    tls: TlsSlot | None = None
+    beyond_loopback: bool = False
+    """Whether an address other than loopback is allowed: only with access control, or explicitly."""
+    connections_max: int = CONNECTIONS_MAX
+    """Open at once; fewer where the system limits the process to fewer open files."""
+
+
+def load_tls(
+    certificate_file: str,
+    key_file: str,
+    client_ca_file: str | None = None,
+    version_min: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2,
+) -> ssl.SSLContext:
+    """Read a certificate chain and its key.
+
+    With a file of authorities, clients without a certificate of theirs are refused in the handshake.
+
+    Raises:
+        ListenFailed: a file cannot be read, or is malformed.
+    """
+    try:
+        context = tls_context(is_server=True)
+        context.minimum_version = version_min
+        context.load_cert_chain(certificate_file, key_file)
+        context.set_alpn_protocols(["http/1.1"])
+    except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
+        if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
+            reason = "the key does not belong to the certificate"
+        else:
+            reason = error.strerror or str(error) if isinstance(error, OSError) else str(error)
+        raise ListenFailed(f"TLS cannot use {certificate_file} with {key_file}: {reason}") from None
+    if client_ca_file is not None:
+        context.verify_mode = ssl.CERT_REQUIRED
+        try:
+            context.load_verify_locations(client_ca_file)
+        except OSError:
+            raise ListenFailed(f"TLS cannot use {client_ca_file}: a certificate in it is damaged") from None
+    return context
+
+
+def check_exposure(address: Address, beyond_loopback: bool) -> None:
+    """Check that an address is on loopback, unless others are allowed.
+
+    Raises:
+        ListenFailed: it is not.
+    """
+    if not ip_address(address.host).is_loopback and not beyond_loopback:
+        raise ListenFailed(
+            f"HTTP will not listen on {address}, where anybody who reaches it could command this node: "
+            "give a loopback address, ask for tokens with --acl, or allow it with --http-allow-open"
+        )
+
+
+def listen(config: ListenConfig) -> socket:
+    """Return a listening socket that does not block.
+
+    Raises:
+        ListenFailed: the port is in use or reserved, or the address is not allowed; nothing is left open.
+    """
+    address = config.address
+    check_exposure(address, config.beyond_loopback)
+    is_v6 = ip_address(address.host).version == 6
+    listener = socket(AF_INET6 if is_v6 else AF_INET, SOCK_STREAM)
+    try:
+        listener.setblocking(False)
+        listener.setsockopt(SOL_SOCKET, SO_REUSEADDR, 1)
+        if is_v6:
+            listener.setsockopt(IPPROTO_IPV6, IPV6_V6ONLY, 1)
+        listener.bind(socket_address(address))
+        listener.listen(BACKLOG)  # with SO_REUSEADDR some systems report only here that the port is in use
+    except OSError as error:
+        listener.close()
+        raise _listen_failed(address, error) from None
+    return listener
+
+
+def _listen_failed(address: Address, wrong: OSError) -> ListenFailed:
+    reasons = {
+        errno.EADDRINUSE: "the port is in use: another agent may be running; give another port, or 0 for any",
+        errno.EACCES: "this user may not take that port",
+        errno.EADDRNOTAVAIL: "no interface of this machine has that address",
+        errno.ENODEV: wrong.strerror,
+    }
+    if ip_address(address.host).is_link_local and ":" in address.host and "%" not in address.host:
+        reasons[errno.EINVAL] = ZONE_NEEDED
+    reason = reasons.get(wrong.errno or 0) or strerror(wrong.errno or 0).lower()
+    return ListenFailed(f"HTTP cannot listen on {address}: {reason}")

@@ -1,0 +1,1 @@
+"""Metrics in the formats of Prometheus, Nomad and Consul."""

@@ -1,0 +1,113 @@
+"""Prometheus' text format of the node's metrics and the HTTP API's own."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from prometheus_client import CollectorRegistry, PlatformCollector, ProcessCollector
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+from prometheus_client.openmetrics import exposition as openmetrics
+from prometheus_client.registry import Collector
+
+from shoal.api.facade.node import Histogram, Metric, NodeView, Sample
+from shoal.api.http.fast_path import RawRequest
+from shoal.api.http.middleware import RequestCounter
+from shoal.api.http.responses import RawResponse
+
+VARY: Final = (("Vary", "Accept"),)
+
+_OF_PROCESS = (ProcessCollector(registry=None), PlatformCollector(registry=None))
+
+Family = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
+
+
+def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
+    """Return the HTTP API's own metrics."""
+    return (
+        Metric(
+            "shoal_http_requests_total",
+            "HTTP responses sent, by code.",
+            "counter",
+            tuple(Sample(float(count), {"code": str(status)}) for status, count in sorted(counter.by_status().items())),
+        ),
+        Metric(
+            "shoal_http_request_seconds",
+            "Time spent handling HTTP requests, by route and code. Excludes the time that blocking queries wait.",
+            "histogram",
+            tuple(
+                Histogram.of(times, {"route": rule, "code": str(status)})
+                for (rule, status), times in sorted(counter.times.items())
+            ),
+        ),
+        Metric(
+            "shoal_http_waiting_requests", "Blocking queries waiting for a change.", "gauge",
+            (Sample(float(counter.waiting)),),
+        ),
+        Metric(
+            "shoal_http_event_streams", "Open cluster event streams.", "gauge",
+            (Sample(float(counter.streams)),),
+        ),
+    )  # fmt: skip
+
+
+def exposition_answer(view: NodeView, counter: RequestCounter, *, is_open: bool = False) -> RawResponse:
+    """Return the answer with all metrics as they are now; `is_open`: in the format of OpenMetrics."""
+    registry = CollectorRegistry()
+    registry.register(_NodeCollector((*view.counters(), *http_metrics(counter))))
+    for collector in _OF_PROCESS:
+        registry.register(collector)
+    if is_open:
+        text = openmetrics.generate_latest(registry)  # type: ignore[no-untyped-call]
+        return RawResponse(text, 200, openmetrics.CONTENT_TYPE_LATEST, VARY)
+    return RawResponse(generate_latest(registry), 200, CONTENT_TYPE_PLAIN_0_0_4, VARY)
+
+
+def wants_openmetrics(request: RawRequest) -> bool:
+    """Return whether a client prefers OpenMetrics, as Prometheus does."""
+    return "application/openmetrics-text" in request.headers().get("Accept", "")
+
+
+class _NodeCollector(Collector):
+    """Passes one snapshot of metrics to prometheus-client, which writes the text."""
+
+    def __init__(self, metrics: tuple[Metric, ...]) -> None:
+        self._metrics = metrics
+
+    def describe(self) -> Iterator[Family]:
+        """Return nothing: the registry exists for one answer."""
+        return iter(())
+
+    def collect(self) -> Iterator[Family]:
+        """Yield each family with its samples."""
+        return map(_family, self._metrics)
+
+
+def _family(metric: Metric) -> Family:
+    names = sorted({name for sample in metric.samples for name in sample.labels})
+    family: Family
+    if metric.kind == "counter":
+        family = CounterMetricFamily(metric.name, metric.help, labels=names)
+    elif metric.kind == "gauge":
+        family = GaugeMetricFamily(metric.name, metric.help, labels=names)
+    else:
+        family = HistogramMetricFamily(metric.name, metric.help, labels=names)
+    for sample in metric.samples:
+        values = [sample.labels.get(name, "") for name in names]
+        if isinstance(sample, Histogram):
+            _add_histogram(family, values, sample)
+        elif not isinstance(family, HistogramMetricFamily):
+            family.add_metric(values, sample.value)
+    return family
+
+
+def _add_histogram(family: Family, values: list[str], histogram: Histogram) -> None:
+    if not isinstance(family, HistogramMetricFamily):
+        return
+    buckets = [(_bound(bound), float(count)) for bound, count in histogram.buckets]
+    if not buckets or buckets[-1][0] != "+Inf":
+        buckets.append(("+Inf", float(histogram.count)))
+    family.add_metric(values, buckets=buckets, sum_value=histogram.sum)
+
+
+def _bound(bound: float) -> str:
+    return "+Inf" if bound == float("inf") else repr(float(bound))

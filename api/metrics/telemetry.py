@@ -1,0 +1,134 @@
+"""Metrics as Nomad and Consul answer them: in the JSON of go-metrics' in-memory sink, or in Prometheus' text."""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from typing import Final, TypedDict
+
+from shoal.api.facade.node import Histogram, Metric, NodeView, Sample
+from shoal.api.http.middleware import RequestCounter
+from shoal.api.http.responses import RawResponse, RecentAnswer, encode_json
+from shoal.api.metrics.prometheus import exposition_answer, http_metrics
+
+PROMETHEUS: Final = "prometheus"
+
+
+class GoGauge(TypedDict):
+    """The current value of a gauge."""
+
+    Name: str
+    Labels: Mapping[str, str]
+    Value: float
+
+
+class GoSample(TypedDict):
+    """Totals since the agent started."""
+
+    Name: str
+    Labels: Mapping[str, str]
+    Count: int
+    Sum: float
+    Rate: float
+    """Per second."""
+    Min: float
+    Max: float
+    Mean: float
+    Stddev: float
+
+
+class GoMetrics(TypedDict):
+    """All metrics, in go-metrics format."""
+
+    Timestamp: str
+    Gauges: Sequence[GoGauge]
+    Counters: Sequence[GoSample]
+    Samples: Sequence[GoSample]
+    Points: Sequence[str]
+
+
+def metrics_version(view: NodeView) -> tuple[int, int]:
+    """Return the version of the members and services that the metrics count."""
+    return view.generation, view.catalog.newest
+
+
+class Telemetry:
+    """The metrics of one dialect, measured at most every `RECENT_S`."""
+
+    def __init__(
+        self, view: NodeView, counter: RequestCounter, more: Callable[[], tuple[Metric, ...]] = lambda: ()
+    ) -> None:
+        """`more` measures what is of the dialect alone, and only in its JSON."""
+        self._text = RecentAnswer(partial(metrics_version, view), lambda: exposition_answer(view, counter))
+
+        def measure(is_pretty: bool) -> RawResponse:
+            now = time.time()
+            metrics = (*view.counters(), *http_metrics(counter), *more())
+            return RawResponse(encode_json(metrics_answer(metrics, now, now - view.started_at), is_pretty))
+
+        self._plain = RecentAnswer(partial(metrics_version, view), lambda: measure(False))
+        self._pretty = RecentAnswer(partial(metrics_version, view), lambda: measure(True))
+
+    def response(self, format: str | None, is_pretty: bool) -> RawResponse:
+        """Return every measurement."""
+        if format == PROMETHEUS:
+            return self._text.response()
+        return (self._pretty if is_pretty else self._plain).response()
+
+
+def metrics_answer(metrics: tuple[Metric, ...], now: float, uptime_s: float) -> GoMetrics:
+    """Return all metrics in JSON; `now` is wall time.
+
+    A Nomad counts per interval of ten seconds; here Count and Sum are since the start and Rate is their mean per
+    second. Of a histogram Min and Max are the bounds of its outermost used buckets.
+    """
+    gauges: list[GoGauge] = []
+    counters: list[GoSample] = []
+    samples: list[GoSample] = []
+    seconds = max(uptime_s, 1.0)
+    for metric in metrics:
+        for sample in metric.samples:
+            if isinstance(sample, Histogram):
+                samples.append(_sampled(metric.name, sample, seconds))
+            elif metric.kind == "counter":
+                counters.append(_counted(metric.name, sample, seconds))
+            else:
+                gauges.append({"Labels": dict(sample.labels), "Name": metric.name, "Value": sample.value})
+    stamp = datetime.fromtimestamp(now, UTC).strftime("%Y-%m-%d %H:%M:%S +0000 UTC")
+    return {"Counters": counters, "Gauges": gauges, "Points": [], "Samples": samples, "Timestamp": stamp}
+
+
+def _counted(name: str, sample: Sample, seconds: float) -> GoSample:
+    any_counted = 1.0 if sample.value else 0.0
+    return {
+        "Count": int(sample.value),
+        "Labels": dict(sample.labels),
+        "Max": any_counted,
+        "Mean": any_counted,
+        "Min": any_counted,
+        "Name": name,
+        "Rate": sample.value / seconds,
+        "Stddev": 0.0,
+        "Sum": sample.value,
+    }
+
+
+def _sampled(name: str, histogram: Histogram, seconds: float) -> GoSample:
+    lowest = highest = below = 0.0
+    counted = 0
+    for bound, count in histogram.buckets:
+        if count > counted:
+            lowest = below if counted == 0 else lowest
+            highest = bound if bound != float("inf") else below
+        counted, below = count, bound
+    return {
+        "Count": histogram.count,
+        "Labels": dict(histogram.labels),
+        "Max": highest,
+        "Mean": histogram.sum / histogram.count if histogram.count else 0.0,
+        "Min": lowest,
+        "Name": name,
+        "Rate": histogram.sum / seconds,
+        "Stddev": 0.0,
+        "Sum": histogram.sum,
+    }

@@ -1,0 +1,160 @@
+"""The OpenAPI document of one listener, made from its routes and their handlers."""
+
+import inspect
+import re
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+from quart_trio import QuartTrio
+
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import ALWAYS_ASKED
+from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, is_native
+from shoal.api.native.answers import RefusalAnswer
+from shoal.api.openapi.operation import ATTRIBUTE, Operation, Parameter
+from shoal.api.openapi.parameters import PATH_PARAMETERS
+from shoal.api.openapi.schema import Schema, build_schemas
+
+OPENAPI_VERSION: Final = "3.1.0"
+
+GROUPS: Final = (
+    ("shoal.api.native.", "Cluster", "Shoal's native routes, served on every listener. Errors are JSON."),
+    ("shoal.api.peers.", "Peers", "List, invite, rename and revoke peers."),
+    ("shoal.api.nomad.", "Nomad", "Nomad's agent API and its service discovery."),
+    ("shoal.api.consul.agent.", "Consul agent", "Consul's agent API: this node, its services and checks."),
+    ("shoal.api.consul.catalog.", "Consul catalog", "The services, checks and coordinates of the whole cluster."),
+    ("shoal.api.consul.status", "Consul catalog", ""),
+    ("shoal.api.consul.", "Consul, without effect", "Stubs for Consul features that Shoal does not have."),
+    ("shoal.api.", "Pages", "The dashboard and this API reference."),
+)
+"""Modules of handlers by prefix, the first that fits; the group, and what it is."""
+
+_PARAMETER: Final = re.compile(r"<(?:\w+:)?(\w+)>")
+_UNLISTED: Final = frozenset({"HEAD", "OPTIONS"})
+
+
+class Route(NamedTuple):
+    """One method of one path."""
+
+    path: str
+    method: str
+    handler: Callable[..., Any]
+    operation: Operation
+
+
+def read_routes(app: QuartTrio) -> Iterator[Route]:
+    """Return all routes of an app with their methods but HEAD and OPTIONS, by path.
+
+    Raises:
+        LookupError: a handler is not documented.
+    """
+    for rule in sorted(app.url_map.iter_rules(), key=lambda rule: rule.rule):
+        handler = app.view_functions[rule.endpoint]
+        stated = getattr(handler, ATTRIBUTE, None)
+        if not isinstance(stated, Operation):
+            raise LookupError(f"{rule.rule} has no @operation")
+        for method in sorted((rule.methods or set()) - _UNLISTED):
+            yield Route(rule.rule, method, handler, stated)
+
+
+def build_document(app: QuartTrio, title: str, version: str) -> dict[str, Any]:
+    """Return the document of an app that has all its routes."""
+    routes = list(read_routes(app))
+    types = [RefusalAnswer, *(type_ for route in routes for type_ in _types(route.operation))]
+    schemas, components = build_schemas(types)
+    refusal, *rest = schemas
+    remaining = iter(rest)
+    paths: dict[str, dict[str, Any]] = {}
+    for route in routes:
+        found = _Schemas(refusal, body=next(remaining), answer=next(remaining))
+        paths.setdefault(_PARAMETER.sub(r"{\1}", route.path), {})[route.method.lower()] = _describe(route, found)
+    used = {operation["tags"][0] for path in paths.values() for operation in path.values()}
+    return {
+        "openapi": OPENAPI_VERSION,
+        "info": {"title": title, "version": version},
+        "servers": [{"url": "/"}],
+        "tags": [{"name": name, "description": text} for _, name, text in GROUPS if text and name in used],
+        "paths": paths,
+        "components": {"schemas": components, "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}}},
+    }
+
+
+class _Schemas(NamedTuple):
+    """The schemas of one operation."""
+
+    refusal: Schema
+    body: Schema
+    answer: Schema
+
+
+def _types(operation: Operation) -> tuple[Any, ...]:
+    return operation.body, operation.answer
+
+
+def _describe(route: Route, schemas: _Schemas) -> dict[str, Any]:
+    operation = route.operation
+    summary, description = _read_docstring(route.handler)
+    described: dict[str, Any] = {
+        "operationId": _PARAMETER.sub(r"\1", f"{route.method.lower()}{route.path}").replace("/", "_"),
+        "tags": [next(name for prefix, name, _ in GROUPS if _module(route.handler).startswith(prefix))],
+        "summary": summary,
+        "parameters": [
+            *(_path_parameter(name) for name in _PARAMETER.findall(route.path)),
+            *(_query_parameter(parameter) for parameter in operation.query),
+        ],
+        "responses": _responses(route, schemas),
+        "security": _security(operation.scope),
+    }
+    if description:
+        described["description"] = description
+    if operation.body is not None:
+        body_type = TEXT_TYPE if operation.body is str else JSON_TYPE
+        described["requestBody"] = {
+            "required": not operation.is_body_optional,
+            "content": {body_type: {"schema": schemas.body}},
+        }
+    return described
+
+
+def _responses(route: Route, schemas: _Schemas) -> dict[str, Any]:
+    operation = route.operation
+    native = is_native(route.path)
+    refusal = {JSON_TYPE: {"schema": schemas.refusal}} if native else {TEXT_TYPE: {"schema": {"type": "string"}}}
+    answered: dict[str, Any] = {"description": "Always rejected." if operation.status >= 400 else "Success."}
+    if operation.answer is not None:
+        answered["content"] = {operation.content_type: {"schema": schemas.answer}}
+    elif operation.status >= 400:
+        answered["content"] = refusal
+    either = answered | {"content": refusal | answered.get("content", {})}  # one status stands for both
+    others = {str(status): either if status >= 400 else answered for status in operation.also}
+    return {str(operation.status): answered, **others, "default": {"description": "Error.", "content": refusal}}
+
+
+def _security(scope: Scope | None) -> list[dict[str, list[str]]]:
+    """Return the right that is required; an empty one beside it: only under access control lists."""
+    if scope is None:
+        return []
+    required = {"token": [scope.value]}
+    return [required] if scope in ALWAYS_ASKED else [{}, required]
+
+
+def _path_parameter(name: str) -> dict[str, Any]:
+    described = {"name": name, "in": "path", "required": True, "schema": {"type": "string"}}
+    return described | ({"description": PATH_PARAMETERS[name]} if name in PATH_PARAMETERS else {})
+
+
+def _query_parameter(parameter: Parameter) -> dict[str, Any]:
+    (schema,), _ = build_schemas([parameter.type])
+    described = {"name": parameter.name, "in": "query", "description": parameter.description, "schema": schema}
+    return described | ({"required": True} if parameter.is_required else {})
+
+
+def _module(handler: Callable[..., Any]) -> str:
+    return str(inspect.unwrap(handler).__module__)
+
+
+def _read_docstring(handler: Callable[..., Any]) -> tuple[str, str]:
+    """Return the first paragraph of a docstring, and what follows it but for the errors."""
+    text = inspect.cleandoc(handler.__doc__ or "").partition("Raises:")[0].strip()
+    summary, _, description = text.partition("\n\n")
+    return " ".join(summary.split()), " ".join(description.split())

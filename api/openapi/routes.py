@@ -1,0 +1,63 @@
+"""The routes of the documentation; it is made when somebody first asks for it, and needs no right."""
+
+from functools import cached_property
+from importlib.resources import files
+from typing import Any
+
+from jinja2 import Environment
+from quart_trio import QuartTrio
+
+from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.responses import HTML_TYPE, RawResponse, encode_json, prettify
+from shoal.api.openapi.document import build_document
+from shoal.api.openapi.operation import operation
+from shoal.api.openapi.parameters import PRETTY
+from shoal.api.openapi.schema import describe_type
+from shoal.api.ui.bundle import load_bundle
+from shoal.api.ui.routes import PAGE_HEADERS
+
+
+def add_documentation_routes(app: QuartTrio, fast_path: FastPath, title: str, version: str) -> None:
+    """Add /openapi.json and /docs, which describe all routes that the app has once it is served."""
+    documentation = Documentation(app, title, version)
+    for path, read in (("/openapi.json", documentation.show_document), ("/docs", documentation.show_page)):
+        app.add_url_rule(path, f"documentation {path}", fast_path.route(path, read), methods=("GET",))
+
+
+class Documentation:
+    """The documentation of one app."""
+
+    def __init__(self, app: QuartTrio, title: str, version: str) -> None:
+        self._app = app
+        self._title = title
+        self._version = version
+
+    @operation(None, PRETTY, answer=dict[str, Any])
+    def show_document(self, request: RawRequest) -> RawResponse:
+        """Describe all routes of this listener, as OpenAPI 3.1."""
+        return RawResponse(prettify(self._json) if request.query().is_pretty else self._json)
+
+    @operation(answer=str, content_type=HTML_TYPE)
+    def show_page(self, request: RawRequest) -> RawResponse:
+        """Show this listener's API reference as a web page."""
+        del request
+        return self._page
+
+    @cached_property
+    def _json(self) -> bytes:
+        return encode_json(self._document)
+
+    @cached_property
+    def _document(self) -> dict[str, Any]:
+        return build_document(self._app, self._title, self._version)
+
+    @cached_property
+    def _page(self) -> RawResponse:
+        template = files(__package__).joinpath("docs.html").read_text()
+        page = Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True).from_string(template)
+        shown = page.render(
+            document=self._document,
+            describe_type=describe_type,
+            assets=f"/ui/{load_bundle().version}",
+        )
+        return RawResponse(shown.encode(), 200, HTML_TYPE, PAGE_HEADERS)

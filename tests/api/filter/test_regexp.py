@@ -1,0 +1,86 @@
+"""Regular expressions in filters: run by RE2 where it is installed, refused where it is not."""
+
+import sys
+from importlib.util import find_spec
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from shoal.api.filter.filter import read_filter
+from shoal.api.filter.regexp import LISTING_S_MAX, PACKAGE_MISSING, BadRegexp, Regexp, TimeSpent
+from shoal.api.filter.schema import NODE
+from shoal.api.http.responses import Problem
+
+HAS_RE2 = find_spec("re2") is not None
+needs_re2 = pytest.mark.skipif(not HAS_RE2, reason="google-re2 is not installed")
+
+
+def test_matches_without_the_package_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without the package `matches` is refused with the name of the extra; all other operators work."""
+    monkeypatch.setitem(sys.modules, "re2", None)  # what an import then finds is nothing
+    for text in ("Node matches n", "Node not matches n", "Node == n1 or Meta.rack matches `(`"):
+        with pytest.raises(Problem) as refused:
+            read_filter(text, NODE)
+        assert refused.value.sentence.endswith(PACKAGE_MISSING)
+    assert read_filter("Node contains n", NODE)({"Node": "n1"})
+
+
+@needs_re2
+@pytest.mark.parametrize(
+    ("text", "found"),
+    [("^a.c$", True), ("b", True), ("", True), ("B", False), ("(?i)B", True), ("^c", False), (r"\pL+", True)],
+)
+def test_regexp_matches_anywhere(text: str, found: bool) -> None:
+    """An expression matches a part of a text unless it is anchored."""
+    assert Regexp(text, TimeSpent()).is_in("abc") is found
+
+
+@needs_re2
+def test_regexp_takes_linear_time() -> None:
+    """An expression that makes Python's `re` backtrack for ever returns at once."""
+    assert not Regexp("(a+)+$", TimeSpent()).is_in("a" * 4_000 + "b")
+
+
+@needs_re2
+@pytest.mark.parametrize("text", ["(a|b|.){500}", "((a{100}){100}){100}", r"\pL{100}", "(.{0,99}){99}"])
+def test_regexp_that_is_too_large_is_refused(text: str) -> None:
+    """An expression with too many steps, or too large for RE2, is refused."""
+    with pytest.raises(BadRegexp, match=r"expression too large|invalid repeat count"):
+        Regexp(text, TimeSpent())
+
+
+@needs_re2
+def test_regexp_has_so_much_time_in_one_listing(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An expression that exceeds its time makes the listing 500; the next request has the full time again."""
+    clock = iter(range(100))
+    monkeypatch.setattr("shoal.api.filter.regexp.perf_counter", lambda: next(clock))
+    keep = read_filter("Node matches n", NODE)
+    assert keep({"Node": "n1"})
+    with pytest.raises(Problem) as refused:
+        keep({"Node": "n2"})
+    assert refused.value.status == 500
+    assert f"more than {LISTING_S_MAX} s" in refused.value.sentence
+    assert read_filter("Node matches n", NODE)({"Node": "n2"})
+
+
+@needs_re2
+def test_expressions_of_one_filter_share_their_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A filter has room for forty."""
+    clock = iter(range(100))
+    monkeypatch.setattr("shoal.api.filter.regexp.perf_counter", lambda: next(clock))
+    with pytest.raises(Problem):
+        read_filter("Node matches x or not (Node matches y and Node matches z)", NODE)({"Node": "n1"})
+
+
+@needs_re2
+@given(st.text(alphabet="ab()[]{}*+?|\\^$.,-:<>=!PpQEd01\u00e9\ud800", max_size=20), st.text(max_size=20))
+def test_regexp_is_compiled_or_refused(text: str, searched: str) -> None:
+    """Any text is an expression that works, or is refused in one line."""
+    try:
+        found = Regexp(text, TimeSpent()).is_in(searched)
+    except BadRegexp as error:
+        assert "error parsing regexp: " in str(error)
+        assert "\n" not in str(error)
+    else:
+        assert found in (True, False)

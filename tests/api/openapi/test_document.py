@@ -1,0 +1,215 @@
+"""The documentation beside what the handlers do: rights, parameters, bodies and answers of every route."""
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, get_args, get_type_hints
+
+import msgspec
+import pytest
+
+from shoal.api.http.query import Query
+from shoal.api.http.responses import JSON_TYPE
+from shoal.api.openapi.document import build_document, read_routes
+from shoal.api.openapi.operation import Operation
+from shoal.api.openapi.schema import build_schemas
+from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.protocol.catalog.fields import Fields
+from tests.api.fake_peers import peer_id
+from tests.api.fake_tokens import ADMIN_TOKEN
+from tests.api.fake_view import FakeView
+from tests.api.http_client import ADMIN, HttpResponse, fetch, fetch_app
+from tests.api.openapi.http_page import PAGE, render
+from tests.api.read_routes import GIVEN, make_view, target_of
+from tests.api.test_access import APPS
+
+ROUTES = {name: {(one.path, one.method): one for one in read_routes(build(FakeView(), False))}
+          for name, (build, _) in APPS.items()}  # fmt: skip
+ENDLESS = ("/v1/agent/monitor", "/v1/event/stream")
+"""Streams that only the client ends: their own tests read them."""
+CASES = [(name, path, method) for name, routes in ROUTES.items() for path, method in routes if path not in ENDLESS]
+
+EVERYWHERE = frozenset({"datacenter", "token"})
+"""Parameters of every route of Consul's dialect: the other spelling of `dc`, and the token."""
+NEEDED = {
+    "/v1/kv/<rest:key>": "keys",
+    "/v1/agent/servers": "address=127.0.0.1",
+    "/v1/agent/join": "address=127.0.0.1",
+    "/v1/cluster/keys": "force=true",
+}
+"""Queries with which a handler reads all of its parameters."""
+PATHS = GIVEN | {
+    "/v1/cluster/keys/<key_id>/use": "0000000a",
+    "/v1/cluster/keys/<key_id>/retire": "0000000b",
+    "/v1/cluster/tokens/<token_id>": "00000000000000bb",
+    "/v1/peers/<path:peer_id>": peer_id(2),
+    "/v1/kv/<rest:key>": "",
+    "/v1/query/<rest:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
+    "/v1/connect/intentions/<rest_of_intentions:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
+}
+"""Parameters of paths with which a handler finds something."""
+CHECK = {"Name": "web", "Notes": "", "Status": "passing", "Interval": "10s", "GRPC": "127.0.0.1:1"}
+DOCKER_CHECK = {"Name": "web", "Interval": "10s", "Script": "true", "Shell": "/bin/sh", "DockerContainerID": "web"}
+EXTERNAL = {"Node": "printer", "Address": "10.0.0.9"}
+BODIES: dict[tuple[str, str], Any] = {
+    ("/v1/cluster/keys", "POST"): {"statement": "AAAA"},
+    ("/v1/cluster/revocations", "POST"): {"id": peer_id(2), "revoked": True},
+    ("/v1/cluster/tokens", "POST"): {"name": "x", "scopes": ["node:read"]},
+    ("/v1/cluster/force-leave", "POST"): {"node": "n2"},
+    ("/v1/cluster/maintenance", "PUT"): {"enabled": True, "reason": "disk"},
+    ("/v1/peers", "POST"): {"address": "127.0.0.1:4649"},
+    ("/v1/agent/service/register", "PUT"): {"Name": "web", "Checks": [CHECK, DOCKER_CHECK], "Weights": {"Passing": 1},
+                                            "Connect": {},
+                                            "TaggedAddresses": {"lan": {"Address": "10.0.0.1", "Port": 80}}},
+    ("/v1/agent/check/register", "PUT"): CHECK,
+    ("/v1/agent/check/update/<rest:check_id>", "PUT"): {"Status": "passing"},
+    ("/v1/catalog/register", "PUT"): EXTERNAL
+    | {"Service": {"Service": "lp", "Weights": {"Passing": 1, "Warning": 1},
+                   "TaggedAddresses": {"lan": {"Address": "10.0.0.1", "Port": 80}}, "Connect": {}},
+       "Check": {"Name": "ink", "Definition": {}}},
+    ("/v1/catalog/deregister", "PUT"): {"Node": "printer"},
+    ("/v1/coordinate/update", "PUT"): {"Node": "printer", "Coord": {"Vec": [0.0] * 8}},
+}  # fmt: skip
+"""Bodies with which a handler reads all that it can."""
+SPARES = {"/v1/cluster/sign-in", "/v1/cluster/license", "/v1/cluster/revocations"}
+"""Routes that need what only another answer contains: their own tests show their answers."""
+
+
+class Recorder:
+    """What handlers read of queries and bodies."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.parameters: set[str] = set()
+        self.fields: set[str] = set()
+        self.types: list[Any] = []
+        for method in ("first", "every", "text"):
+            monkeypatch.setattr(Query, method, self._noting(getattr(Query, method), self.parameters))
+        monkeypatch.setattr(Fields, "_get", self._noting(Fields._get, self.fields))
+        decode = msgspec.json.decode
+        monkeypatch.setattr(msgspec.json, "decode", lambda data, **how: self._decode(decode, data, how))
+
+    def _noting(self, read: Callable[..., Any], names: set[str]) -> Callable[..., Any]:
+        def noting(target: object, name: str, *more: object) -> Any:
+            names.add(name)
+            return read(target, name, *more)
+
+        return noting
+
+    def _decode(self, decode: Callable[..., Any], data: bytes, how: Mapping[str, Any]) -> Any:
+        if "type" in how:
+            self.types.append(how["type"])
+        return decode(data, **how)
+
+
+async def ask(name: str, path: str, method: str, body: object = None) -> HttpResponse:
+    """Ask a route so that it finds something, as an admin."""
+    target = target_of(path, NEEDED.get(path, "") if method != "GET" or path.startswith("/v1/kv") else "")
+    if path in PATHS:
+        target = target.replace(target_of(path).partition("?")[0], f"{path.partition('<')[0]}{PATHS[path]}", 1)
+        target += path.partition(">")[2] if path.endswith(("/use", "/retire")) else ""
+    body = body or BODIES.get((path, method), {} if method in ("PUT", "POST") else None)
+    view = await make_view()
+    await view.services.register_check(CheckDefinition("web", "web", ttl_s=10.0), token_id="")
+    app = APPS[name][0](view, False)
+    sent = b"" if body is None else msgspec.json.encode(body)
+    return await fetch_app(app, "HEAD" if path.endswith("/events") else method, target, ADMIN, sent)
+
+
+def _operation(name: str, path: str, method: str) -> Operation:
+    return ROUTES[name][path, method].operation
+
+
+@pytest.mark.parametrize("name", APPS)
+def test_documentation_has_every_route_with_its_right(name: str) -> None:
+    """All routes of an app are documented, each with the right that it requires."""
+    _, routes = APPS[name]
+    stated = {key: route.operation.scope for key, route in ROUTES[name].items()}
+    assert stated == {(path, method): scope for path, methods in routes.items() for method, scope in methods.items()}
+
+
+@pytest.mark.parametrize(("name", "path", "method"), CASES)
+async def test_documentation_has_what_a_handler_reads(
+    name: str, path: str, method: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A handler reads exactly the parameters, the type and the fields of a body that are documented."""
+    recorder = Recorder(monkeypatch)
+    answer = await ask(name, path, method)
+    stated = _operation(name, path, method)
+    documented = {parameter.name for parameter in stated.query}
+    if path == "/v1/agent/check/register":
+        assert (await ask(name, path, method, DOCKER_CHECK)).status == 200
+    assert recorder.parameters - EVERYWHERE <= documented, answer.text
+    assert documented - recorder.parameters <= {"stale", "consistent", "recurse", "pretty", "force"}, answer.text
+    if stated.body is None or stated.body is str:
+        assert not recorder.types
+        assert not recorder.fields
+    elif recorder.types:
+        assert recorder.types == [stated.body]
+    else:
+        assert recorder.fields == {name.lower() for name in _field_names(stated.body)}
+
+
+def _field_names(type_: Any) -> Iterator[str]:
+    """Return the names of all fields of a body, also in its parts."""
+    for part in get_args(type_):
+        yield from _field_names(part)
+    if isinstance(type_, type) and getattr(type_, "__annotations__", None):
+        for name, hint in get_type_hints(type_).items():
+            yield name
+            yield from _field_names(hint)
+
+
+@pytest.mark.parametrize(("name", "path", "method"), CASES)
+async def test_answers_have_the_documented_type(name: str, path: str, method: str) -> None:
+    """An answer has the documented status and type, all its fields, and no other."""
+    stated = _operation(name, path, method)
+    answer = await ask(name, path, method)
+    if path in SPARES and answer.status == 400:
+        return
+    assert answer.status in (stated.status, *stated.also), answer.text
+    if stated.answer is None:
+        assert answer.body == b"" or stated.status >= 400
+        return
+    assert answer.headers["content-type"].partition(";")[0] == stated.content_type.partition(";")[0]
+    if stated.content_type == JSON_TYPE:
+        typed = msgspec.json.decode(answer.body, type=stated.answer)
+        assert msgspec.to_builtins(typed) == msgspec.to_builtins(answer.json)
+
+
+def test_fields_keep_their_order_and_sentences() -> None:
+    """A schema has the fields as the source has them, each with the docstring behind it."""
+    (schema,), components = build_schemas([_operation("http", "/v1/cluster/members", "GET").answer])
+    assert schema == {"$ref": "#/components/schemas/MembersAnswer"}
+    fields = components["MembersAnswer"]["properties"]
+    assert list(fields)[:3] == ["cluster_id", "local_id", "index"]
+    assert fields["local_id"]["description"] == "The ID of the responding node."
+
+
+@pytest.mark.parametrize("path", ["/openapi.json", "/docs"])
+async def test_documentation_is_open(path: str) -> None:
+    """Both pages are shown to everybody, also under access control lists."""
+    answer = await fetch(FakeView(), "GET", path, acl=True)
+    assert answer.status == 200
+    assert "/v1/cluster/members" in answer.text
+    assert ADMIN_TOKEN not in answer.text
+
+
+def test_operations_have_names_of_their_kind() -> None:
+    """No two operations of a document have one name, and each has a sentence."""
+    for build, _ in APPS.values():
+        paths = build_document(build(FakeView(), False), "Shoal", "1")["paths"]
+        operations = [operation for path in paths.values() for operation in path.values()]
+        names = [operation["operationId"] for operation in operations]
+        assert len(set(names)) == len(names)
+        assert all(operation["summary"].endswith(".") for operation in operations)
+
+
+def test_page_of_routes_is_current() -> None:
+    """docs/http.md has all routes as they are."""
+    assert PAGE.read_text() == render(), "python -m tests.api.openapi.http_page writes it again"
+
+
+def test_undocumented_route_is_named() -> None:
+    """A route without documentation is an error that names it."""
+    app = APPS["http"][0](FakeView(), False)
+    app.add_url_rule("/v1/new", "new", lambda: "", methods=("GET",))
+    with pytest.raises(LookupError, match="/v1/new"):
+        list(read_routes(app))
