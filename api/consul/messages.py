@@ -5,7 +5,6 @@ from uuid import UUID
 
 from shoal.api.http.responses import Problem
 from shoal.protocol.catalog.external import UUID_LENGTH
-from shoal.protocol.escape import escape
 
 SERVICE_ID_MISSING: Final = "Missing service ID"
 ENABLE_MISSING: Final = "Missing value for enable"
@@ -14,11 +13,6 @@ STATE_MISSING: Final = "Missing check state"
 CONFLICTING: Final = "Cannot specify ?stale with ?consistent, conflicting semantics."
 NO_PATH: Final = "No path to datacenter"
 QUERY_BAD: Final = "Failed to decode query: invalid URL escape {}"
-
-
-def one_line(text: str) -> str:
-    """Return a text with escapes for each character that ends a line, moves the cursor, or is invisible."""
-    return escape(text)
 
 
 def uuid_failure(text: str) -> str:

@@ -3,10 +3,11 @@
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from shoal.api.consul.filters import read_filter
 from shoal.api.consul.messages import CONFLICTING, NO_PATH, failed
 from shoal.api.consul.serialize import node_meta
 from shoal.api.facade.catalog import CatalogNode, CatalogView
-from shoal.api.filter.filter import Filter, keep_all, read_filter
+from shoal.api.filter.filter import Filter, keep_all
 from shoal.api.filter.schema import Schema
 from shoal.api.http.blocking import WAIT_DEFAULT_S, bound_wait_s
 from shoal.api.http.query import Query, parse_index

@@ -13,7 +13,7 @@ from quart_trio import QuartTrio
 from shoal.api.consul.answers import Empty
 from shoal.api.consul.catalog.listing import Absent, Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory
-from shoal.api.consul.messages import NODE_NAME_MISSING, failed, one_line, uuid_failure
+from shoal.api.consul.messages import NODE_NAME_MISSING, failed, uuid_failure
 from shoal.api.consul.query_options import read_block_options, read_options
 from shoal.api.consul.routes import GET, PUT, Row, add_reads, add_routes, check_readable
 from shoal.api.facade.node import NodeView
@@ -25,6 +25,7 @@ from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import BLOCKING, KEYS, LISTING, RECURSE
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX, quote
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import escape
 
 DELETE: Final = ("DELETE",)
 POST: Final = ("POST",)
@@ -181,7 +182,7 @@ class VacancyRoutes:
         options = read_block_options(self._view.catalog, request.query())
         kind, slash, name = check_readable(entry, request).partition("/")
         if kind and kind not in CONFIG_KINDS:
-            raise failed(f"invalid config entry kind: {one_line(kind[:QUOTED_LENGTH_MAX])}")
+            raise failed(f"invalid config entry kind: {escape(kind[:QUOTED_LENGTH_MAX])}")
         absent = Absent(f"Config entry not found for {quote(kind)} / {quote(name)}")
         return _hold(absent if slash else []), options
 

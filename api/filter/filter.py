@@ -13,11 +13,10 @@ import operator
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from shoal.api.consul.messages import failed
 from shoal.api.filter.expression import BadFilter, Every, Expression, Match, Not, Operator, Some
 from shoal.api.filter.grammar import parse_filter
 from shoal.api.filter.literal import INVALID, parse_integer
-from shoal.api.filter.regexp import BadRegexp, Regexp, SlowRegexp, TimeSpent
+from shoal.api.filter.regexp import BadRegexp, Regexp, TimeSpent
 from shoal.api.filter.schema import Field, FieldKind, Schema
 from shoal.api.http.query import parse_bool
 from shoal.protocol.catalog.text import quote
@@ -66,46 +65,6 @@ def keep_all(_shape: Mapping[str, Any]) -> bool:
     return True
 
 
-def read_filter(text: str, schema: Schema) -> Filter:
-    """Compile a filter of entries with the fields of a schema; the empty one is `keep_all`.
-
-    Raises:
-        Problem: 500, it is too long, malformed, or names what the schema does not have. The filter itself raises one
-            when `matches` takes too long.
-    """
-    if not text:
-        return keep_all
-    try:
-        return _bounded(bind_filter(read_expression(text), schema))
-    except BadFilter as error:
-        raise failed(f"Failed to create boolean expression evaluator: {error}") from None
-
-
-def read_late_filter(text: str, schema: Schema) -> Filter:
-    """Compile a filter as `read_filter`, but check the schema only once there is an entry, as /v1/agent/checks does.
-
-    Raises:
-        Problem: 500, it is malformed. The filter itself raises one when it names what the schema does not have.
-    """
-    if not text:
-        return keep_all
-    try:
-        expression = read_expression(text)
-    except BadFilter as error:
-        raise failed(f"Failed to create boolean expression evaluator: {error}") from None
-    bound: list[Filter] = []
-
-    def keep(shape: Mapping[str, Any]) -> bool:
-        if not bound:
-            try:
-                bound.append(_bounded(bind_filter(expression, schema)))
-            except BadFilter as error:
-                raise failed(str(error)) from None
-        return bound[0](shape)
-
-    return keep
-
-
 def read_expression(text: str) -> Expression:
     """Parse a filter, without a schema.
 
@@ -115,16 +74,6 @@ def read_expression(text: str) -> Expression:
     if len(text) > FILTER_LENGTH_MAX:
         raise BadFilter(f"it has {len(text)} characters, at most {FILTER_LENGTH_MAX}")
     return parse_filter(text)
-
-
-def _bounded(keep: Filter) -> Filter:
-    def bounded(shape: Mapping[str, Any]) -> bool:
-        try:
-            return keep(shape)
-        except SlowRegexp as slow:
-            raise failed(str(slow)) from None
-
-    return bounded
 
 
 def bind_filter(expression: Expression, schema: Schema) -> Filter:

@@ -1,7 +1,11 @@
 """Timestamps in JSON: RFC 3339 in UTC."""
 
 from datetime import UTC, datetime
-from typing import Final, Literal
+from typing import Annotated, Final, Literal
+
+from msgspec import Meta
+
+Moment = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
 
 LAST_MOMENT: Final = 253_402_300_799.0
 """The end of the year 9999, the last that has a date: an id can contain a later time, and is shown with this."""

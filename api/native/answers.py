@@ -8,22 +8,13 @@ from typing import Annotated, Literal, NotRequired, TypedDict
 
 from msgspec import Meta
 
+from shoal.api.http.timestamps import Moment
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.status import Status
 
-Moment = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
 Deprecated = {"deprecated": True}
 UnixTime = Annotated[float, Meta(extra_json_schema=Deprecated)]
 UnixMilliseconds = Annotated[int, Meta(extra_json_schema=Deprecated)]
-
-
-class RefusalAnswer(TypedDict):
-    """An error response. A rejected request changes nothing."""
-
-    error: str
-    """Human-readable message."""
-    code: str
-    """Machine-readable error code."""
 
 
 class HealthAnswer(TypedDict):

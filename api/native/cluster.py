@@ -10,6 +10,7 @@ from quart_trio import QuartTrio
 from shoal.api.facade.node import ExplainedChange, Explanation, NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
+from shoal.api.http.body import json_response, read_body
 from shoal.api.http.detached import complete
 from shoal.api.http.fast_path import FastPath, RawRequest
 from shoal.api.http.query import current_query
@@ -27,7 +28,6 @@ from shoal.api.native.answers import (
     ReloadAnswer,
     TagsAnswer,
 )
-from shoal.api.native.body import json_response, read_body
 from shoal.api.native.member import MemberTexts
 from shoal.api.native.member_filter import read_filter
 from shoal.api.openapi.operation import operation

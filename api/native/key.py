@@ -11,11 +11,11 @@ from quart_trio import QuartTrio
 from shoal.api.facade.node import KeyView, NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
+from shoal.api.http.body import json_response, read_body
 from shoal.api.http.fast_path import FastPath, RawRequest
 from shoal.api.http.query import current_query
 from shoal.api.http.responses import Problem, RawResponse, encode_json, quote_input
 from shoal.api.native.answers import KeyAnswer, KeyChangeAnswer, KeysAnswer, RetiredKeyAnswer
-from shoal.api.native.body import json_response, read_body
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import FORCE, PRETTY
 from shoal.protocol.error import InvalidRequest

@@ -10,11 +10,11 @@ from shoal.api.facade.license import LicenseView, LicensingView
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
+from shoal.api.http.body import read_text_body
 from shoal.api.http.fast_path import FastPath, RawRequest, current_request
 from shoal.api.http.responses import RawResponse, encode_json
 from shoal.api.http.timestamps import format_moment
 from shoal.api.native.answers import LicenseAnswer, LicenseTermsAnswer
-from shoal.api.native.body import read_text_body
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.error import InvalidRequest

@@ -18,12 +18,12 @@ from shoal.api.facade.node import NodeView
 from shoal.api.facade.peers import RevocationView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
+from shoal.api.http.body import json_response, read_body
 from shoal.api.http.detached import complete
 from shoal.api.http.fast_path import FastPath, RawRequest
 from shoal.api.http.responses import RawResponse, encode_json
 from shoal.api.http.timestamps import format_moment
 from shoal.api.native.answers import RevocationAnswer, RevocationsAnswer, RotationAnswer
-from shoal.api.native.body import json_response, read_body
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.error import InvalidRequest

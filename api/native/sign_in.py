@@ -13,9 +13,9 @@ from quart_trio import QuartTrio
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
+from shoal.api.http.body import read_body, secret_response
 from shoal.api.http.responses import Problem
 from shoal.api.native.answers import CodeAnswer, SignedInAnswer
-from shoal.api.native.body import read_body, secret_response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 

@@ -10,11 +10,11 @@ from quart_trio import QuartTrio
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope, TokenView
 from shoal.api.http.auth import Access
+from shoal.api.http.body import json_response, read_body, secret_response
 from shoal.api.http.fast_path import FastPath, RawRequest
 from shoal.api.http.responses import Problem, RawResponse, encode_json
 from shoal.api.http.timestamps import format_moment
 from shoal.api.native.answers import NewTokenAnswer, RevokedTokenAnswer, TokenAnswer, TokensAnswer
-from shoal.api.native.body import json_response, read_body, secret_response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.catalog.duration import SECOND, parse_duration

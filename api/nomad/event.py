@@ -24,7 +24,6 @@ from shoal.api.http.middleware import RequestCounter
 from shoal.api.http.query import Query, parse_index
 from shoal.api.http.responses import JSON_TYPE, encode_json, quote_input
 from shoal.api.http.streams import OpenStreams, current_closing, wait_unless_closing
-from shoal.api.native.event import BATCH_MAX, PACE_S, STREAMS_MAX
 from shoal.api.nomad.answers import NomadEvents
 from shoal.api.nomad.event_buffer import NODE, SERVICE, Batch, Entry, EventBuffer
 from shoal.api.nomad.region import check_region
@@ -34,6 +33,12 @@ from shoal.api.openapi.parameters import OF_REGION, ONE_NAMESPACE, Index
 from shoal.protocol.error import InvalidRequest
 from shoal.turns import take_turn
 
+STREAMS_MAX: Final = 256
+"""Open streams. Each holds a connection and a task that wakes at every change."""
+PACE_S: Final = 0.1
+"""Pause between two refreshes by one stream, so that a burst of changes becomes one batch."""
+BATCH_MAX: Final = 128
+"""Events per line."""
 HEARTBEAT_S: Final = 10.0
 """As in Nomad."""
 HEARTBEAT: Final = b"{}\n"

@@ -9,15 +9,13 @@ request to any node; here only the node that receives it can be monitored.
 
 import logging
 from collections.abc import AsyncIterator, Callable
-from types import MappingProxyType
 from typing import Final
 from uuid import UUID
 
 import trio
 from quart import Response
 
-from shoal.api.consul.agent.log_line import JsonLine, TextLine
-from shoal.api.consul.agent.monitor import LogLines, stream_log
+from shoal.api.facade.log import LOG_LEVELS, LOG_STREAMS_MAX, LogFollower
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
@@ -36,16 +34,7 @@ HEARTBEAT_S: Final = 1.0
 """As in Nomad."""
 HEARTBEAT: Final = b"{}\n"
 
-LEVELS: Final = MappingProxyType(
-    {
-        "trace": logging.DEBUG,
-        "debug": logging.DEBUG,
-        "info": logging.INFO,
-        "warn": logging.WARNING,
-        "error": logging.ERROR,
-        "off": logging.CRITICAL + 1,
-    }
-)
+LEVELS: Final = LOG_LEVELS | {"off": logging.CRITICAL + 1}
 
 PARAMETERS: Final = (
     Parameter("log_level", "`trace`, `debug`, `info` (the default), `warn`, `error` or `off`."),
@@ -79,9 +68,11 @@ class NomadMonitor:
         )
         check_region(self._view, query)
         self._check_target(query)
-        lines = LogLines(level, JsonLine() if is_json else TextLine())
+        lines = LogFollower(level, is_json=is_json)
         body = _follow(lines, current_closing(), self._access.follow(Scope.AGENT_READ), is_plain=is_plain)
-        return stream_log(self._streams, lines, body, TEXT_TYPE if is_plain else JSON_TYPE)
+        response = self._streams.respond(body, TEXT_TYPE if is_plain else JSON_TYPE, LOG_STREAMS_MAX, lines.detach)
+        lines.attach()
+        return response
 
     def _check_target(self, query: Query) -> None:
         """Reject a request for the log of another node."""
@@ -97,7 +88,7 @@ class NomadMonitor:
 
 
 async def _follow(
-    lines: LogLines, closing: trio.Event, may_follow: Callable[[], bool], *, is_plain: bool
+    lines: LogFollower, closing: trio.Event, may_follow: Callable[[], bool], *, is_plain: bool
 ) -> AsyncIterator[bytes]:
     """Yield the stream until the server stops or the token loses its scope."""
     yield b"" if is_plain else HEARTBEAT  # sends the response head

@@ -3,14 +3,13 @@
 import inspect
 import re
 from collections.abc import Callable, Iterator
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypedDict
 
 from quart_trio import QuartTrio
 
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import ALWAYS_ASKED
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, is_native
-from shoal.api.native.answers import RefusalAnswer
 from shoal.api.openapi.operation import ATTRIBUTE, Operation, Parameter
 from shoal.api.openapi.parameters import PATH_PARAMETERS
 from shoal.api.openapi.schema import Schema, build_schemas
@@ -31,6 +30,15 @@ GROUPS: Final = (
 
 _PARAMETER: Final = re.compile(r"<(?:\w+:)?(\w+)>")
 _UNLISTED: Final = frozenset({"HEAD", "OPTIONS"})
+
+
+class RefusalAnswer(TypedDict):
+    """An error response. A rejected request changes nothing."""
+
+    error: str
+    """Human-readable message."""
+    code: str
+    """Machine-readable error code."""
 
 
 class Route(NamedTuple):

@@ -15,14 +15,13 @@ from shoal.api.facade.node import NodeView
 from shoal.api.facade.peers import PeerView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
+from shoal.api.http.body import json_response, read_body
 from shoal.api.http.detached import complete
 from shoal.api.http.fast_path import FastPath, RawRequest
 from shoal.api.http.query import parse_bool
 from shoal.api.http.responses import Problem, RawResponse, ReadyJson, encode_json
 from shoal.api.http.steps import JsonList, Keep, Steps
-from shoal.api.http.timestamps import format_second
-from shoal.api.native.answers import Moment
-from shoal.api.native.body import json_response, read_body
+from shoal.api.http.timestamps import Moment, format_second
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import IS_LOCAL, PRETTY
 from shoal.protocol.error import InvalidRequest

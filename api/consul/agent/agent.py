@@ -8,17 +8,17 @@ from quart_trio import QuartTrio
 
 from shoal.api.consul.agent.config import config_answer, debug_config_answer
 from shoal.api.consul.agent.member import find_by_wan_name, local_answer, members_answer
-from shoal.api.consul.agent.runtime_metrics import runtime_metrics
 from shoal.api.consul.agent.stats import stats_answer
 from shoal.api.consul.answers import ConsulSelf, Members
-from shoal.api.consul.messages import failed, one_line
+from shoal.api.consul.filters import read_filter
+from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import ANY, GET, GET_PUT, PUT, add_routes, check_readable
 from shoal.api.consul.serialize import coordinate_shape
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.node import OWN_VERSION_KEY, NodeView
 from shoal.api.facade.tokens import Scope
-from shoal.api.filter.filter import keep_all, read_filter
+from shoal.api.filter.filter import keep_all
 from shoal.api.filter.schema import MEMBER
 from shoal.api.http.auth import CONSUL_WORDING, Access, describe_caller
 from shoal.api.http.detached import complete, join
@@ -36,6 +36,7 @@ from shoal.api.http.responses import (
     write_response,
 )
 from shoal.api.http.steps import JsonList, Steps
+from shoal.api.metrics.runtime import runtime_metrics
 from shoal.api.metrics.telemetry import PROMETHEUS, GoMetrics, Telemetry
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EXPRESSION, FORMAT, PRETTY, PRUNE, SEGMENT, WAN
@@ -43,6 +44,7 @@ from shoal.api.ui.routes import TO_PAGE, is_browser
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import escape
 
 REASON_LENGTH_MAX: Final = 300
 """Characters of the reasons why a join failed."""
@@ -159,8 +161,8 @@ class AgentRoutes:
         report = await join(self._view, [address])
         if report.answered:
             return empty_answer()
-        reasons = one_line("; ".join(report.errors) or "no answer")[:REASON_LENGTH_MAX]
-        raise failed(f"1 error occurred: * Failed to join {one_line(address[:80])}: {reasons}")
+        reasons = escape("; ".join(report.errors) or "no answer")[:REASON_LENGTH_MAX]
+        raise failed(f"1 error occurred: * Failed to join {escape(address[:80])}: {reasons}")
 
     @operation(Scope.AGENT_WRITE, PRUNE, WAN)
     async def force_leave(self, node: str) -> Response:

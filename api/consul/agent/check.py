@@ -7,13 +7,13 @@ from quart_trio import QuartTrio
 from shoal.api.consul.answers import LocalChecks
 from shoal.api.consul.bodies import ConsulCheckBody, ConsulReportBody
 from shoal.api.consul.body import body_fields
-from shoal.api.consul.messages import failed, one_line
+from shoal.api.consul.filters import read_filter
+from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import GET_PUT, PUT, add_reads, add_routes, check_readable
 from shoal.api.consul.serialize import agent_check_shape
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
-from shoal.api.filter.filter import read_late_filter
 from shoal.api.filter.schema import CHECK
 from shoal.api.http.auth import Access
 from shoal.api.http.fast_path import FastPath, RawRequest
@@ -29,6 +29,7 @@ from shoal.protocol.catalog.service import NoSuchService
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.catalog.unsupported import TENANCY, reject_unsupported
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import escape
 
 
 def add_check_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
@@ -59,7 +60,7 @@ class CheckRoutes:
     def list(self, request: RawRequest) -> Steps[RawResponse]:
         """List this node's checks by ID. The result is empty if the token lacks the scope."""
         query = request.query()
-        keep = read_late_filter(query.first("filter") or "", CHECK)
+        keep = read_filter(query.first("filter") or "", CHECK, is_lazy=True)
         checks = self._view.services.checks() if self._access.shows(Scope.SERVICE_READ, request) else {}
         shapes = ((id, agent_check_shape(check)) for id, check in tuple(checks.items()))
         return write_response(JsonObject(shapes, keep), is_pretty(query))
@@ -111,7 +112,7 @@ class CheckRoutes:
             wanted, output = fields.text("status"), fields.text("output")
         status = read_status(wanted)
         if status is None:
-            raise InvalidRequest(f"Invalid check status: '{one_line(wanted[:80])}'")
+            raise InvalidRequest(f"Invalid check status: '{escape(wanted[:80])}'")
         return await self._set(check_id, status, output)
 
     async def _set_by_note(self, check_id: str, status: CheckStatus) -> Response:

@@ -12,7 +12,7 @@ from typing import Any, Final
 from quart_trio import QuartTrio
 
 from shoal.api.consul.answers import ConsulLocalHealth, LocalHealthList
-from shoal.api.consul.messages import failed, one_line
+from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import add_reads, check_readable
 from shoal.api.consul.serialize import local_check_shape, service_shape
@@ -28,6 +28,7 @@ from shoal.api.openapi.parameters import HEALTH_FORMAT, PRETTY
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import ListedCheck
 from shoal.protocol.catalog.service import Service
+from shoal.protocol.escape import escape
 
 REASON_HEADER: Final = "X-Consul-Reason"
 PLAIN_TYPE: Final = "text/plain"
@@ -170,4 +171,4 @@ def _answer(request: RawRequest, status: HTTPStatus, reason: str, value: Any) ->
 
 
 def _cut(text: str) -> str:
-    return one_line(text[:REASON_LENGTH_MAX])
+    return escape(text[:REASON_LENGTH_MAX])

@@ -6,9 +6,11 @@ from uuid import UUID
 
 from shoal.api.consul.agent.config import API_VERSION
 from shoal.api.facade.node import OWN_VERSION_KEY, MemberView, NodeView
-from shoal.api.native.member_filter import NAME_LENGTH_MAX
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import parse_ulid
+
+SHOWN_NAME_LENGTH_MAX: Final = 160
+"""Bounds the search for a dot that ends a name; no member's name is half as long."""
 
 ROLE: Final = "consul"
 """The role of Consul's servers."""
@@ -57,7 +59,7 @@ def local_answer(view: NodeView, uuid: str) -> dict[str, Any]:
 
 def find_by_wan_name(view: NodeView, text: str) -> MemberView | None:
     """Find a member by its name in the wide area; both the name and the data centre may have dots."""
-    names = (text[:end] for end, letter in enumerate(text[:NAME_LENGTH_MAX]) if letter == ".")
+    names = (text[:end] for end, letter in enumerate(text[:SHOWN_NAME_LENGTH_MAX]) if letter == ".")
     return next((member for member in map(view.member, names) if member and wan_name(member) == text), None)
 
 

@@ -10,14 +10,14 @@ from quart_trio import QuartTrio
 from shoal.api.consul.answers import ConsulHashedService, LocalServices
 from shoal.api.consul.bodies import ConsulServiceBody
 from shoal.api.consul.body import body_fields
-from shoal.api.consul.messages import failed, one_line
+from shoal.api.consul.filters import read_filter
+from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty, read_wait_s
 from shoal.api.consul.routes import GET, GET_PUT, PUT, add_reads, add_routes, check_readable
 from shoal.api.consul.serialize import hashed_service_shape, service_shape
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
-from shoal.api.filter.filter import read_filter
 from shoal.api.filter.schema import NODE_SERVICE
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import index_of, require_change
@@ -31,6 +31,7 @@ from shoal.protocol.catalog.registration import OWN_SERVICE, read_service
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 from shoal.protocol.catalog.unsupported import reject_connect
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import escape
 
 PREFIX: Final = "/v1/agent/service/"
 SHOW_RULE: Final = f"{PREFIX}<rest_of_service:service_id>"
@@ -108,7 +109,7 @@ class ServiceRoutes:
 
     def _unknown(self, service_id: str) -> Problem:
         index = str(index_of(self._view.catalog, (TopicWatch("services"),)))
-        sentence = f"unknown service ID: {one_line(service_id[:QUOTED_LENGTH_MAX])}"
+        sentence = f"unknown service ID: {escape(service_id[:QUOTED_LENGTH_MAX])}"
         return Problem(404, "NOT_FOUND", sentence, {"X-Consul-Index": index})
 
     @operation(Scope.SERVICE_WRITE, REPLACE_CHECKS, body=ConsulServiceBody)

@@ -4,7 +4,7 @@ from typing import Final
 
 from shoal.api.consul.agent.config import API_VERSION
 from shoal.api.facade.node import NodeView
-from shoal.api.nomad.stats import raft_group, runtime_group, serf_group
+from shoal.api.metrics.runtime import raft_group, runtime_group, serf_group, with_node_stats
 
 NOT_RUN: Final = ("ttl", "maintenance", "")
 """Kinds of checks that the agent does not run itself."""
@@ -21,11 +21,8 @@ def stats_answer(view: NodeView) -> dict[str, dict[str, str]]:
         "runtime": _runtime(),
         "serf_lan": serf,
         "serf_wan": dict(serf),
-        "shoal": {"version": view.version},
     }
-    for name, values in view.stats().items():
-        groups.setdefault(name, {}).update(values)
-    return groups
+    return with_node_stats(groups, view)
 
 
 def _agent(view: NodeView) -> dict[str, str]:

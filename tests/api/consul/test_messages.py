@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.consul.messages import one_line
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX, quote
+from shoal.protocol.escape import escape
 
 
 @pytest.mark.parametrize(
@@ -26,5 +26,5 @@ def test_quote_is_as_gos(text: str, shown: str) -> None:
 @given(st.text(st.characters(exclude_categories=())))
 def test_one_line_is_printable(text: str) -> None:
     """Any text becomes one printable line that UTF-8 can encode."""
-    assert one_line(text).isprintable()
-    assert len(one_line(text).encode()) >= len(text)
+    assert escape(text).isprintable()
+    assert len(escape(text).encode()) >= len(text)

@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.filter.filter import FILTER_LENGTH_MAX, keep_all, read_filter
+from shoal.api.consul.filters import read_filter
+from shoal.api.filter.filter import FILTER_LENGTH_MAX, keep_all
 from shoal.api.filter.grammar import DEPTH_MAX
 from shoal.api.filter.schema import (
     CHECK,

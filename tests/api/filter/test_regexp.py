@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.filter.filter import read_filter
+from shoal.api.consul.filters import read_filter
 from shoal.api.filter.regexp import LISTING_S_MAX, PACKAGE_MISSING, BadRegexp, Regexp, TimeSpent
 from shoal.api.filter.schema import NODE
 from shoal.api.http.responses import Problem

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from shoal.api.native.body import JSON_TYPES, use_json_types
+from shoal.api.http.body import JSON_TYPES, use_json_types
 from tests.api.fake_peers import peer_id
 from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, fetch, fetch_consul

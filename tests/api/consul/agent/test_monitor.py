@@ -13,8 +13,7 @@ import trio.testing
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.consul.agent.log_line import FIELDS, JsonLine, TextLine
-from shoal.api.consul.agent.monitor import LINES_MAX, STREAMS_MAX, LogLines
+from shoal.api.facade.log import FIELDS, LINES_MAX, LOG_STREAMS_MAX, JsonLine, LogFollower, TextLine
 from shoal.node.process import log
 from tests.api.fake_view import FakeView
 from tests.api.http_client import RawClient, fetch_consul, make_consul_app, serving
@@ -59,7 +58,7 @@ async def test_monitor_bounds_its_streams() -> None:
     """Beyond the limit of streams a further one is 429, until one ends."""
     with trio.fail_after(10):
         async with serving(make_consul_app(FakeView())) as address:
-            clients = [await _open(address) for _ in range(STREAMS_MAX)]
+            clients = [await _open(address) for _ in range(LOG_STREAMS_MAX)]
             client = await RawClient.connect(address)
             assert (await client.fetch("GET", "/v1/agent/monitor")).status == 429
             await clients[0].stream.aclose()
@@ -69,7 +68,7 @@ async def test_monitor_bounds_its_streams() -> None:
 
 async def test_monitor_counts_what_is_lost() -> None:
     """A client that reads too slowly gets the number of lost lines."""
-    lines = LogLines(logging.INFO, TextLine())
+    lines = LogFollower(logging.INFO)
     for number in range(LINES_MAX + 3):
         lines.emit(logging.LogRecord("shoal", logging.INFO, "", 0, "line %d", (number,), None))
     await trio.testing.wait_all_tasks_blocked()

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from shoal.api.consul.catalog.distance import distance_s
 from shoal.api.facade.catalog import Coordinate
+from shoal.api.facade.distance import distance_s
 from tests.api.fake_catalog import place
 
 _floats = st.floats(-10, 10)

@@ -1,0 +1,147 @@
+"""Follow the node's log, in the line format of Consul and Nomad (hclog): as text or as one JSON object per line.
+
+An event such as `member-join` is a log record whose message is the event's name and whose `fields` attribute holds the
+details. Unprintable characters are escaped, so every record is one line. A follower sees nothing below the node's own
+log level. If it reads too slowly, lines are dropped and a warning says how many.
+"""
+
+import json
+import logging
+from collections import deque
+from contextlib import suppress
+from datetime import UTC, datetime
+from math import isfinite
+from typing import Any, Final
+
+import trio
+
+from shoal.protocol.escape import escape, escape_json, quote
+
+LOG_STREAMS_MAX: Final = 8
+"""Followers per listener. Each one formats every line."""
+LINES_MAX: Final = 512
+"""Lines buffered for a follower that reads more slowly than the node logs."""
+TEXT_LENGTH_MAX: Final = 1_024
+"""Characters per message or field value. Truncating a whole line instead would break its JSON."""
+
+LOG_LEVELS: Final = {
+    "trace": logging.DEBUG,
+    "debug": logging.DEBUG,
+    "info": logging.INFO,
+    "warn": logging.WARNING,
+    "error": logging.ERROR,
+}
+FIELDS: Final = "fields"
+"""The record attribute that holds an event's fields, as in `node.process.log`."""
+LOST: Final = "lines were lost: they came faster than they were read"
+
+_LEVEL_NAMES: Final = {level: name for name, level in LOG_LEVELS.items()} | {logging.CRITICAL: "error"}
+_MARK_WIDTH: Final = len("[ERROR] ")
+
+
+class LogFollower(logging.Handler):
+    """Buffers the log for one client. Records may arrive on any thread; the client reads them on the Trio thread."""
+
+    never_blocks = True
+    """Tells the node's logging to call this handler directly instead of through a queue and a thread."""
+
+    def __init__(self, level: int, *, is_json: bool = False) -> None:
+        super().__init__(level)
+        self.setFormatter(JsonLine() if is_json else TextLine())
+        self._lines: deque[str] = deque()
+        self._lost_count = 0
+        self._has_lines = trio.Event()
+        self._loop = trio.lowlevel.current_trio_token()
+
+    def attach(self) -> None:
+        """Start receiving the records of all the node's loggers."""
+        logging.getLogger("shoal").addHandler(self)
+
+    def detach(self) -> None:
+        """Stop receiving records."""
+        logging.getLogger("shoal").removeHandler(self)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Buffer a record, or count it as lost if the buffer is full."""
+        try:
+            line = self.format(record)
+        except (ValueError, TypeError):  # the arguments do not fit the message, which logging itself reports
+            return
+        with suppress(trio.RunFinishedError):
+            self._loop.run_sync_soon(self._add, line)
+
+    def _add(self, line: str) -> None:
+        if len(self._lines) < LINES_MAX:
+            self._lines.append(line)
+        else:
+            self._lost_count += 1
+        self._has_lines.set()
+
+    async def wait(self) -> None:
+        """Wait until there are lines."""
+        await self._has_lines.wait()
+
+    def pop(self) -> str:
+        """Remove and return all buffered lines, each ending in a newline."""
+        self._has_lines = trio.Event()
+        lines = [*self._lines]
+        self._lines.clear()
+        if self._lost_count:
+            lines.append(self.format(stream_record(logging.WARNING, LOST, count=self._lost_count)))
+            self._lost_count = 0
+        return "".join(f"{line}\n" for line in lines)
+
+
+class TextLine(logging.Formatter):
+    """Formats as `2026-12-01T02:38:15.059Z [INFO]  shoal.member: member-join: name=n2 address=192.0.2.7:7946`."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Return time, level, logger and message, then each field as key=value."""
+        mark = f"[{_level(record).upper()}] "
+        message = escape(record.getMessage()[:TEXT_LENGTH_MAX])
+        line = f"{_time(record, 'milliseconds')} {mark:{_MARK_WIDTH}}{record.name}: {message}"
+        fields = "".join(f" {key}={quote(str(value)[:TEXT_LENGTH_MAX])}" for key, value in _fields(record).items())
+        return f"{line}:{fields}" if fields else line
+
+
+class JsonLine(logging.Formatter):
+    """Formats as one object with @level, @message, @module and @timestamp, and each field under its own name."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Return the object. Numbers and booleans keep their type; other values become strings."""
+        entry = {
+            "@level": _level(record),
+            "@message": _value(record.getMessage()),
+            "@module": record.name,
+            "@timestamp": _time(record, "microseconds"),
+        }
+        entry.update({key: _value(value) for key, value in _fields(record).items() if key not in entry})
+        return escape_json(json.dumps(entry, separators=(",", ":")))
+
+
+def stream_record(level: int, message: str, **fields: Any) -> logging.LogRecord:
+    """Return a record about the stream itself, which only its own client sees."""
+    record = logging.LogRecord("shoal.http", level, "", 0, message, None, None)
+    setattr(record, FIELDS, fields)
+    return record
+
+
+def _fields(record: logging.LogRecord) -> dict[str, Any]:
+    fields = {key: value for key, value in getattr(record, FIELDS, {}).items() if key != "event"}  # repeats the message
+    if record.exc_info and record.exc_info[1] is not None:
+        fields["error"] = f"{type(record.exc_info[1]).__name__}: {record.exc_info[1]}"
+    return fields
+
+
+def _level(record: logging.LogRecord) -> str:
+    return _LEVEL_NAMES.get(record.levelno, "info")
+
+
+def _time(record: logging.LogRecord, precision: str) -> str:
+    return datetime.fromtimestamp(record.created, UTC).isoformat(timespec=precision).replace("+00:00", "Z")
+
+
+def _value(value: Any) -> Any:
+    if value is None or isinstance(value, int) or (isinstance(value, float) and isfinite(value)):
+        return value
+    return str(value)[:TEXT_LENGTH_MAX].encode(errors="replace").decode()
