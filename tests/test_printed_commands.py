@@ -13,10 +13,10 @@ from click.testing import CliRunner
 
 from shoal.benchmarks.check.baseline import BadBaseline, read_baseline
 from shoal.node.cli.root import shoal
+from shoal.node.cli.up_screen import ClusterLines
 from shoal.node.storage.file_access import explain_exposure
 from shoal.node.up.child import Child
 from shoal.node.up.cluster import LocalCluster
-from shoal.node.up.table import ClusterLines
 from shoal.simulations.cli.root import simulations
 
 AWKWARD = "it's my --dir $HOME (1)"

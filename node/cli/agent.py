@@ -89,12 +89,13 @@ def up(node_count: int, profile: str, base_dir: Path | None, keep: bool, once: b
       shoal up --nodes 9 --base-dir ./cluster
       shoal up --nodes 3 --once
     """
-    from shoal.node.process.fork_server import COMMAND
+    from shoal.node.cli.up_screen import open_screen
     from shoal.node.up.cluster import ClusterPlan, UpError, run_up
+    from shoal.node.up.fork_server import COMMAND
 
     plan = ClusterPlan(node_count, profile, base_dir, keep, once)
     try:
-        code = run_up(replace(plan, command=COMMAND) if is_executed else plan)
+        code = run_up(replace(plan, command=COMMAND) if is_executed else plan, lambda: open_screen(is_silent=once))
     except UpError as error:
         raise Failure(str(error)) from None
     sys.exit(code)

@@ -9,7 +9,7 @@ from typing import Any
 import click
 from click.shell_completion import CompletionItem
 
-from shoal.node.cli.link import KEYS_PATH, AgentLink, connect
+from shoal.node.cli.session import KEYS_PATH, Session, connect
 from shoal.node.client.members import MEMBERS_PATH
 from shoal.protocol.escape import escape
 
@@ -28,7 +28,7 @@ def _complete(path: str, noun: str, field: str, described_by: str) -> Complete:
     """
 
     def fetch(ctx: click.Context) -> list[dict[str, Any]]:
-        return AgentLink(connect(ctx), as_json=False).fetch_rows(path, noun)
+        return Session(connect(ctx), as_json=False).fetch_rows(path, noun)
 
     def complete(ctx: click.Context, _parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
         found = {str(row.get(field, "")): str(row.get(described_by, "")) for row in _fetch_soon(lambda: fetch(ctx))}

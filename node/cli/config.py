@@ -8,13 +8,13 @@ import click
 
 from shoal.node.cli.agent import BadSetting
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.output import print_json, print_table, print_text
-from shoal.node.client.http import ClientError
+from shoal.node.cli.session import Session, agent_command
+from shoal.node.client.error import ClientError
 from shoal.node.config.config import SETTINGS
+from shoal.node.config.display import describe_definition, plain_definition, plain_value
 from shoal.node.config.flags import config_flags
 from shoal.node.config.load import Loaded, load
-from shoal.node.config.plain import describe_definition, plain_definition, plain_value
 from shoal.node.config.schema import show_value
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
@@ -111,7 +111,7 @@ def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
 
 @click.command()
 @agent_command
-def reload(link: AgentLink) -> None:
+def reload(session: Session) -> None:
     """Reload the agent's configuration, like SIGHUP.
 
     If the new configuration has an error, none of it is applied. Otherwise the command prints each change, and lists
@@ -121,10 +121,10 @@ def reload(link: AgentLink) -> None:
     Example:
       shoal reload
     """
-    answer = link.client.send("POST", "/v1/cluster/reload")
+    answer = session.client.send("POST", "/v1/cluster/reload")
     if not isinstance(answer, dict) or not all(isinstance(answer.get(key), list) for key in ("changes", "restart")):
-        raise ClientError(f"{link.client.url} sent no changes: is it an agent?")
-    if link.as_json:
+        raise ClientError(f"{session.client.url} sent no changes: is it an agent?")
+    if session.as_json:
         print_json(answer)
         return
     for change in answer["changes"] or ([] if answer["restart"] else ["nothing changed"]):

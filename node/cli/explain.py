@@ -6,9 +6,10 @@ import click
 import msgspec
 
 from shoal.node.cli.completion import complete_members
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.output import format_duration, format_time, paint_status, print_json, print_text
-from shoal.node.client.http import ClientError, segment
+from shoal.node.cli.session import Session, agent_command
+from shoal.node.client.error import ClientError
+from shoal.node.client.exchange import segment
 from shoal.protocol.escape import escape
 
 STALL_SHOWN_S = 0.1
@@ -43,7 +44,7 @@ class MemberHistory(msgspec.Struct, frozen=True):
 @click.command()
 @click.argument("node", shell_complete=complete_members)
 @agent_command
-def explain(link: AgentLink, node: str) -> None:
+def explain(session: Session, node: str) -> None:
     """Explain the status of NODE, as seen by this agent. NODE is a name, name.region or ID.
 
     For each recent event, the output shows when it happened, who reported it, and the result of each probe. If the
@@ -54,8 +55,8 @@ def explain(link: AgentLink, node: str) -> None:
     Example:
       shoal explain n3
     """
-    answer = link.client.get(f"/v1/cluster/explain/{segment(node)}")
-    if link.as_json:
+    answer = session.client.get(f"/v1/cluster/explain/{segment(node)}")
+    if session.as_json:
         print_json(answer)
         return
     for line in format_history(_read(answer)):

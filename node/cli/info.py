@@ -4,10 +4,10 @@ from typing import Any
 
 import click
 
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.output import print_json, print_pairs
 from shoal.node.cli.root import Failure
-from shoal.node.client.http import ClientError
+from shoal.node.cli.session import Session, agent_command
+from shoal.node.client.error import ClientError
 from shoal.protocol.escape import escape
 
 CONFIG_SHOWN = (
@@ -20,16 +20,16 @@ STATS_HIDDEN = frozenset({"raft", "nomad", "client"})
 
 @click.command()
 @agent_command
-def info(link: AgentLink) -> None:
+def info(session: Session) -> None:
     """Show the agent's identity, main settings and statistics. Use --json for the full output.
 
     \b
     Example:
       shoal info --json | jq .stats
     """
-    identity = _mapping(link, "/v1/cluster/identity")
-    agent = _mapping(link, "/v1/agent/self")
-    if link.as_json:
+    identity = _mapping(session, "/v1/cluster/identity")
+    agent = _mapping(session, "/v1/agent/self")
+    if session.as_json:
         print_json({"identity": identity} | agent)
         return
     _print_group("identity", identity)
@@ -47,7 +47,7 @@ def info(link: AgentLink) -> None:
 )
 @click.option("--live", is_flag=True, help="Check liveness only (/livez), not readiness.")
 @agent_command
-def health(link: AgentLink, kinds: tuple[str, ...], live: bool) -> None:
+def health(session: Session, kinds: tuple[str, ...], live: bool) -> None:
     """Check whether the agent is healthy, and exit with code 1 if it is not.
 
     \b
@@ -55,27 +55,27 @@ def health(link: AgentLink, kinds: tuple[str, ...], live: bool) -> None:
       shoal health || echo "check the agent's log"
     """
     if live:
-        link.report(link.client.get("/livez"), "the agent is running")
+        session.report(session.client.get("/livez"), "the agent is running")
         return
-    answer = link.client.exchange("GET", "/v1/agent/health", [("type", kind) for kind in kinds])
+    answer = session.client.exchange("GET", "/v1/agent/health", [("type", kind) for kind in kinds])
     if answer.status not in (200, 500):
-        link.client.refuse(answer)
+        session.client.refuse(answer)
     halves = answer.json()
     if not isinstance(halves, dict) or not all(isinstance(half, dict) for half in halves.values()):
-        raise ClientError(f"{link.client.url} sent no health: is it an agent?")
-    if link.as_json:
+        raise ClientError(f"{session.client.url} sent no health: is it an agent?")
+    if session.as_json:
         print_json(halves)
     bad = [str(half.get("message", "")) for half in halves.values() if half.get("ok") is not True]
     if bad:
         raise Failure(f"the agent is not healthy: {'; '.join(dict.fromkeys(bad))}")
-    if not link.as_json:
+    if not session.as_json:
         print_pairs((str(name), str(half.get("message", ""))) for name, half in halves.items())
 
 
-def _mapping(link: AgentLink, path: str) -> dict[str, Any]:
-    answer = link.client.get(path)
+def _mapping(session: Session, path: str) -> dict[str, Any]:
+    answer = session.client.get(path)
     if not isinstance(answer, dict):
-        raise ClientError(f"{link.client.url} sent no identity: is it an agent?")
+        raise ClientError(f"{session.client.url} sent no identity: is it an agent?")
     return answer
 
 

@@ -7,11 +7,11 @@ import click
 
 from shoal.node.cli.completion import complete_keys
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.link import KEYS_PATH, AgentLink, agent_command
 from shoal.node.cli.output import print_text
 from shoal.node.cli.parameter import PathParam, operator_option
 from shoal.node.cli.root import Failure
-from shoal.node.client.http import segment
+from shoal.node.cli.session import KEYS_PATH, Session, agent_command
+from shoal.node.client.exchange import segment
 from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
 
@@ -82,15 +82,15 @@ def operator(file: Path) -> None:
 
 @keys.command("list", short_help="List the cluster keys.")
 @agent_command
-def list_keys(link: AgentLink) -> None:
+def list_keys(session: Session) -> None:
     """List the IDs of the agent's cluster keys, and how many members have confirmed that they have each key.
 
     \b
     Example:
       shoal keys list
     """
-    link.print_rows(
-        link.fetch_rows(KEYS_PATH, "keys"),
+    session.print_rows(
+        session.fetch_rows(KEYS_PATH, "keys"),
         ("Key", "State", "Confirmed by"),
         lambda key: (
             str(key.get("id")),
@@ -103,17 +103,17 @@ def list_keys(link: AgentLink) -> None:
 @keys.command(short_help="Create a key and distribute it to all members.")
 @operator_option
 @agent_command
-def add(link: AgentLink, operator_key: Path | None) -> None:
+def add(session: Session, operator_key: Path | None) -> None:
     """Create a key and distribute it to all members. To start using it, run `shoal keys use`.
 
     \b
     Example:
       shoal keys add
     """
-    body = {} if operator_key is None else {"statement": _signature(link, operator_key).new_key()}
-    answer = link.client.send("POST", KEYS_PATH, body=body)
+    body = {} if operator_key is None else {"statement": _signature(session, operator_key).new_key()}
+    answer = session.client.send("POST", KEYS_PATH, body=body)
     key_id = answer.get("id", "?") if isinstance(answer, dict) else "?"
-    link.report(
+    session.report(
         answer,
         f"added key {key_id}; once `shoal keys list` shows that every member has it, run `shoal keys use {key_id}`",
     )
@@ -128,7 +128,7 @@ def add(link: AgentLink, operator_key: Path | None) -> None:
 )
 @operator_option
 @agent_command
-def use(link: AgentLink, key_id: str, force: bool, operator_key: Path | None) -> None:
+def use(session: Session, key_id: str, force: bool, operator_key: Path | None) -> None:
     """Switch the whole cluster to the key ID.
 
     This fails until every live member has confirmed that it has the key.
@@ -137,8 +137,8 @@ def use(link: AgentLink, key_id: str, force: bool, operator_key: Path | None) ->
     Example:
       shoal keys use 1f2e3d4c
     """
-    answer = _change_key(link, "use", key_id, operator_key, {"force": "true"} if force else {})
-    link.report(answer, f"key {key_id} is in use")
+    answer = _change_key(session, "use", key_id, operator_key, {"force": "true"} if force else {})
+    session.report(answer, f"key {key_id} is in use")
 
 
 @keys.command(short_help="Remove a key from the whole cluster.")
@@ -146,7 +146,7 @@ def use(link: AgentLink, key_id: str, force: bool, operator_key: Path | None) ->
 @click.option("--force", is_flag=True, help="Retire the key even if that cuts off a member that lacks the active key.")
 @operator_option
 @agent_command
-def retire(link: AgentLink, key_id: str, operator_key: Path | None, force: bool) -> None:
+def retire(session: Session, key_id: str, operator_key: Path | None, force: bool) -> None:
     """Remove the key ID from the whole cluster.
 
     You cannot retire the active key, and the command fails until every live member has confirmed that it has the active
@@ -159,27 +159,27 @@ def retire(link: AgentLink, key_id: str, operator_key: Path | None, force: bool)
     Example:
       shoal keys retire 9a8b7c6d
     """
-    link.report(
-        _change_key(link, "retire", key_id, operator_key, {"force": "true"} if force else {}),
+    session.report(
+        _change_key(session, "retire", key_id, operator_key, {"force": "true"} if force else {}),
         f"key {key_id} is retired",
     )
 
 
-def _signature(link: AgentLink, operator_key: Path) -> "OperatorSignature":
+def _signature(session: Session, operator_key: Path) -> "OperatorSignature":
     from shoal.node.cli.operator_signature import OperatorSignature
 
-    return OperatorSignature.read(link, operator_key)
+    return OperatorSignature.read(session, operator_key)
 
 
-def _change_key(link: AgentLink, step: str, key_id: str, operator_key: Path | None, params: dict[str, str]) -> Any:
+def _change_key(session: Session, step: str, key_id: str, operator_key: Path | None, params: dict[str, str]) -> Any:
     """Request a change of a key; with the operator's key sign it, for a key that the agent lists."""
     if operator_key is None:
-        return link.client.send("POST", f"{KEYS_PATH}/{segment(key_id)}/{step}", params)
+        return session.client.send("POST", f"{KEYS_PATH}/{segment(key_id)}/{step}", params)
     from shoal.node.cli.operator_signature import parse_key_id
     from shoal.protocol.wire.key_change import KeyStep
 
-    row = next((row for row in link.fetch_rows(KEYS_PATH, "keys") if row.get("id") == key_id), None)
+    row = next((row for row in session.fetch_rows(KEYS_PATH, "keys") if row.get("id") == key_id), None)
     if row is None:
         raise Failure(f"unknown key {escape(key_id)}; see `shoal keys list`")
-    statement = _signature(link, operator_key).key_change(KeyStep[step.upper()], parse_key_id(row))
-    return link.client.send("POST", KEYS_PATH, params, {"statement": statement})
+    statement = _signature(session, operator_key).key_change(KeyStep[step.upper()], parse_key_id(row))
+    return session.client.send("POST", KEYS_PATH, params, {"statement": statement})

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.output import print_json, print_pairs, print_text
 from shoal.node.cli.parameter import NEVER, PathParam
-from shoal.node.client.http import ClientError
+from shoal.node.cli.session import Session, agent_command
+from shoal.node.client.error import ClientError
 from shoal.node.clock import unix_ms
 from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
@@ -91,7 +91,7 @@ def issue(
 @license.command(short_help="Show the agent's license, or a license file.")
 @click.argument("file", type=PathParam(), required=False)
 @agent_command
-def show(link: AgentLink, file: Path | None) -> None:
+def show(session: Session, file: Path | None) -> None:
     """Show the agent's license, or the license in FILE.
 
     \b
@@ -99,8 +99,8 @@ def show(link: AgentLink, file: Path | None) -> None:
       shoal license show
       shoal license show acme.license --json | jq .max_nodes
     """
-    shown = _shape(_read(file, ())) if file is not None else _license_of(link, link.client.get(LICENSE_PATH))
-    if link.as_json:
+    shown = _shape(_read(file, ())) if file is not None else _license_of(session, session.client.get(LICENSE_PATH))
+    if session.as_json:
         print_json(shown)
     elif shown is None:
         print_text("open license: no seat limit and no expiry date")
@@ -144,7 +144,7 @@ def verify(file: Path, issuers: tuple[str, ...], as_json: bool) -> None:
 @license.command(short_help="Renew a running agent's license.")
 @click.argument("file", type=PathParam())
 @agent_command
-def apply(link: AgentLink, file: Path) -> None:
+def apply(session: Session, file: Path) -> None:
     """Renew the agent's license with FILE, which must be a newer version with the same ID and issuer.
 
     The renewal survives restarts. Licenses are not gossiped, so run this against every node; until then, nodes can
@@ -157,13 +157,13 @@ def apply(link: AgentLink, file: Path) -> None:
     import msgspec
 
     body = msgspec.Raw(_read(file, ()).text.encode())
-    shown = _license_of(link, link.client.send("PUT", LICENSE_PATH, body=body))
+    shown = _license_of(session, session.client.send("PUT", LICENSE_PATH, body=body))
     if shown is None:
-        raise ClientError(f"{link.client.url} sent no license: is it an agent?")
-    if link.as_json:
+        raise ClientError(f"{session.client.url} sent no license: is it an agent?")
+    if session.as_json:
         print_json(shown)
         return
-    print_text(f"license {escape(str(shown.get('license_id')))} is renewed on {link.client.url}")
+    print_text(f"license {escape(str(shown.get('license_id')))} is renewed on {session.client.url}")
     _print(shown)
 
 
@@ -253,9 +253,9 @@ def _expiry(license: "License") -> str:
     return describe_expiry(license)
 
 
-def _license_of(link: AgentLink, answer: Any) -> dict[str, Any] | None:
+def _license_of(session: Session, answer: Any) -> dict[str, Any] | None:
     if not isinstance(answer, dict) or not isinstance(answer.get("license", 0), dict | None):
-        raise ClientError(f"{link.client.url} sent no license: is it an agent?")
+        raise ClientError(f"{session.client.url} sent no license: is it an agent?")
     found: dict[str, Any] | None = answer["license"]
     return found
 

@@ -6,9 +6,9 @@ import time
 import click
 
 from shoal.node.cli.completion import complete_members
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.output import UNKNOWN, format_duration, format_rtt, print_json, print_table, read_time
 from shoal.node.cli.parameter import TagParam
+from shoal.node.cli.session import Session, agent_command
 from shoal.node.client.members import MemberProtocol, MemberRow, fetch_pairs
 from shoal.protocol.status import Status
 
@@ -29,7 +29,7 @@ from shoal.protocol.status import Status
 @click.option("--detailed", is_flag=True, help="Also show ID, incarnation, versions, region and datacenter.")
 @agent_command
 def members(
-    link: AgentLink, statuses: tuple[str, ...], pattern: str | None, tags: tuple[tuple[str, str], ...], detailed: bool
+    session: Session, statuses: tuple[str, ...], pattern: str | None, tags: tuple[tuple[str, str], ...], detailed: bool
 ) -> None:
     """List the cluster's members, as seen by this agent. An asterisk marks the agent itself.
 
@@ -44,12 +44,12 @@ def members(
     wanted = dict(tags)
     found = [
         (raw, row)
-        for raw, row in fetch_pairs(link.client)
+        for raw, row in fetch_pairs(session.client)
         if (not statuses or row.status in statuses)
         and (name is None or name.fullmatch(row.name))
         and wanted.items() <= row.tags.items()
     ]
-    if link.as_json:
+    if session.as_json:
         print_json([raw for raw, _ in found])
         return
     rows = sorted((row for _, row in found), key=_reading_order)

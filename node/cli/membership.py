@@ -3,11 +3,12 @@
 import click
 
 from shoal.node.cli.completion import complete_members
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.output import print_json, print_pairs, print_text
 from shoal.node.cli.parameter import AddressParam, TagParam
 from shoal.node.cli.root import Failure
-from shoal.node.client.http import JOIN_TIMEOUT_S, ClientError, RefusedError
+from shoal.node.cli.session import Session, agent_command
+from shoal.node.client.error import ClientError, RefusedError
+from shoal.node.client.http import JOIN_TIMEOUT_S
 from shoal.node.client.members import MemberRow, fetch_members
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.config.text import split_items
@@ -17,7 +18,7 @@ from shoal.protocol.escape import escape
 @click.command()
 @click.argument("addresses", metavar="ADDRESS...", nargs=-1, required=True, type=AddressParam(DEFAULT_GOSSIP_PORT))
 @agent_command
-def join(link: AgentLink, addresses: tuple[str, ...]) -> None:
+def join(session: Session, addresses: tuple[str, ...]) -> None:
     """Join the agent to a cluster through one or more of its members.
 
     Each ADDRESS is a member's gossip address, as host or host:port. The default port is 7946. The command succeeds if
@@ -28,17 +29,17 @@ def join(link: AgentLink, addresses: tuple[str, ...]) -> None:
       shoal join 10.0.0.1:7946 10.0.0.2:7946
     """
     params = [("address", address) for address in addresses]
-    answer = link.client.send("POST", "/v1/agent/join", params, timeout_s=JOIN_TIMEOUT_S)
+    answer = session.client.send("POST", "/v1/agent/join", params, timeout_s=JOIN_TIMEOUT_S)
     joined = answer.get("num_joined") if isinstance(answer, dict) else None
     if not isinstance(joined, int):
-        raise ClientError(f"{link.client.url} sent no number of joined addresses: is it an agent?")
-    if link.as_json:
+        raise ClientError(f"{session.client.url} sent no number of joined addresses: is it an agent?")
+    if session.as_json:
         print_json(answer)
     own = answer.get("num_self", 0)
     others = joined - own if isinstance(own, int) else joined
     if others <= 0:
         raise Failure(_list_plainly(str(answer.get("error") or answer.get("warning") or "no address answered")))
-    if not link.as_json:
+    if not session.as_json:
         through = addresses[0] if len(addresses) == 1 else f"{others} of {len(addresses)} addresses"
         print_text(f"joined through {through}")
 
@@ -52,7 +53,7 @@ def _list_plainly(errors: str) -> str:
 @click.command()
 @click.option("--stay", is_flag=True, help="Keep the agent running outside the cluster, so that it can rejoin later.")
 @agent_command
-def leave(link: AgentLink, stay: bool) -> None:
+def leave(session: Session, stay: bool) -> None:
     """Leave the cluster gracefully and stop the agent.
 
     Other members list the node as left instead of failed. Leaving takes at most 5 seconds. To rejoin, restart the agent
@@ -63,15 +64,15 @@ def leave(link: AgentLink, stay: bool) -> None:
       shoal leave
       shoal leave --stay && shoal join 10.0.0.1:7946
     """
-    answer = link.client.send("POST", "/v1/cluster/leave", {"stay": "true"} if stay else {})
-    link.report(answer, f"the agent has left and {'is still running' if stay else 'is exiting'}")
+    answer = session.client.send("POST", "/v1/cluster/leave", {"stay": "true"} if stay else {})
+    session.report(answer, f"the agent has left and {'is still running' if stay else 'is exiting'}")
 
 
 @click.command("force-leave")
 @click.argument("node", shell_complete=complete_members)
 @click.option("--prune", is_flag=True, help="Also remove the member from the list immediately.")
 @agent_command
-def force_leave(link: AgentLink, node: str, prune: bool) -> None:
+def force_leave(session: Session, node: str, prune: bool) -> None:
     """Mark the failed member NODE as left. NODE is a name, name.region or ID.
 
     A member that is still running refutes this and stays in the cluster. To remove such a member, run `shoal leave`
@@ -82,9 +83,9 @@ def force_leave(link: AgentLink, node: str, prune: bool) -> None:
       shoal force-leave n3
       shoal force-leave --prune n3
     """
-    status = _status_before(link, node)
-    link.client.call("PUT", "/v1/agent/force-leave", {"node": node} | ({"prune": "true"} if prune else {}))
-    if link.as_json:
+    status = _status_before(session, node)
+    session.client.call("PUT", "/v1/agent/force-leave", {"node": node} | ({"prune": "true"} if prune else {}))
+    if session.as_json:
         print_json({"node": node, "status_before": status, "prune": prune})
     elif status in ("alive", "suspect"):
         print_text(f"{escape(node)} is {status}; if it is still running, it will refute this and stay in the cluster")
@@ -92,14 +93,14 @@ def force_leave(link: AgentLink, node: str, prune: bool) -> None:
         print_text(f"{escape(node)} is {'removed from the member list' if prune else 'listed as left'}")
 
 
-def _status_before(link: AgentLink, node: str) -> str:
+def _status_before(session: Session, node: str) -> str:
     """Return the status of NODE; the route itself answers 200 for any name.
 
     Raises:
         Failure: the list can be read and has no such member.
     """
     try:
-        rows = fetch_members(link.client)
+        rows = fetch_members(session.client)
     except RefusedError as error:
         if error.status in (401, 403):
             return ""
@@ -114,7 +115,7 @@ def _status_before(link: AgentLink, node: str) -> str:
 @click.option("--set", "changed", metavar="K=V", type=TagParam(), multiple=True, help="Set a tag. Repeatable.")
 @click.option("--delete", "deleted", metavar="K", multiple=True, help="Delete a tag. Repeatable.")
 @agent_command
-def tags(link: AgentLink, changed: tuple[tuple[str, str], ...], deleted: tuple[str, ...]) -> None:
+def tags(session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[str, ...]) -> None:
     """Show or change the agent's tags. Changes are gossiped to all members and survive a restart.
 
     \b
@@ -124,13 +125,13 @@ def tags(link: AgentLink, changed: tuple[tuple[str, str], ...], deleted: tuple[s
     """
     if changed or deleted:
         keys = [key for text in deleted for key in split_items(text)]
-        answer = link.client.send("PUT", "/v1/cluster/tags", body={"set": dict(changed), "delete": keys})
+        answer = session.client.send("PUT", "/v1/cluster/tags", body={"set": dict(changed), "delete": keys})
         held = answer.get("tags", answer) if isinstance(answer, dict) else None
     else:
-        held = _local_row(link).tags
+        held = _local_row(session).tags
     if not isinstance(held, dict):
-        raise ClientError(f"{link.client.url} sent no tags: is it an agent?")
-    if link.as_json:
+        raise ClientError(f"{session.client.url} sent no tags: is it an agent?")
+    if session.as_json:
         print_json(held)
     elif held:
         print_pairs((str(key), str(value)) for key, value in sorted(held.items()))
@@ -138,8 +139,8 @@ def tags(link: AgentLink, changed: tuple[tuple[str, str], ...], deleted: tuple[s
         print_text("shoal: the agent has no tags", err=True)
 
 
-def _local_row(link: AgentLink) -> MemberRow:
-    for row in fetch_members(link.client):
+def _local_row(session: Session) -> MemberRow:
+    for row in fetch_members(session.client):
         if row.is_local:
             return row
     raise ClientError("the agent does not list itself")

@@ -4,8 +4,8 @@ from typing import Any
 
 import click
 
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.output import format_time, paint_status, print_json_line, print_text
+from shoal.node.cli.session import Session, agent_command
 from shoal.node.client.event_feed import EventFeed
 from shoal.node.client.server_event import ServerEvent
 from shoal.protocol.escape import escape
@@ -19,7 +19,7 @@ EVENT_WIDTH = len("member-conflict")
 )
 @click.option("--count", type=click.IntRange(min=1), metavar="N", help="Exit after N events.")
 @agent_command
-def monitor(link: AgentLink, index: int | None, count: int | None) -> None:
+def monitor(session: Session, index: int | None, count: int | None) -> None:
     """Stream membership events from the agent until you press Ctrl-C.
 
     If the connection drops, the command reconnects and resumes where it stopped. A `gap` event means that some events
@@ -30,8 +30,8 @@ def monitor(link: AgentLink, index: int | None, count: int | None) -> None:
       shoal monitor
       shoal monitor --json | jq -r 'select(.event == "member-failed").name'
     """
-    for seen, event in enumerate(_follow(link, index), start=1):
-        if link.as_json:
+    for seen, event in enumerate(_follow(session, index), start=1):
+        if session.as_json:
             print_json_line(_as_line(event))
         else:
             _print_event(event)
@@ -39,10 +39,10 @@ def monitor(link: AgentLink, index: int | None, count: int | None) -> None:
             return
 
 
-def _follow(link: AgentLink, index: int | None) -> EventFeed:
+def _follow(session: Session, index: int | None) -> EventFeed:
     """Return the agent's events; standard error gets each connection, and why it broke off."""
-    feed = EventFeed(link.client, index)
-    url = link.client.url
+    feed = EventFeed(session.client, index)
+    url = session.client.url
     feed.when_open = lambda: print_text(f"shoal: connected to {url}; press Ctrl-C to stop", err=True)
     feed.when_broken = lambda reason, pause_s: print_text(
         f"shoal: {escape(reason)}; trying again in {pause_s:g} s", err=True

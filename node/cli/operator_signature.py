@@ -6,8 +6,8 @@ from os import urandom
 from pathlib import Path
 from typing import Any, Self
 
-from shoal.node.cli.link import KEYS_PATH, AgentLink
-from shoal.node.client.http import ClientError
+from shoal.node.cli.session import KEYS_PATH, Session
+from shoal.node.client.error import ClientError
 from shoal.node.clock import unix_ms
 from shoal.node.storage.key_file import read_signing_key
 from shoal.protocol.license.operator_signature import sign_as_operator, sign_key_change
@@ -20,12 +20,12 @@ from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KeySte
 class OperatorSignature:
     """The operator's key, and the agent's cluster, for which it signs. Statements are base64."""
 
-    link: AgentLink
+    session: Session
     key: SigningKey
     cluster_id: ClusterId
 
     @classmethod
-    def read(cls, link: AgentLink, file: Path) -> Self:
+    def read(cls, session: Session, file: Path) -> Self:
         """Read the key, and ask the agent for the id of its cluster.
 
         Raises:
@@ -33,9 +33,9 @@ class OperatorSignature:
             ClientError: the answer contains no cluster.
         """
         key = read_signing_key(file)
-        identity = link.client.get("/v1/cluster/identity")
+        identity = session.client.get("/v1/cluster/identity")
         try:
-            return cls(link, key, ClusterId(parse_ulid(str(identity["cluster_id"]))))
+            return cls(session, key, ClusterId(parse_ulid(str(identity["cluster_id"]))))
         except (TypeError, LookupError, ValueError):
             raise ClientError("the answer names no cluster: is it an agent?") from None
 
@@ -56,7 +56,7 @@ class OperatorSignature:
     def rotation(self) -> list[str]:
         """Return the statements that add and use a fresh key, and retire those that the agent holds."""
         key = urandom(CLUSTER_KEY_SIZE)
-        held = [parse_key_id(row) for row in self.link.fetch_rows(KEYS_PATH, "keys")]
+        held = [parse_key_id(row) for row in self.session.fetch_rows(KEYS_PATH, "keys")]
         return [
             self.key_change(KeyStep.ADD, key, rotates=True),
             self.key_change(KeyStep.USE, derive_key_id(key), rotates=True),

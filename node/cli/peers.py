@@ -7,12 +7,14 @@ import click
 
 from shoal.node.cli.completion import complete_peer_ids, complete_peers, complete_revoked
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.output import print_json, print_text
 from shoal.node.cli.parameter import AddressParam, operator_option
-from shoal.node.cli.peer_choice import PEERS_PATH, check_joined_since, confirm_id, find_id, is_id
+from shoal.node.cli.peer_lookup import PEERS_PATH, check_joined_since, confirm_id, find_id, is_id
 from shoal.node.cli.root import Failure
-from shoal.node.client.http import ROTATE_TIMEOUT_S, ClientError, RefusedError, segment
+from shoal.node.cli.session import Session, agent_command
+from shoal.node.client.error import ClientError, RefusedError
+from shoal.node.client.exchange import segment
+from shoal.node.client.http import ROTATE_TIMEOUT_S
 from shoal.node.clock import unix_ms
 from shoal.protocol.escape import escape
 
@@ -57,7 +59,7 @@ def peers() -> None:
 @peers.command("list", short_help="List the peers.")
 @click.option("--local/--remote", "is_local", default=None, help="List only this agent, or only others.")
 @agent_command
-def list_peers(link: AgentLink, is_local: bool | None) -> None:
+def list_peers(session: Session, is_local: bool | None) -> None:
     """List the peers, which are all members that have not left.
 
     \b
@@ -65,8 +67,8 @@ def list_peers(link: AgentLink, is_local: bool | None) -> None:
       shoal peers list --remote
     """
     params = {} if is_local is None else {"is_local": str(is_local).lower()}
-    link.print_rows(
-        link.fetch_rows(PEERS_PATH, "peers", params),
+    session.print_rows(
+        session.fetch_rows(PEERS_PATH, "peers", params),
         ("Name", "Id", "Address", "Local", "Created"),
         lambda peer: (
             *(_text(peer, key) for key in ("name", "id", "address")),
@@ -80,20 +82,20 @@ def list_peers(link: AgentLink, is_local: bool | None) -> None:
 @peers.command(short_help="Show one peer.")
 @peer_argument
 @agent_command
-def get(link: AgentLink, peer: str) -> None:
+def get(session: Session, peer: str) -> None:
     """Show the details of PEER, including its public key. PEER is a name or ID.
 
     \b
     Example:
       shoal peers get n2
     """
-    _show(link, link.client.get(f"{PEERS_PATH}/{segment(find_id(link, peer))}"))
+    _show(session, session.client.get(f"{PEERS_PATH}/{segment(find_id(session, peer))}"))
 
 
 @peers.command(short_help="Invite a node into the cluster.")
 @click.argument("address", metavar="ADDRESS", type=AddressParam())
 @agent_command
-def add(link: AgentLink, address: str) -> None:
+def add(session: Session, address: str) -> None:
     """Invite the node at ADDRESS into the cluster. ADDRESS is its gossip or HTTP address.
 
     The node must have the cluster key. This also reinstates a revoked peer or brings back one that has left. Adding a
@@ -104,20 +106,20 @@ def add(link: AgentLink, address: str) -> None:
       shoal peers add 10.0.0.2:7946
     """
     try:
-        peer = link.client.send("POST", PEERS_PATH, body={"address": address}, timeout_s=ADD_TIMEOUT_S)
+        peer = session.client.send("POST", PEERS_PATH, body={"address": address}, timeout_s=ADD_TIMEOUT_S)
     except RefusedError as error:
         if error.code != ALREADY_EXISTS:
             raise
-        link.report({"already": True}, f"{address} is already in the cluster")
+        session.report({"already": True}, f"{address} is already in the cluster")
         return
-    _show(link, peer)
+    _show(session, peer)
 
 
 @peers.command(short_help="Set a peer's display name.")
 @peer_argument
 @click.option("--name", required=True, metavar="TEXT", help="New display name, or an empty string to clear it.")
 @agent_command
-def update(link: AgentLink, peer: str, name: str) -> None:
+def update(session: Session, peer: str, name: str) -> None:
     """Set the display name of PEER, which is a name or ID.
 
     An agent's own display name is gossiped to all members. A name that it sets for another peer is visible only on that
@@ -127,7 +129,7 @@ def update(link: AgentLink, peer: str, name: str) -> None:
     Example:
       shoal peers update n2 --name "Rack 3"
     """
-    _show(link, link.client.send("PUT", f"{PEERS_PATH}/{segment(find_id(link, peer))}", body={"name": name}))
+    _show(session, session.client.send("PUT", f"{PEERS_PATH}/{segment(find_id(session, peer))}", body={"name": name}))
 
 
 @peers.command(short_help="Revoke a peer.")
@@ -141,7 +143,7 @@ def update(link: AgentLink, peer: str, name: str) -> None:
 @operator_option
 @agent_command
 def delete(
-    link: AgentLink, peer: str, answer: str | None, rotate: bool, without: tuple[str, ...], operator_key: Path | None
+    session: Session, peer: str, answer: str | None, rotate: bool, without: tuple[str, ...], operator_key: Path | None
 ) -> None:
     """Revoke PEER throughout the cluster, so that it cannot rejoin.
 
@@ -159,40 +161,42 @@ def delete(
     """
     if without and not rotate:
         raise click.UsageError("--without requires --rotate")
-    id = confirm_id(link, peer, answer)
+    id = confirm_id(session, peer, answer)
     if rotate:
-        check_joined_since(link, id, without, is_asked=answer is None)
+        check_joined_since(session, id, without, is_asked=answer is None)
     for one in (id, *without):
         if operator_key is not None:
-            _send_signed(link, one, operator_key, revoked=True)
+            _send_signed(session, one, operator_key, revoked=True)
         elif one == id:
-            _revoke(link, id, may_be_revoked=rotate)
+            _revoke(session, id, may_be_revoked=rotate)
         else:
-            link.client.send("POST", REVOCATIONS_PATH, body={"id": one, "revoked": True})
-    done = _rotate(link, id, operator_key) if rotate else {}
-    link.report({"deleted": True, **done}, f"{', '.join((id, *without))} {'are' if without else 'is'} revoked")
-    if rotate and not link.as_json:
+            session.client.send("POST", REVOCATIONS_PATH, body={"id": one, "revoked": True})
+    done = _rotate(session, id, operator_key) if rotate else {}
+    session.report({"deleted": True, **done}, f"{', '.join((id, *without))} {'are' if without else 'is'} revoked")
+    if rotate and not session.as_json:
         _print_rotation(done)
 
 
-def _revoke(link: AgentLink, id: str, *, may_be_revoked: bool) -> None:
+def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
     """Revoke a peer; `may_be_revoked`: one that is revoked already is no error, as its key is still to be replaced."""
     try:
-        link.client.send("DELETE", f"{PEERS_PATH}/{segment(id)}")
+        session.client.send("DELETE", f"{PEERS_PATH}/{segment(id)}")
     except ClientError:
         if not may_be_revoked or not any(
-            held.get("id") == id.upper() and held.get("revoked") for held in _fetch_revocations(link)
+            held.get("id") == id.upper() and held.get("revoked") for held in _fetch_revocations(session)
         ):
             raise
 
 
-def _rotate(link: AgentLink, id: str, operator_key: Path | None) -> dict[str, Any]:
+def _rotate(session: Session, id: str, operator_key: Path | None) -> dict[str, Any]:
     """Replace the cluster key after a peer was revoked; an error states both."""
     from shoal.node.cli.operator_signature import OperatorSignature
 
     try:
-        body = None if operator_key is None else {"statements": OperatorSignature.read(link, operator_key).rotation()}
-        done = link.client.send("POST", "/v1/cluster/keys/rotate", body=body, timeout_s=ROTATE_TIMEOUT_S)
+        body = (
+            None if operator_key is None else {"statements": OperatorSignature.read(session, operator_key).rotation()}
+        )
+        done = session.client.send("POST", "/v1/cluster/keys/rotate", body=body, timeout_s=ROTATE_TIMEOUT_S)
     except ClientError as error:
         text = f"{id} is revoked, but the cluster key was not replaced: {error}; then run this command again"
         raise Failure(text) from None
@@ -220,41 +224,41 @@ def _print_rotation(done: dict[str, Any]) -> None:
 @click.argument("id", metavar="ID", callback=_check_id, shell_complete=complete_peer_ids)
 @operator_option
 @agent_command
-def revoke(link: AgentLink, id: str, operator_key: Path | None) -> None:
+def revoke(session: Session, id: str, operator_key: Path | None) -> None:
     """Revoke ID, even if it is not on the member list.
 
     \b
     Example:
       shoal peers revoke 01M7YK369WX3QVW8RXX885F0H2
     """
-    _change_revocation(link, id, operator_key, revoked=True)
+    _change_revocation(session, id, operator_key, revoked=True)
 
 
 @peers.command(short_help="Reinstate a revoked ID.")
 @click.argument("id", metavar="ID", callback=_check_id, shell_complete=complete_revoked)
 @operator_option
 @agent_command
-def reinstate(link: AgentLink, id: str, operator_key: Path | None) -> None:
+def reinstate(session: Session, id: str, operator_key: Path | None) -> None:
     """Reinstate a revoked ID, so that the node can join or be invited again.
 
     \b
     Example:
       shoal peers reinstate 01M7YK369WX3QVW8RXX885F0H2
     """
-    _change_revocation(link, id, operator_key, revoked=False)
+    _change_revocation(session, id, operator_key, revoked=False)
 
 
 @peers.command(short_help="List revocations.")
 @agent_command
-def revoked(link: AgentLink) -> None:
+def revoked(session: Session) -> None:
     """List the IDs that have been revoked or reinstated.
 
     \b
     Example:
       shoal peers revoked
     """
-    link.print_rows(
-        _fetch_revocations(link),
+    session.print_rows(
+        _fetch_revocations(session),
         ("Id", "State", "Since", "By"),
         lambda held: (
             _text(held, "id"),
@@ -268,7 +272,7 @@ def revoked(link: AgentLink) -> None:
 
 @peers.command("remove-self", short_help="Leave the cluster, but keep the agent running.")
 @agent_command
-def remove_self(link: AgentLink) -> None:
+def remove_self(session: Session) -> None:
     """Leave the cluster, but keep the agent running.
 
     To rejoin, run `shoal join` against this agent or `shoal peers add` against a member.
@@ -277,42 +281,42 @@ def remove_self(link: AgentLink) -> None:
     Example:
       shoal peers remove-self
     """
-    answer = link.client.send("DELETE", f"{PEERS_PATH}/self")
-    link.report(answer, "the agent has left and is still running; to rejoin, run `shoal join ADDRESS`")
+    answer = session.client.send("DELETE", f"{PEERS_PATH}/self")
+    session.report(answer, "the agent has left and is still running; to rejoin, run `shoal join ADDRESS`")
 
 
-def _change_revocation(link: AgentLink, id: str, operator_key: Path | None, *, revoked: bool) -> None:
+def _change_revocation(session: Session, id: str, operator_key: Path | None, *, revoked: bool) -> None:
     if operator_key is None:
-        answer = link.client.send("POST", REVOCATIONS_PATH, body={"id": id, "revoked": revoked})
+        answer = session.client.send("POST", REVOCATIONS_PATH, body={"id": id, "revoked": revoked})
     else:
-        answer = _send_signed(link, id, operator_key, revoked=revoked)
-    link.report(answer, f"{id} is {'revoked' if revoked else 'reinstated and can join again'}")
+        answer = _send_signed(session, id, operator_key, revoked=revoked)
+    session.report(answer, f"{id} is {'revoked' if revoked else 'reinstated and can join again'}")
 
 
-def _send_signed(link: AgentLink, id: str, operator_key: Path, *, revoked: bool) -> Any:
+def _send_signed(session: Session, id: str, operator_key: Path, *, revoked: bool) -> Any:
     """Sign a revocation here, and send it to the agent: the operator's key never leaves this machine."""
     from shoal.node.cli.operator_signature import OperatorSignature
 
-    signature = OperatorSignature.read(link, operator_key)
-    version = max(unix_ms(), _held_version(link, id.upper()) + 1)
+    signature = OperatorSignature.read(session, operator_key)
+    version = max(unix_ms(), _held_version(session, id.upper()) + 1)
     statement = signature.revocation(id, version, revoked=revoked)
-    return link.client.send("POST", REVOCATIONS_PATH, body={"statement": statement})
+    return session.client.send("POST", REVOCATIONS_PATH, body={"statement": statement})
 
 
-def _held_version(link: AgentLink, id: str) -> int:
+def _held_version(session: Session, id: str) -> int:
     """Return the version of the revocation that the agent holds for an id; 0 if there is none."""
-    version = next((held.get("version") for held in _fetch_revocations(link) if held.get("id") == id), 0)
+    version = next((held.get("version") for held in _fetch_revocations(session) if held.get("id") == id), 0)
     if not (isinstance(version, int) and 0 <= version < VERSION_LIMIT):
         raise ClientError("the answer holds no version of a revocation: is it an agent?")
     return version
 
 
-def _fetch_revocations(link: AgentLink) -> list[dict[str, Any]]:
-    return link.fetch_rows(REVOCATIONS_PATH, "revocations")
+def _fetch_revocations(session: Session) -> list[dict[str, Any]]:
+    return session.fetch_rows(REVOCATIONS_PATH, "revocations")
 
 
-def _show(link: AgentLink, peer: Any) -> None:
-    if link.as_json:
+def _show(session: Session, peer: Any) -> None:
+    if session.as_json:
         print_json(peer)
         return
     from shoal.node.cli.output import print_pairs

@@ -10,12 +10,12 @@ import msgspec
 
 from shoal.node.cli import output
 from shoal.node.cli.completion import complete_services
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.root import Failure
 from shoal.node.cli.service_screen import Headings, Page, ServiceRow, open_screen, print_page
-from shoal.node.client.error import RefusedError
+from shoal.node.cli.session import Session, agent_command
+from shoal.node.client.error import ClientError, RefusedError, UnreachableError
 from shoal.node.client.event_feed import RETRY_PAUSE_MAX_S
-from shoal.node.client.http import ClientError, UnreachableError, segment
+from shoal.node.client.exchange import segment
 from shoal.protocol.address import format_host_port
 from shoal.protocol.escape import escape
 
@@ -103,7 +103,7 @@ class ServiceRequest:
 @click.option("--passing", is_flag=True, help="Show only passing instances, or services that have one.")
 @click.option("--watch", is_flag=True, help="Keep showing changes until you press Ctrl-C.")
 @agent_command
-def services(link: AgentLink, name: str | None, tags: tuple[str, ...], passing: bool, watch: bool) -> None:
+def services(session: Session, name: str | None, tags: tuple[str, ...], passing: bool, watch: bool) -> None:
     """List the cluster's services, or the instances of the service NAME.
 
     An instance's status is the worst status among its own checks and its node's checks.
@@ -122,23 +122,23 @@ def services(link: AgentLink, name: str | None, tags: tuple[str, ...], passing: 
         raise click.BadParameter("the service name must not be empty", param_hint="NAME")
     query = _query_services(tags, passing) if name is None else _query_instances(name, tags, passing)
     if watch:
-        _watch(link, query)
+        _watch(session, query)
         return
-    page = query.read(link.client.get(query.path, query.params))
+    page = query.read(session.client.get(query.path, query.params))
     if page.is_partial:
         output.print_text(f"shoal: {PARTIAL}", err=True)
-    if link.as_json:
+    if session.as_json:
         output.print_json(page.raws)
-    if name is not None and not page.rows and not _exists(link, name):
+    if name is not None and not page.rows and not _exists(session, name):
         raise Failure(f"no service is called {name!r}: `shoal services` lists them")
-    if not link.as_json:
+    if not session.as_json:
         print_page(page)
 
 
-def _exists(link: AgentLink, name: str) -> bool:
+def _exists(session: Session, name: str) -> bool:
     """Return whether a service has any instance, without the filters."""
     query = _query_instances(name, (), passing=False)
-    return bool(query.read(link.client.get(query.path, query.params)).rows)
+    return bool(query.read(session.client.get(query.path, query.params)).rows)
 
 
 def _query_services(tags: Sequence[str], passing: bool) -> ServiceRequest:
@@ -211,7 +211,7 @@ def _worst_output(item: InstanceItem) -> str:
     return text if len(failing) == 1 else f"{text} (and {len(failing) - 1} more)"
 
 
-def _watch(link: AgentLink, query: ServiceRequest) -> None:
+def _watch(session: Session, query: ServiceRequest) -> None:
     """Show each new answer until interrupted, and reconnect for ever after a first answer.
 
     Raises:
@@ -219,12 +219,12 @@ def _watch(link: AgentLink, query: ServiceRequest) -> None:
     """
     shown_index: int | None = None
     pause_s = QUIET_PAUSE_S
-    screen = open_screen(as_json=link.as_json)
+    screen = open_screen(as_json=session.as_json)
     is_held = False  # the first answer, and the first of an agent that may have been started again, comes at once
     try:
         while True:
             try:
-                page = _fetch(link, query, shown_index if is_held else None)
+                page = _fetch(session, query, shown_index if is_held else None)
             except (UnreachableError, RefusedError) as error:
                 may_retry = error.code == UNAVAILABLE if isinstance(error, RefusedError) else shown_index is not None
                 if not may_retry:
@@ -244,9 +244,9 @@ def _watch(link: AgentLink, query: ServiceRequest) -> None:
         screen.close()
 
 
-def _fetch(link: AgentLink, query: ServiceRequest, index: int | None) -> Page:
+def _fetch(session: Session, query: ServiceRequest, index: int | None) -> Page:
     """Make one request; with an index the agent delays its answer until there is a change after it."""
     if index is None:
-        return query.read(link.client.get(query.path, query.params))
+        return query.read(session.client.get(query.path, query.params))
     params = (*query.params, ("index", str(index)), ("wait", f"{WAIT_S}s"))
-    return query.read(link.client.call("GET", query.path, params, timeout_s=WATCH_TIMEOUT_S).json())
+    return query.read(session.client.call("GET", query.path, params, timeout_s=WATCH_TIMEOUT_S).json())

@@ -6,10 +6,11 @@ import click
 
 from shoal.node.cli.completion import complete_tokens
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.output import print_json, print_text
 from shoal.node.cli.parameter import NEVER
-from shoal.node.client.http import ClientError, segment
+from shoal.node.cli.session import Session, agent_command
+from shoal.node.client.error import ClientError
+from shoal.node.client.exchange import segment
 from shoal.protocol.escape import escape
 
 TOKENS_PATH = "/v1/cluster/tokens"
@@ -33,7 +34,7 @@ def token() -> None:
 @click.option("--expires", metavar="TIME", default=NEVER, show_default=True,
               help="Lifetime, such as 90s, 30m, 24h or 7d.")  # fmt: skip
 @agent_command
-def create(link: AgentLink, name: str, scopes: tuple[str, ...], expires: str) -> None:
+def create(session: Session, name: str, scopes: tuple[str, ...], expires: str) -> None:
     """Create a token and print its secret.
 
     The secret is the only thing written to standard output. Copy it now, because it cannot be shown again.
@@ -47,10 +48,10 @@ def create(link: AgentLink, name: str, scopes: tuple[str, ...], expires: str) ->
     body: dict[str, object] = {"name": name, "scopes": wanted}
     if expires.strip().lower() != NEVER:
         body["expires_in"] = _go_duration(expires)
-    answer = link.client.send("POST", TOKENS_PATH, body=body)
+    answer = session.client.send("POST", TOKENS_PATH, body=body)
     if not isinstance(answer, dict) or not isinstance(answer.get("token"), str):
-        raise ClientError(f"{link.client.url} sent no token: is it an agent?")
-    if link.as_json:
+        raise ClientError(f"{session.client.url} sent no token: is it an agent?")
+    if session.as_json:
         print_json({key: answer.get(key) for key in ("token", "id", "scopes")})
         return
     click.echo(escape(answer["token"]))
@@ -64,7 +65,7 @@ def create(link: AgentLink, name: str, scopes: tuple[str, ...], expires: str) ->
 
 @token.command("list", short_help="List the agent's tokens.")
 @agent_command
-def list_tokens(link: AgentLink) -> None:
+def list_tokens(session: Session) -> None:
     """List the agent's tokens, including expired ones. Secrets are not shown, because only their hashes are stored.
 
     \b
@@ -72,21 +73,21 @@ def list_tokens(link: AgentLink) -> None:
       shoal token list
     """
     headings = ("Id", "Name", "Scopes", "Created", "Expires", "Last used")
-    link.print_rows(link.fetch_rows(TOKENS_PATH, "tokens"), headings, _cells)
+    session.print_rows(session.fetch_rows(TOKENS_PATH, "tokens"), headings, _cells)
 
 
 @token.command(short_help="Revoke a token.")
 @click.argument("token_id", metavar="ID", shell_complete=complete_tokens)
 @agent_command
-def revoke(link: AgentLink, token_id: str) -> None:
+def revoke(session: Session, token_id: str) -> None:
     """Revoke the token ID immediately and permanently. You cannot revoke the last admin token that never expires.
 
     \b
     Example:
       shoal token revoke 1f2e3d4c5b6a7988
     """
-    answer = link.client.send("DELETE", f"{TOKENS_PATH}/{segment(token_id)}")
-    link.report(answer, f"token {token_id} is revoked")
+    answer = session.client.send("DELETE", f"{TOKENS_PATH}/{segment(token_id)}")
+    session.report(answer, f"token {token_id} is revoked")
 
 
 def _go_duration(text: str) -> str:

@@ -6,16 +6,16 @@ import sys
 
 import click
 
-from shoal.node.cli.link import AgentLink, agent_command
 from shoal.node.cli.output import print_json, print_text
-from shoal.node.client.http import ClientError
+from shoal.node.cli.session import Session, agent_command
+from shoal.node.client.error import ClientError
 from shoal.protocol.escape import escape
 
 
 @click.command()
 @click.option("--open", "is_opened", is_flag=True, help="Open the dashboard in a browser.")
 @agent_command
-def ui(link: AgentLink, is_opened: bool) -> None:
+def ui(session: Session, is_opened: bool) -> None:
     """Print the URL of the agent's dashboard.
 
     If the agent requires a token (--acl), the URL signs you in with read-only access. It works once and expires after a
@@ -25,13 +25,13 @@ def ui(link: AgentLink, is_opened: bool) -> None:
     Example:
       shoal ui --open
     """
-    url = f"{link.client.url}/ui/"
-    if _asks_for_tokens(link):
-        answer = link.client.send("POST", "/v1/cluster/sign-in/codes")
+    url = f"{session.client.url}/ui/"
+    if _asks_for_tokens(session):
+        answer = session.client.send("POST", "/v1/cluster/sign-in/codes")
         if not isinstance(answer, dict) or not isinstance(answer.get("code"), str):
-            raise ClientError(f"{link.client.url} sent no code: is it an agent?")
+            raise ClientError(f"{session.client.url} sent no code: is it an agent?")
         url += f"#code={answer['code']}"
-    if link.as_json:
+    if session.as_json:
         print_json({"url": url})
     else:
         click.echo(escape(url))
@@ -48,10 +48,10 @@ def _open(url: str) -> bool:
     return done.returncode == 0
 
 
-def _asks_for_tokens(link: AgentLink) -> bool:
+def _asks_for_tokens(session: Session) -> bool:
     """Ask for what the page shows, as a browser without a token."""
-    token, link.client.token = link.client.token, ""
+    token, session.client.token = session.client.token, ""
     try:
-        return link.client.exchange("GET", "/v1/cluster/tags").status in {401, 403}
+        return session.client.exchange("GET", "/v1/cluster/tags").status in {401, 403}
     finally:
-        link.client.token = token
+        session.client.token = token

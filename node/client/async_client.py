@@ -15,7 +15,8 @@ from functools import partial, wraps
 from pathlib import Path
 from typing import Concatenate, ParamSpec, Self, TypedDict, TypeVar, Unpack
 
-from shoal.node.client.http import DEFAULT_URL, Client, MemberEvent, Params
+from shoal.node.client.exchange import DEFAULT_URL, Params
+from shoal.node.client.http import Client, MemberEvent
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -14,9 +14,9 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
-from shoal.node.client.answer import Answer, refusal
 from shoal.node.client.deadline import Deadline, DeadlineResponse
 from shoal.node.client.error import ClientError, StreamBrokenError, UnreachableError
+from shoal.node.client.response import Response, refusal
 from shoal.node.client.server_event import ServerEvent, read_events
 
 if TYPE_CHECKING:
@@ -78,7 +78,9 @@ class HttpClient:
         answer = self.call(method, path, params, body, timeout_s)
         return answer.json() if answer.body.strip() else None
 
-    def call(self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0) -> Answer:
+    def call(
+        self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0
+    ) -> Response:
         """Make a request and return the answer, if its status is 2xx.
 
         Raises:
@@ -92,7 +94,7 @@ class HttpClient:
 
     def exchange(
         self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0
-    ) -> Answer:
+    ) -> Response:
         """Make a request and return the answer, whatever its status.
 
         Raises:
@@ -102,7 +104,7 @@ class HttpClient:
         deadline = Deadline(timeout_s or self.timeout_s)
         with self._translated(deadline), contextlib.closing(self._connection(deadline)) as connection:
             response = self._request(connection, method, path, params, body)
-            return Answer(response.status, _read_body(response))
+            return Response(response.status, _read_body(response))
 
     def events(
         self, path: str, params: Params = (), silence_max_s: float = 0.0, deadline: Deadline | None = None
@@ -117,13 +119,13 @@ class HttpClient:
         with self._translated(deadline), contextlib.closing(self._connection(deadline)) as connection:
             response = self._request(connection, "GET", path, params, None, accept="text/event-stream")
             if response.status != 200:
-                self.refuse(Answer(response.status, _read_body(response)))
+                self.refuse(Response(response.status, _read_body(response)))
             deadline.limit_s = silence_max_s
             deadline.renew()
             with self._translated(deadline, StreamBrokenError):
                 yield from read_events(response, deadline)
 
-    def refuse(self, answer: Answer) -> NoReturn:
+    def refuse(self, answer: Response) -> NoReturn:
         """Raise a RefusedError with the agent's reason in the body of an answer."""
         raise refusal(self.url, answer, self.token_origin if self.token else "")
 

@@ -18,29 +18,11 @@ from typing import Self, TypeVar, cast
 import msgspec
 
 from shoal.api.native import answers
-from shoal.node.client.answer import Answer
-from shoal.node.client.error import ClientError, RefusedError, StreamBrokenError, UnreachableError
+from shoal.node.client.error import ClientError
 from shoal.node.client.event_feed import EventFeed
 from shoal.node.client.exchange import DEFAULT_URL, HttpClient, Params, segment
-from shoal.node.client.server_event import ServerEvent
 from shoal.node.client.token_file import find_token
 from shoal.node.config.text import read_path, unquote, unquote_path
-
-__all__ = [
-    "DEFAULT_URL",
-    "JOIN_TIMEOUT_S",
-    "Answer",
-    "Client",
-    "ClientError",
-    "MemberEvent",
-    "MemberEvents",
-    "Params",
-    "RefusedError",
-    "ServerEvent",
-    "StreamBrokenError",
-    "UnreachableError",
-    "segment",
-]
 
 JOIN_TIMEOUT_S = 30.0
 """A join may shake hands with each address of the request."""

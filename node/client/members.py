@@ -4,7 +4,8 @@ from typing import Any
 
 import msgspec
 
-from shoal.node.client.http import Client, ClientError
+from shoal.node.client.error import ClientError
+from shoal.node.client.http import Client
 
 MEMBERS_PATH = "/v1/cluster/members"
 

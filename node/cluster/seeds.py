@@ -20,7 +20,7 @@ from enum import Enum, auto
 import trio
 
 from shoal.node.cluster.attempt import Attempt, Dialler
-from shoal.node.process.chores import until_due_s
+from shoal.node.process.periodic import until_due_s
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest

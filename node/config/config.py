@@ -305,7 +305,7 @@ class Config:
 
     def public_view(self) -> dict[str, object]:
         """Return every setting as JSON values, with the paths of secrets redacted. Deprecated."""
-        from shoal.node.config.plain import plain_value
+        from shoal.node.config.display import plain_value
 
         warn_deprecated("Config.public_view", "the attributes of Config, or `shoal config show --json`")
         view: dict[str, object] = dict.fromkeys(BY_KEY)

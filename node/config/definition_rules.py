@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from shoal.node.config.config import ALIASES, BY_KEY
-from shoal.node.config.repeated import collect, occurrences
+from shoal.node.config.duplicate_keys import collect, occurrences
 from shoal.node.config.suggestion import find_typo, suggest, unknown_sentence
 from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, format_duration
 from shoal.protocol.catalog.fields import Fields, Undecoded, fold_key

@@ -13,8 +13,8 @@ from typing import Any, Literal, NoReturn
 
 from shoal.node.config.config import Definitions
 from shoal.node.config.definition_rules import DefinitionRules, find_blocks, reject_typo
+from shoal.node.config.duplicate_keys import collect, occurrences
 from shoal.node.config.parse import ConfigError
-from shoal.node.config.repeated import collect, occurrences
 from shoal.node.services.checks.result import clip_text
 from shoal.node.services.naming import check_definition, name_checks, name_service
 from shoal.node.services.quota import ServiceQuota, check_need, service_need

@@ -12,7 +12,7 @@ from typing import Any, Final, NoReturn
 from hcl.lexer import Lexer
 from hcl.ply.lex import TOKEN, LexToken
 
-from shoal.node.config.repeated import collect
+from shoal.node.config.duplicate_keys import collect
 from shoal.protocol.catalog.text import quote
 
 _INTERPOLATION: Final = r"\$\{(?:[^{}]|\{[^{}]*+\})*+\}"

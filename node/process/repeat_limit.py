@@ -18,8 +18,8 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from shoal.node.process.chores import sleep_until_due
 from shoal.node.process.log import FIELDS, LOGGERS
+from shoal.node.process.periodic import sleep_until_due
 
 PERIOD_S = 60.0
 """Between two lines of one sentence."""

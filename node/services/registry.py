@@ -14,8 +14,8 @@ from random import Random
 import trio
 
 from shoal.node.config.config import Definitions
-from shoal.node.process.chores import sleep_until_due
 from shoal.node.process.log import log_event
+from shoal.node.process.periodic import sleep_until_due
 from shoal.node.services.checks.alias import CheckSource
 from shoal.node.services.checks.perform import perform
 from shoal.node.services.checks.result import CheckResult, clip_text, show_duration

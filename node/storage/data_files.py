@@ -13,7 +13,7 @@ from pathlib import Path
 
 import trio
 
-from shoal.node.process.chores import sleep_until_due
+from shoal.node.process.periodic import sleep_until_due
 from shoal.node.process.shell import quote_path
 from shoal.node.storage.database import Database
 from shoal.node.storage.error import StoreError

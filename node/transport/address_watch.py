@@ -5,7 +5,7 @@ from collections import deque
 
 import trio
 
-from shoal.node.process.chores import sleep_until_due
+from shoal.node.process.periodic import sleep_until_due
 from shoal.node.transport.driver import Driver
 from shoal.node.transport.resolver import advertise_address, is_own_host, is_wildcard
 from shoal.protocol.address import Address

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from shoal.node.process import parent_death
-from shoal.node.process.forked_process import ForkedProcess, fork_server
 from shoal.node.storage.lock import LOCK_FILE_NAME, PID_LENGTH_MAX
+from shoal.node.up.forked_process import ForkedProcess, fork_server
 
 LOG_HEAD_SIZE_MAX = 1024 * 1024
 """The bound addresses are logged at the start; a node that has logged this much without them is broken."""

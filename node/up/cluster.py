@@ -12,19 +12,19 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from shoal.node.client.http import Client, ClientError
-from shoal.node.process.fork_server import COMMAND
-from shoal.node.process.forked_process import CAN_FORK
+from shoal.node.client.error import ClientError
+from shoal.node.client.http import Client
 from shoal.node.process.shell import quote_path, shoal_command
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED, StopSignal
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
 from shoal.node.up.child import Child
-from shoal.node.up.table import ClusterScreen, open_screen, print_once
+from shoal.node.up.fork_server import COMMAND
+from shoal.node.up.forked_process import CAN_FORK
 from shoal.node.up.watch import ASKED_AT_ONCE_MAX, ClusterRow, ClusterWatch
 from shoal.protocol.error import InvalidRequest
 
@@ -63,7 +63,23 @@ class ClusterPlan:
     """What stands before `agent` and its flags. None: nodes are forked."""
 
 
-def run_up(plan: ClusterPlan) -> int:
+class ClusterScreen:
+    """Displays a cluster's state. This base class displays nothing."""
+
+    def show(self, rows: Sequence[ClusterRow], hints: Sequence[str]) -> None:
+        """Show the current state, with hints below it."""
+
+    def show_converged(self, rows: Sequence[ClusterRow]) -> None:
+        """Show the result of a run with `once`."""
+
+    def print_line(self, message: str) -> None:
+        """Show a message that stays on the screen."""
+
+    def close(self) -> None:
+        """Stop updating, and leave the last state on the screen."""
+
+
+def run_up(plan: ClusterPlan, open_screen: Callable[[], ClusterScreen]) -> int:
     """Run a local cluster until a signal, and return the exit code.
 
     Raises:
@@ -73,7 +89,7 @@ def run_up(plan: ClusterPlan) -> int:
         _base_dir(plan) as base_dir,
         StopSignal() as interruption,
         ClusterWatch(_plan_children(plan, base_dir)) as watch,
-        contextlib.closing(open_screen(is_silent=plan.once)) as screen,
+        contextlib.closing(open_screen()) as screen,
     ):
         cluster = LocalCluster(watch, plan.command, interruption, screen)
         try:
@@ -142,7 +158,7 @@ class LocalCluster:
         while True:
             rows = self._watch.rows()
             if all(row.is_well for row in rows[: len(self.children)]):
-                print_once(rows)
+                self._screen.show_converged(rows)
                 return EXIT_DONE
             if time.monotonic() > deadline:
                 raise UpError(f"after {ONCE_TIMEOUT_S:g} s the cluster has not converged: {_describe(rows)}")

@@ -6,7 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any, Self
 
-from shoal.node.client.http import Client, ClientError
+from shoal.node.client.error import ClientError
+from shoal.node.client.http import Client
 from shoal.node.client.members import MEMBERS_PATH, MemberRow, read_members
 from shoal.node.up.child import Child
 from shoal.protocol.status import Status

@@ -1,7 +1,7 @@
 """A real `shoal agent` as a scenario or a test drives it: its process, its log, its HTTP, and the command line.
 
 What is started here ends with this process, however that ends. On Linux it is forked from a process that has imported
-everything (`node.process.fork_server`): a start costs a thirtieth of the time.
+everything (`node.up.fork_server`): a start costs a thirtieth of the time.
 """
 
 import os
@@ -17,8 +17,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any
 
-from shoal.node.client.http import Answer, Client, ClientError
-from shoal.node.process.forked_process import CAN_FORK, ForkedProcess, fork_server
+from shoal.node.client.error import ClientError
+from shoal.node.client.http import Client
+from shoal.node.client.response import Response
+from shoal.node.up.forked_process import CAN_FORK, ForkedProcess, fork_server
 from shoal.simulations.processes.agent_log import AgentLog, LogEntry
 from shoal.simulations.processes.child import child_environ, start_child
 from shoal.simulations.processes.port_block import free_address
@@ -274,7 +276,7 @@ class AgentProcess:
         """Return a client with the admin token, or another."""
         return Client(self.url, self.token if token is None else token)
 
-    def ask(self, method: str, path: str, params: dict[str, str] | None = None, body: Any = None) -> Answer:
+    def ask(self, method: str, path: str, params: dict[str, str] | None = None, body: Any = None) -> Response:
         """Make a request with the admin token; any status is an answer."""
         with self.ask_from():
             return self.client().exchange(method, path, params or {}, body, timeout_s=35)

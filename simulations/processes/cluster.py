@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from shoal.node.process.forked_process import CAN_FORK
 from shoal.node.storage.key_file import write_key_file
+from shoal.node.up.forked_process import CAN_FORK
 from shoal.simulations.processes.agent_process import (
     OFF,
     SEEN_TIMEOUT_S,

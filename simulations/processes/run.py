@@ -7,7 +7,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from shoal.node.client.http import ClientError
+from shoal.node.client.error import ClientError
 from shoal.node.config.suggestion import unknown_sentence
 from shoal.simulations.processes import (
     disk,

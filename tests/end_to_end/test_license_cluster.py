@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.client.http import Answer
+from shoal.node.client.response import Response
 from shoal.node.clock import unix_ms
 from shoal.protocol.license.license import issue_license
 from shoal.protocol.license.signing_key import SigningKey
@@ -72,12 +72,12 @@ def other(cluster: Cluster, name: str, license: Path | None) -> AgentProcess:
     return agent
 
 
-def post(agent: AgentProcess, peer: AgentProcess) -> Answer:
+def post(agent: AgentProcess, peer: AgentProcess) -> Response:
     """Ask for a peer to be added."""
     return agent.ask("POST", PEERS, body={"address": peer.gossip})
 
 
-def code(answer: Answer) -> tuple[int, str]:
+def code(answer: Response) -> tuple[int, str]:
     """Return status and code of a refusal."""
     return answer.status, answer.json()["code"]
 
@@ -186,7 +186,7 @@ def _be_invited(rival: AgentProcess, through: AgentProcess) -> None:
     _expect_seat_or_limit(post(through, rival))
 
 
-def _expect_seat_or_limit(answer: Answer) -> None:
+def _expect_seat_or_limit(answer: Response) -> None:
     assert answer.status == 201 or code(answer) == (422, "NODE_LIMIT_EXCEEDED"), answer.body
 
 

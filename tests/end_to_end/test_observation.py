@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from shoal.node.client.http import ClientError, ServerEvent
+from shoal.node.client.error import ClientError
+from shoal.node.client.server_event import ServerEvent
 from tests.end_to_end.agent_process import AgentProcess, wait_until
 from tests.end_to_end.cluster import Cluster, running_cluster
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from shoal.node.client.http import Answer
+from shoal.node.client.response import Response
 from shoal.protocol.ulid import parse_ulid, ulid_time_ms
 from tests.end_to_end.agent_process import AgentProcess, run_shoal, wait_until
 from tests.end_to_end.cluster import Cluster, running_cluster
@@ -45,12 +45,12 @@ def address_by_http(agent: AgentProcess) -> str:
     return agent.url.removeprefix("http://")
 
 
-def post(agent: AgentProcess, address: object) -> Answer:
+def post(agent: AgentProcess, address: object) -> Response:
     """Ask for a peer to be added."""
     return agent.ask("POST", PEERS, body={"address": address})
 
 
-def code(answer: Answer) -> tuple[int, str]:
+def code(answer: Response) -> tuple[int, str]:
     """Return status and code of a refusal, whose body has exactly the two keys of one."""
     body = answer.json()
     assert set(body) == {"error", "code"}
@@ -58,13 +58,13 @@ def code(answer: Answer) -> tuple[int, str]:
     return answer.status, body["code"]
 
 
-def raw(agent: AgentProcess, method: str, path: str, body: bytes, **headers: str) -> Answer:
+def raw(agent: AgentProcess, method: str, path: str, body: bytes, **headers: str) -> Response:
     """Make a request with any body, which may be no JSON, and any headers."""
     connection = http.client.HTTPConnection(address_by_http(agent), timeout=20)
     try:
         connection.request(method, path, body, {"Authorization": f"Bearer {agent.token}"} | headers)
         response = connection.getresponse()
-        return Answer(response.status, response.read())
+        return Response(response.status, response.read())
     finally:
         connection.close()
 
@@ -302,7 +302,7 @@ def test_removed_self_comes_back(pair: Cluster, alone: AgentProcess, way: str) -
             answer = post(pair.seed, address_by_http(alone))
         case _:
             assert run_shoal("join", pair.seed.gossip, "--http", alone.url).returncode == 0
-            answer = Answer(201, b"")
+            answer = Response(201, b"")
     assert answer.status == 201, answer.body
     if way.startswith("itself"):
         assert answer.json()["id"] == pair.seed.id

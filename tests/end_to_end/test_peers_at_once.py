@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from shoal.node.client.http import Answer
+from shoal.node.client.response import Response
 from tests.end_to_end.agent_process import AgentProcess
 from tests.end_to_end.cluster import Cluster, running_cluster
 from tests.node.peer_order import Done, Kind, Place, World, is_explained
@@ -37,7 +37,7 @@ def address_by_http(agent: AgentProcess) -> str:
     return agent.url.removeprefix("http://")
 
 
-def post(agent: AgentProcess, address: str) -> Answer:
+def post(agent: AgentProcess, address: str) -> Response:
     """Ask for a peer to be added."""
     return agent.ask("POST", PEERS, body={"address": address})
 

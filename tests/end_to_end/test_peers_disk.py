@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.client.http import Answer
+from shoal.node.client.response import Response
 from shoal.simulations.processes.disk import SmallDisk, why_not
 from tests.end_to_end.agent_process import AgentProcess, hold_for, wait_until
 from tests.end_to_end.cluster import Cluster
@@ -33,7 +33,7 @@ def full(tmp_path: Path) -> Iterator[tuple[Cluster, SmallDisk]]:
         disk.take_down()
 
 
-def _code(answer: Answer) -> tuple[int, str]:
+def _code(answer: Response) -> tuple[int, str]:
     return answer.status, answer.json()["code"]
 
 

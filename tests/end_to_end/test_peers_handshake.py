@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.client.http import Answer
+from shoal.node.client.response import Response
 from shoal.node.storage.file import write_new_file
 from shoal.node.storage.key_file import write_key_file
 from shoal.protocol.refusal import Refusal
@@ -56,7 +56,7 @@ class Post:
     """One POST /v1/peers, made in a thread."""
 
     address: str
-    answer: Answer | None = None
+    answer: Response | None = None
     took_s: float = 0.0
     thread: threading.Thread = field(default_factory=threading.Thread)
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.client.http import Answer
+from shoal.node.client.response import Response
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from tests.end_to_end.agent_process import AgentProcess, hold_for, run_shoal, wait_until
 from tests.end_to_end.cluster import Cluster
@@ -63,7 +63,7 @@ def absentee(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def held_up(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster, Future[Answer]]]:
+def held_up(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster, Future[Response]]]:
     """Request, before all tests, a rotation that a stopped member delays: the wan profile holds it live for long."""
     cluster = Cluster(tmp_path_factory.mktemp("slow"), ("--profile", "wan"))
     with ThreadPoolExecutor(1) as pool:
@@ -90,7 +90,7 @@ def three(cluster: Cluster) -> Cluster:
     return cluster
 
 
-def code(answer: Answer) -> tuple[int, str]:
+def code(answer: Response) -> tuple[int, str]:
     """Return status and code of a refusal."""
     return answer.status, answer.json()["code"]
 
@@ -400,7 +400,7 @@ def test_peer_revoked_while_it_was_down_learns_it_by_itself(absentee: Cluster) -
     assert first.metric("shoal_members", status="alive") == 1
 
 
-def test_rotation_that_no_member_follows_changes_nothing(held_up: tuple[Cluster, Future[Answer]]) -> None:
+def test_rotation_that_no_member_follows_changes_nothing(held_up: tuple[Cluster, Future[Response]]) -> None:
     """A rotation that a member does not follow is answered 409 ROTATION_INCOMPLETE, and the old key stays in use."""
     cluster, asked = held_up
     answer = asked.result()

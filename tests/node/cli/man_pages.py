@@ -13,8 +13,8 @@ from pathlib import Path
 
 import click
 
-from shoal.node.cli.link import AGENT_OPTIONS
 from shoal.node.cli.root import COMMANDS, shoal
+from shoal.node.cli.session import AGENT_OPTIONS
 from shoal.node.config.flags import SettingsCommand
 from shoal.node.version import VERSION
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from shoal.node.cli import output
-from shoal.node.up.table import ClusterLines, print_once
+from shoal.node.cli.up_screen import ClusterLines, print_once
 from shoal.node.up.watch import ClusterRow
 from tests.node.cli.conftest import Run
 from tests.node.cli.fake_agent import ID_1, ID_2, FakeAgent, Reply, listing, member

@@ -33,7 +33,7 @@ def test_empty_path_is_never_the_current_directory(run: Run, tmp_path: Path, mon
     """`up` makes a temporary directory for an empty one, and what needs a path refuses it. Nothing is written."""
     plans: list[ClusterPlan] = []
 
-    def run_up(plan: ClusterPlan) -> int:
+    def run_up(plan: ClusterPlan, _open_screen: object) -> int:
         plans.append(plan)
         return 0
 

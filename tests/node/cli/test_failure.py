@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from shoal.node.client import exchange
-from shoal.node.client.http import ClientError
+from shoal.node.client.error import ClientError
 from shoal.node.client.token_file import find_token_file, read_token
 from shoal.simulations.processes.port_block import free_address
 from tests.node.cli.conftest import Run

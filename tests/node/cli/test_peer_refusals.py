@@ -7,7 +7,8 @@ import pytest
 from click.testing import CliRunner
 
 from shoal.node.cli.root import shoal
-from shoal.node.client.http import Answer, Client
+from shoal.node.client.http import Client
+from shoal.node.client.response import Response
 
 ADDRESS = "10.0.0.2:7946"
 
@@ -17,11 +18,11 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
     """Answer every request as a node that has left does, and return the requests."""
     requests: list[tuple[str, str]] = []
 
-    def exchange(_: Client, method: str, path: str, *more: Sequence[Any], **how: Any) -> Answer:
+    def exchange(_: Client, method: str, path: str, *more: Sequence[Any], **how: Any) -> Response:
         requests.append((method, path))
         if method == "POST":
-            return Answer(409, b'{"error": "this node has left the cluster: join it first", "code": "NOT_ACTIVE"}')
-        return Answer(200, b'{"peer_id": "X", "version": 1, "is_active": false, "deactivated_at": "now"}')
+            return Response(409, b'{"error": "this node has left the cluster: join it first", "code": "NOT_ACTIVE"}')
+        return Response(200, b'{"peer_id": "X", "version": 1, "is_active": false, "deactivated_at": "now"}')
 
     monkeypatch.setattr(Client, "exchange", exchange)
     return requests

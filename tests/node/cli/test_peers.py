@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from shoal.node.cli import peer_choice
+from shoal.node.cli import peer_lookup
 from tests.node.cli.conftest import Run
 from tests.node.cli.fake_agent import ID_1, ID_2, ID_3, Asked, FakeAgent, Reply, listing, member, moment
 
@@ -144,7 +144,7 @@ def test_peers_delete_by_name_asks_at_a_terminal(
     """On a terminal the command shows the id and asks, and any answer but yes changes nothing."""
     _listing(agent, member(ID_2, "n2"))
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
-    monkeypatch.setattr(peer_choice, "_is_interactive", lambda: True)
+    monkeypatch.setattr(peer_lookup, "_is_interactive", lambda: True)
     result = run("peers", "delete", "n2", typed=typed)
     assert result.exit_code == code
     assert f"n2 is {ID_2} at 127.0.0.1:7942\nRevoke it? [y/N]: " in result.stderr

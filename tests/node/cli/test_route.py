@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.cli.link import name_commands
+from shoal.node.cli.session import name_commands
 
 ROOT = Path(__file__).parents[3]
 SPEAKING = ("api/native", "api/peers", "node/agent")

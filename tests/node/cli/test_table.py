@@ -9,7 +9,7 @@ from rich.console import Console
 from rich.text import Text
 
 from shoal.node.cli.output import build_table
-from shoal.node.up.table import ClusterLines, build_cluster_table, choose_rows
+from shoal.node.cli.up_screen import ClusterLines, build_cluster_table, choose_rows
 from shoal.node.up.watch import ClusterRow
 
 ID = "01HF7YAT00J5H9TKGZ2Q3W8X45"

@@ -15,8 +15,8 @@ from time import monotonic
 import pytest
 
 from shoal.node.client.members import read_members
-from shoal.node.process.forked_process import CAN_FORK
 from shoal.node.up.child import Child, find_addresses
+from shoal.node.up.forked_process import CAN_FORK
 from shoal.node.up.watch import NodeAnswer, summarize
 from tests.node.cli.fake_agent import ID_1, ID_2, member, three_members
 from tests.node.cli.fake_node import PATIENCE_S, is_running, wait_for_end

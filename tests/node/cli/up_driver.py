@@ -4,6 +4,7 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
+from shoal.node.cli.up_screen import open_screen
 from shoal.node.up.cluster import ClusterPlan, UpError, run_up
 
 
@@ -16,7 +17,7 @@ def main() -> None:
     if "real" not in rest:
         plan = replace(plan, command=command)
     try:
-        code = run_up(plan)
+        code = run_up(plan, lambda: open_screen(is_silent=plan.once))
     except UpError as error:
         sys.exit(str(error))
     sys.exit(code)

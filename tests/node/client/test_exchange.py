@@ -8,7 +8,8 @@ from threading import Event, Thread
 import pytest
 
 from shoal.node.client import exchange
-from shoal.node.client.http import Client, ClientError, StreamBrokenError, UnreachableError
+from shoal.node.client.error import ClientError, StreamBrokenError, UnreachableError
+from shoal.node.client.http import Client
 from tests.node.cli.fake_agent import FakeAgent, Reply
 
 HEAD = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n"

@@ -19,7 +19,7 @@ _UNKNOWN = re.compile(r"not found|not known")
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Response:
     """An HTTP answer of any status."""
 
     status: int
@@ -37,7 +37,7 @@ class Answer:
             raise ClientError("the answer is not JSON: is this the HTTP address of a shoal agent?") from None
 
 
-def refusal(url: str, answer: Answer, token_origin: str) -> RefusedError:
+def refusal(url: str, answer: Response, token_origin: str) -> RefusedError:
     """Return the error for an answer that refuses, with the agent's reason.
 
     `token_origin` is where the request's token is from, as words after "the token"; empty if it had none.

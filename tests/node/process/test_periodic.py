@@ -3,7 +3,7 @@
 import trio
 from trio.testing import MockClock
 
-from shoal.node.process.chores import sleep_until_due, until_due_s
+from shoal.node.process.periodic import sleep_until_due, until_due_s
 
 
 async def test_chores_begun_at_any_time_wake_together(autojump_clock: MockClock) -> None:

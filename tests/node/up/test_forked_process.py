@@ -13,7 +13,7 @@ from typing import IO
 import pytest
 
 from shoal.node.process import parent_death
-from shoal.node.process.forked_process import ForkedProcess, ForkServer, fork_server
+from shoal.node.up.forked_process import ForkedProcess, ForkServer, fork_server
 from shoal.node.version import VERSION
 from tests.node.cli.fake_node import is_running, wait_for_end
 
@@ -28,7 +28,7 @@ LISTENING = b'"listening"'
 DRAWING_CHILDREN = """
 import os, socket, sys
 from random import Random
-from shoal.node.process.fork_server import serve
+from shoal.node.up.fork_server import serve
 held = Random(5)
 order = serve(socket.socket(fileno=os.dup(0)))
 if order is not None:

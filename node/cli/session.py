@@ -12,7 +12,9 @@ from click.core import ParameterSource
 from shoal.node.cli.output import print_json, print_table, print_text
 from shoal.node.cli.parameter import PathParam, VariableOption
 from shoal.node.cli.root import Failure
-from shoal.node.client.http import DEFAULT_URL, Client, ClientError, Params
+from shoal.node.client.error import ClientError
+from shoal.node.client.exchange import DEFAULT_URL, Params
+from shoal.node.client.http import Client
 from shoal.node.client.token_file import find_token
 from shoal.node.config.text import unquote
 from shoal.protocol.escape import escape
@@ -33,7 +35,7 @@ _ROUTE = re.compile(r"(?:GET|POST|PUT|DELETE) /v1/[\w/-]+")
 
 
 @dataclass(frozen=True, slots=True)
-class AgentLink:
+class Session:
     """The agent that a command is for, and whether to print JSON."""
 
     client: Client
@@ -75,14 +77,14 @@ class AgentLink:
 
 
 def agent_command(function: Callable[..., None]) -> Callable[..., None]:
-    """Add the options that name an agent, and --json, to a command, and pass it `link`."""
+    """Add the options that name an agent, and --json, to a command, and pass it `session`."""
 
     @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
     @functools.wraps(function)
     def command(as_json: bool, **options: Any) -> None:
         try:
-            link = AgentLink(connect(click.get_current_context()), as_json)
-            function(link=link, **{name: value for name, value in options.items() if name not in AGENT_OPTIONS})
+            session = Session(connect(click.get_current_context()), as_json)
+            function(session=session, **{name: value for name, value in options.items() if name not in AGENT_OPTIONS})
         except ClientError as error:
             raise Failure(name_commands(str(error))) from None
 

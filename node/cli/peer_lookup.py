@@ -12,11 +12,11 @@ from typing import Any, Self
 
 import click
 
-from shoal.node.cli.link import AgentLink
 from shoal.node.cli.output import format_duration, print_text, read_time
 from shoal.node.cli.root import Failure
+from shoal.node.cli.session import Session
+from shoal.node.client.error import ClientError, UnreachableError
 from shoal.node.client.event_feed import EVENTS_PATH
-from shoal.node.client.http import ClientError, UnreachableError
 from shoal.node.client.members import MEMBERS_PATH
 from shoal.protocol.escape import escape
 from shoal.protocol.license.utc_time import DAY_S
@@ -46,16 +46,16 @@ def is_id(text: str) -> bool:
     return True
 
 
-def find_id(link: AgentLink, text: str) -> str:
+def find_id(session: Session, text: str) -> str:
     """Return the id of a peer: the text itself, or the id of the one peer of that name.
 
     Raises:
         Failure: no peer has the name, or more than one.
     """
-    return text if is_id(text) else _find(link, text, _Members.fetch(link)).id
+    return text if is_id(text) else _find(session, text, _Members.fetch(session)).id
 
 
-def confirm_id(link: AgentLink, text: str, answer: str | None) -> str:
+def confirm_id(session: Session, text: str, answer: str | None) -> str:
     """Return an id as `find_id`, for a change that cannot be undone: a name must be confirmed.
 
     A person confirms it, or `answer` is the id.
@@ -67,9 +67,9 @@ def confirm_id(link: AgentLink, text: str, answer: str | None) -> str:
         if answer is not None and answer.upper() != text.upper():
             raise Failure(f"--yes {answer} does not match {text}: nothing was done")
         return text
-    members = _Members.fetch(link)
-    peer, shown = _find(link, text, members), escape(text)
-    for id, at in _former_holders(link, text, peer.id, members):
+    members = _Members.fetch(session)
+    peer, shown = _find(session, text, members), escape(text)
+    for id, at in _former_holders(session, text, peer.id, members):
         ago = format_duration(max(0.0, time.time() - at))
         raise Failure(f"{shown} was {id} until {ago} ago, and is {peer.id} now: give the id that you mean")
     if answer is None:
@@ -83,7 +83,7 @@ def confirm_id(link: AgentLink, text: str, answer: str | None) -> str:
     return peer.id
 
 
-def check_joined_since(link: AgentLink, id: str, without: Sequence[str], *, is_asked: bool) -> None:
+def check_joined_since(session: Session, id: str, without: Sequence[str], *, is_asked: bool) -> None:
     """List who joined after a peer and would get the new cluster key; ask a person whether to go on.
 
     An agent that started after both joined compares the times in their ids.
@@ -91,7 +91,7 @@ def check_joined_since(link: AgentLink, id: str, without: Sequence[str], *, is_a
     Raises:
         Failure: the answer is not yes.
     """
-    rows = _Members.fetch(link).rows
+    rows = _Members.fetch(session).rows
     peer = next((row for row in rows if row.get("id") == id.upper()), None)
     if peer is None:
         return
@@ -121,10 +121,12 @@ def _is_interactive() -> bool:
     return sys.stdin.isatty()
 
 
-def _find(link: AgentLink, name: str, members: "_Members") -> ChosenPeer:
+def _find(session: Session, name: str, members: "_Members") -> ChosenPeer:
     """Find a peer by the name that `shoal peers list` or `shoal members` shows."""
     called = {row.get("id") for row in members.rows if row.get("name") == name}
-    found = [row for row in link.fetch_rows(PEERS_PATH, "peers") if row.get("name") == name or row.get("id") in called]
+    found = [
+        row for row in session.fetch_rows(PEERS_PATH, "peers") if row.get("name") == name or row.get("id") in called
+    ]
     peers = [ChosenPeer(str(row.get("id")), str(row.get("address"))) for row in found]
     if not peers:
         raise Failure(f"no peer is called {name!r}: `shoal peers list` lists them")
@@ -136,20 +138,20 @@ def _find(link: AgentLink, name: str, members: "_Members") -> ChosenPeer:
     return peers[0]
 
 
-def _former_holders(link: AgentLink, name: str, id: str, members: "_Members") -> Iterator[tuple[str, float]]:
+def _former_holders(session: Session, name: str, id: str, members: "_Members") -> Iterator[tuple[str, float]]:
     """Yield other ids that had a name within a day, each with a time when it did."""
     since = time.time() - DAY_S
-    for row in (*members.rows, *_kept_events(link, members.index)):
+    for row in (*members.rows, *_kept_events(session, members.index)):
         at = read_time(row.get("changed_at", row.get("time")))
         names = (str(row.get("name")).partition("~")[0], row.get("display_name"))
         if name in names and row.get("id") != id and at is not None and at > since:
             yield str(row.get("id")), at
 
 
-def _kept_events(link: AgentLink, until: int) -> Iterator[dict[str, Any]]:
+def _kept_events(session: Session, until: int) -> Iterator[dict[str, Any]]:
     """Yield the changes of the member list that the agent has kept, up to an index."""
     try:
-        for event in link.client.events(EVENTS_PATH, {"index": "0"}, EVENTS_SILENCE_MAX_S):
+        for event in session.client.events(EVENTS_PATH, {"index": "0"}, EVENTS_SILENCE_MAX_S):
             if isinstance(event.data, dict):
                 yield event.data
             if event.index is not None and event.index >= until:
@@ -166,8 +168,8 @@ class _Members:
     index: int
 
     @classmethod
-    def fetch(cls, link: AgentLink) -> Self:
-        answer = link.client.get(MEMBERS_PATH)
+    def fetch(cls, session: Session) -> Self:
+        answer = session.client.get(MEMBERS_PATH)
         rows = answer.get("members") if isinstance(answer, dict) else None
         if not isinstance(rows, list) or not all(isinstance(row, dict) for row in rows):
             raise ClientError("the answer is not a list of members: is it an agent?")

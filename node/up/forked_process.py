@@ -1,4 +1,4 @@
-"""Starting command lines of `shoal` by fork instead of exec: see `node.process.fork_server`."""
+"""Starting command lines of `shoal` by fork instead of exec: see `node.up.fork_server`."""
 
 import atexit
 import json
@@ -15,7 +15,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import IO, Any
 
-from shoal.node.process.fork_server import StartRequest
+from shoal.node.up.fork_server import StartRequest
 
 CAN_FORK = sys.platform == "linux"
 """Elsewhere a system's libraries may not outlive a fork."""
@@ -91,7 +91,7 @@ class ForkServer:
         self._control, other = socket.socketpair(type=socket.SOCK_SEQPACKET)
         with other:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", "shoal.node.process.fork_server", "-" * PADDING_SIZE],
+                [sys.executable, "-m", "shoal.node.cli.preload", "-" * PADDING_SIZE],
                 stdin=other.fileno(), stdout=subprocess.DEVNULL, process_group=0,
             )  # fmt: skip
 

@@ -1,11 +1,11 @@
 """A process that imports all of `shoal` once and forks command lines, which so start without their imports.
 
-Imports are nine tenths of the cost of starting an agent; a program that starts many (`node.process.forked_process`)
+Imports are nine tenths of the cost of starting an agent; a program that starts many (`node.up.forked_process`)
 pays them once. Everything is imported before there is a thread, a loop or a descriptor that a child could share. Each
 child seeds its random generators again, and shows its command line in `ps`. Only the seed of Python's hashes is shared:
 an agent that strangers can reach should be started as a separate program.
 
-Run as `python -m shoal.node.process.fork_server PADDING` on Linux, with a Unix socket that preserves message boundaries
+Run as `python -m shoal.node.cli.preload PADDING` on Linux, with a Unix socket that preserves message boundaries
 as standard input. Each message is a `StartRequest` as JSON, with three descriptors: standard output and error, and a
 pipe for reports. Reported are two lines, the child's process id and, at its end, its exit code, negative for a signal.
 The server ends when the socket is closed, and with it every child that is tied to its parent.
@@ -23,7 +23,6 @@ import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-from importlib import import_module
 from pathlib import Path
 from random import Random
 
@@ -124,23 +123,3 @@ def _report_ends(reports: dict[int, int]) -> None:
 def _report(descriptor: int, number: int) -> None:
     with suppress(BrokenPipeError):  # the parent does not read it
         os.write(descriptor, b"%d\n" % number)
-
-
-def main() -> None:
-    """Import everything, serve until the socket is closed, and run in each child what was requested."""
-    from shoal.node.process.lazy_ssl import load_ssl_lazily
-
-    load_ssl_lazily()
-    from shoal.node.cli.root import COMMANDS, run
-
-    import_module("shoal.node.agent.http")
-    for place, _ in COMMANDS.values():
-        import_module(place.partition(":")[0])
-    show_command_line([sys.executable, "-m", "shoal.node.process.fork_server"])
-    request = serve(socket.socket(fileno=os.dup(0)))
-    if request is not None:
-        run(request.arguments)
-
-
-if __name__ == "__main__":
-    main()

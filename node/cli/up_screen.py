@@ -4,7 +4,10 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+import click
+
 from shoal.node.cli.output import STATUS_STYLES, align, build_table, is_terminal
+from shoal.node.up.cluster import ClusterScreen
 from shoal.node.up.watch import ClusterRow
 from shoal.protocol.escape import escape
 
@@ -24,19 +27,6 @@ ROWS_MIN = 8
 """Rows shown on a low terminal, whatever hints there are."""
 
 
-class ClusterScreen:
-    """Shows the state of the cluster. This one shows nothing, for `--once`, which prints one table alone."""
-
-    def show(self, rows: Sequence[ClusterRow], hints: Sequence[str]) -> None:
-        """Show the present state, and hints below it."""
-
-    def print_line(self, sentence: str) -> None:
-        """Show one line that stays."""
-
-    def close(self) -> None:
-        """Stop, and leave the last state on the screen."""
-
-
 class ClusterLines(ClusterScreen):
     """For pipes and log files: a line for each node that changed, each hint once."""
 
@@ -47,7 +37,7 @@ class ClusterLines(ClusterScreen):
     def show(self, rows: Sequence[ClusterRow], hints: Sequence[str]) -> None:
         """Print what differs from before; before the first row, the headings."""
         if rows and not self._shown:
-            print(f"Time      {_pad(HEADINGS)}", flush=True)
+            click.echo(f"Time      {_pad(HEADINGS)}")
         for row in rows:
             cells = _cells(row)
             if self._shown.get(row.id or row.name) != cells:
@@ -56,11 +46,11 @@ class ClusterLines(ClusterScreen):
         for hint in hints:
             if hint not in self._hinted:
                 self._hinted.add(hint)
-                print(hint, flush=True)
+                click.echo(hint)
 
-    def print_line(self, sentence: str) -> None:
+    def print_line(self, message: str) -> None:
         """Print a line with the time."""
-        print(f"{time.strftime('%H:%M:%S')}  {sentence}", flush=True)
+        click.echo(f"{time.strftime('%H:%M:%S')}  {message}")
 
 
 class LiveCluster(ClusterScreen):
@@ -85,21 +75,28 @@ class LiveCluster(ClusterScreen):
         lines = [Text(line, style="dim", overflow="fold") for line in (*note, "", *hints)]
         self._live.update(Group(build_cluster_table(shown, width), *lines), refresh=True)
 
-    def print_line(self, sentence: str) -> None:
+    def print_line(self, message: str) -> None:
         """Print a line above the table."""
         from rich.text import Text
 
-        self._console.print(Text(sentence))
+        self._console.print(Text(message))
 
     def close(self) -> None:
         """Stop drawing."""
         self._live.stop()
 
 
+class FinalTable(ClusterScreen):
+    """For `--once`: prints nothing but the table of the converged cluster."""
+
+    def show_converged(self, rows: Sequence[ClusterRow]) -> None:
+        print_once(rows)
+
+
 def open_screen(*, is_silent: bool) -> ClusterScreen:
     """Return the screen for standard output."""
     if is_silent:
-        return ClusterScreen()
+        return FinalTable()
     return LiveCluster() if is_terminal() else ClusterLines()
 
 
@@ -122,7 +119,7 @@ def print_once(rows: Sequence[ClusterRow]) -> None:
         console.print(build_cluster_table(rows, console.width))
         return
     for line in align([HEADINGS, *map(_cells, rows)]):
-        print(line)
+        click.echo(line)
 
 
 def _cells(row: ClusterRow) -> tuple[str, ...]:
