@@ -7,7 +7,7 @@ import msgspec
 from shoal.simulations.faults import AnyFault
 
 Beginning = Literal["joined", "settled", "alone"]
-"""How a run begins: nodes that joined one by one, nodes that know each other from a census, or none at all."""
+"""How a run begins: nodes that joined one by one, nodes that know each other from a shared view, or none at all."""
 
 
 class Planned(msgspec.Struct, frozen=True):

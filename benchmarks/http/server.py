@@ -71,7 +71,7 @@ def fill(node: Node, count: int) -> None:
         claims = tuple(Claim(author.record()) for author in authors[begin : begin + CLAIMS_AT_ONCE])
         driver.perform(node.engine.handle_packet(driver.now, authors[0].id, Packet((), claims)))
     node.engine.context.silent = True
-    node.engine.prober.rest()
+    node.engine.prober.stop()
 
 
 async def main(data_dir: str, member_count: int, paths: list[str]) -> None:

@@ -68,7 +68,7 @@ the answer goes without our record; its receiver holds our key, or could not hav
 
 CREDIT_MAX = 65_536
 """Bytes of one peer that may still be answered, at most."""
-PAIR_MAX = 8_192
+SESSIONS_MAX = 8_192
 """Peers whose keys and windows are held, some 1.5 kB each. One that is displaced costs 80 us to make
 again, and an old datagram of its may be taken once more."""
 NEWCOMERS_PER_SECOND = 200
@@ -378,7 +378,7 @@ class DatagramCipher:
             return pair
         pair = PeerSession(self._identity, self._keyring, peer_id, public_key)
         self._pairs[peer_id] = pair
-        if len(self._pairs) > PAIR_MAX:
+        if len(self._pairs) > SESSIONS_MAX:
             self._pairs.popitem(last=False)
         return pair
 

@@ -21,8 +21,8 @@ from shoal.protocol.swim.effects import (
     Traced,
 )
 from shoal.protocol.swim.member_events import Publish
-from shoal.protocol.swim.members.acquaintances import Acquaintances
 from shoal.protocol.swim.members.address_book import AddressBook
+from shoal.protocol.swim.members.long_lived_peers import LongLivedPeers
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
@@ -73,18 +73,18 @@ class Context:
     """Owned by one Engine. Components know it and those below them; they publish events to all others."""
 
     def __init__(
-        self, own_id: MemberId, settings: Settings, rng: Random, publish: Publish, census: SharedView = EMPTY_VIEW
+        self, own_id: MemberId, settings: Settings, rng: Random, publish: Publish, shared_view: SharedView = EMPTY_VIEW
     ) -> None:
         self.own_id = own_id
         self.settings = settings
         self.rng = rng
         self.publish = publish
         """Runs the reactions to a member event, before it returns."""
-        self.census = census
-        self.membership = Membership(own_id, settings, census)
-        self.book = AddressBook(census.contacts, self.membership.is_live)
+        self.shared_view = shared_view
+        self.membership = Membership(own_id, settings, shared_view)
+        self.book = AddressBook(shared_view.contacts, self.membership.is_live)
         self.membership.admission.was_met = lambda id: self.book.get(id) is not None
-        self.acquaintances = Acquaintances(self.membership, self.book, rng, self.member_s)
+        self.long_lived_peers = LongLivedPeers(self.membership, self.book, rng, self.member_s)
         self.times = TimesTable()
         self.timers = TimerQueue()
         self.awareness = Awareness(settings.awareness_max, enabled=settings.lha_probe)

@@ -80,7 +80,7 @@ class Dispatcher:
                 self._answer_ping(now, sender, message)
             case Ack():
                 if sender in self._gossip.proofs.asked:
-                    self._gossip.proofs.note_answer(sender, message.number)
+                    self._gossip.proofs.record_response(sender, message.number)
                 self._datagram_check.handle_ack(sender)
                 if self._was_awaited(now, sender, message.number) and message.view_hash is not None:
                     self._streams.consider_hash(now, sender, message.view_hash)

@@ -16,9 +16,9 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.context import Context, Counters, Sign
 from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
-from shoal.protocol.swim.detector.hearsay import HearsayCheck
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober, SettleProbe
+from shoal.protocol.swim.detector.relayed_ack import RelayedAckCheck
 from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.dispatch import Dispatcher, with_one_question
@@ -64,7 +64,7 @@ class Engine:
         sign: Sign,
         rng: Random,
         room: Room | None = None,
-        census: SharedView = EMPTY_VIEW,
+        shared_view: SharedView = EMPTY_VIEW,
         credit: Credit | None = None,
         settle_probe: SettleProbe | None = None,
     ) -> None:
@@ -73,7 +73,7 @@ class Engine:
         Raises:
             InvalidRequest: the profile does not make a record, or the settings do not admit the members of the view.
         """
-        self.context = context = Context(profile.id, settings, rng, self._publish, census)
+        self.context = context = Context(profile.id, settings, rng, self._publish, shared_view)
         self.gossip = gossip = Gossiper(context, room or fixed_room, credit)
         self.local = local = OwnRecord(context, gossip, profile, incarnation, sign)
         self.pinger = pinger = Pinger(context, gossip)
@@ -83,8 +83,8 @@ class Engine:
         self.coordinates = CoordinateTracker(context, gossip, facts)
         measure = self.coordinates.measure
         self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, sign)
-        self.hearsay = hearsay = HearsayCheck(context, gossip, pinger, suspicions.accuse)
-        self.prober = prober = Prober(context, gossip, hearsay, suspicions.accuse, measure, settle_probe)
+        self.relayed_acks = relayed_acks = RelayedAckCheck(context, gossip, pinger, suspicions.accuse)
+        self.prober = prober = Prober(context, gossip, relayed_acks, suspicions.accuse, measure, settle_probe)
         self.corroborator = corroborator = Corroborator(context, gossip, pinger, suspicions)
         self.datagram_check = check = DatagramCheck(context, pinger)
         self.updates = updates = UpdateHandler(context, gossip, local, facts, keys, suspicions)
@@ -122,7 +122,7 @@ class Engine:
             MemberEvent.LEFT: (self.reconnector.forget,),
             MemberEvent.REVOKED: (self.streams.close_with, self.reconnector.forget),
             MemberEvent.REMOVED: (self.updates.forget_traces,),
-            MemberEvent.ACQUAINTED: (self.reconnector.handle_acquainted,),
+            MemberEvent.LONG_LIVED: (self.reconnector.handle_long_lived,),
             MemberEvent.SEATS_CHANGED: (self.seat_conflict.settle,),
             MemberEvent.SELF_REVOKED: (self.leave_sequence.handle_revoked,),
             MemberEvent.SELF_INVITED: (self._return,),
@@ -134,7 +134,7 @@ class Engine:
             Timer.PING: self.pinger.handle_timer,
             Timer.SUSPICION: self.suspicions.handle_timer,
             Timer.CORROBORATION: self.corroborator.handle_timer,
-            Timer.HEARSAY: self.hearsay.handle_timer,
+            Timer.RELAYED_ACK: self.relayed_acks.handle_timer,
             Timer.REAP: self.updates.handle_reap_timer,
             Timer.PROBE: self.prober.handle_timer,
             Timer.PROBE_TIMEOUT: self.prober.handle_timeout,
@@ -157,7 +157,7 @@ class Engine:
 
     def _observe(self, now: float) -> None:
         """Notice a stall of this process, at the head of every input; after a long one the probe begins anew."""
-        if self._stall.notice(now):
+        if self._stall.check(now):
             self.prober.begin_anew(now)
 
     # --- asking ---------------------------------------------------------------------------------
@@ -219,7 +219,7 @@ class Engine:
         for revocation in revocations:
             self.membership.restore_revocation(revocation, former_members.get(revocation.subject))
         self.local.enter(now)
-        own = self.context.census.rows.get(self.context.own_id)
+        own = self.context.shared_view.rows.get(self.context.own_id)
         if own is not None:  # of an earlier start, or above us after a disk was lost
             self.local.answer_claim(now, Claim(own.record))
         if stays_out or self.membership.revocations.is_revoked(self.context.own_id):
@@ -233,7 +233,7 @@ class Engine:
         self.reconnector.waits = left and not self.local.has_left
         self.reconnector.restore(contacts)
         if not left and (contacts or self.membership.live_count > 1):
-            self.membership.admission.note_restarted()
+            self.membership.admission.record_restart()
         self.keys.restore(contacts)
         if contacts and not self.context.silent and not left:
             self.reconnector.seek(now)
@@ -262,8 +262,8 @@ class Engine:
         del id
         self.leave_sequence.cancel(now)
         self.context.silent = False
-        self.membership.admission.note_heal(now)  # its list may be old, and full of those that are gone
-        self.membership.admission.note_returned()
+        self.membership.admission.record_heal(now)  # its list may be old, and full of those that are gone
+        self.membership.admission.record_return()
         self.local.publish_return(now)
         self.context.persist_first(PersistPresence(left=False))
         self.reconnector.waits = False
@@ -426,8 +426,8 @@ class Engine:
         if dialled and self.twins.take_proposed(now, stream, candidate.process):
             return self.context.drain()
         if dialled:
-            self.streams.note_peer(stream, candidate.id)
-        self.join_check.judge(now, stream, candidate, dialled=dialled)
+            self.streams.record_peer(stream, candidate.id)
+        self.join_check.check(now, stream, candidate, dialled=dialled)
         return self.context.drain()
 
     def handle_stream_opened(
@@ -438,7 +438,7 @@ class Engine:
         It is what the peer was judged for: a stream opened to sync cannot join past the check of names.
         """
         self._observe(now)
-        if self.twins.take_opened(stream):
+        if self.twins.handle_stream_opened(stream):
             self.context.emit(StreamClose(stream))
         else:
             self.streams.handle_opened(now, stream, peer, purpose)

@@ -85,7 +85,7 @@ class LeaveSequence:
     def _fall_silent(self, now: float) -> None:
         context = self._context
         context.persist_first(PersistPresence(left=True))
-        self._prober.rest()
+        self._prober.stop()
         for timer in (Timer.SYNC, Timer.RETRY):
             context.timers.disarm(timer)
         for member in list(context.membership):

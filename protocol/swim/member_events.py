@@ -20,7 +20,7 @@ class MemberEvent(Enum):
     LEFT = "The member announced that it is leaving, or was pruned."
     REVOKED = "The member was revoked."
     REMOVED = "The member was reaped, pruned or revoked, or dropped from the list because this node left."
-    ACQUAINTED = "A periodic refresh found the member to be a long-lived peer."
+    LONG_LIVED = "A periodic refresh found the member to be a long-lived peer."
     SEATS_CHANGED = "New members were added, possibly exceeding the license's seat limit."
     SELF_REVOKED = "This node was revoked."
     SELF_INVITED = "This node had left and has now completed the handshake of a join or an invitation."

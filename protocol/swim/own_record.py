@@ -118,7 +118,7 @@ class OwnRecord:
         self._doubts = Budget(DOUBT_PAUSE * context.settings.probe_interval_s, DOUBTS_BURST)
         self._accused_incarnation = -1
         self.record = self._compose(profile, incarnation, has_left=False)
-        counted = context.census.rows.get(profile.id)
+        counted = context.shared_view.rows.get(profile.id)
         if counted is not None and counted.record.raw == self.record.raw:
             self.record = counted.record  # held once for all
 
@@ -254,7 +254,7 @@ class OwnRecord:
         if statement.incarnation != self.incarnation or self.has_left or not self._refute(now):
             return False
         if isinstance(statement, Accusation) and self._doubts.take(now):
-            self._context.awareness.feed(1)  # somebody waited for us in vain; an eviction does not show that
+            self._context.awareness.apply_delta(1)  # somebody waited for us in vain; an eviction does not show that
         return True
 
     def answer_forgotten(self, now: float, notice: Forgotten) -> bool:

@@ -63,7 +63,7 @@ class Reconnector:
         member = self._context.membership.get(id)
         if member is not None:
             self._store(member.record)
-        self._book.rest(id)
+        self._book.stop_retrying(id)
         if id in self._context.awaited:
             self._streams.dial_sync(now, id)
         self.arm(now)
@@ -77,7 +77,7 @@ class Reconnector:
         if dropped != record.id and (held is None or _content(held) != _content(contact)):
             self._context.emit(PersistContact(contact))
 
-    def handle_acquainted(self, now: float, id: MemberId) -> None:
+    def handle_long_lived(self, now: float, id: MemberId) -> None:
         """Store for how long an old acquaintance is known, each time that this has doubled."""
         member, held = self._context.membership.get(id), self._book.get(id)
         known_s = self._context.member_s(now, id) or 0.0
@@ -110,7 +110,7 @@ class Reconnector:
 
     def handle_timer(self, now: float) -> None:
         """Try the contact that is due first."""
-        due = self._book.take_due(now)
+        due = self._book.pop_due(now)
         if due is not None:
             contact, attempts = due
             self._last_at = now
@@ -120,7 +120,7 @@ class Reconnector:
     def _try(self, now: float, contact: Contact, attempts: int) -> None:
         context = self._context
         if context.membership.is_live(contact.id):
-            self._book.rest(contact.id)
+            self._book.stop_retrying(contact.id)
             return
         context.counters.retries += 1
         context.trace("reconnect", contact.id, address=contact.address, attempt=attempts + 1)

@@ -37,7 +37,7 @@ class SeatConflict:
     def handle_alive(self, now: float, id: MemberId) -> None:
         """Note that this node is among others."""
         del id
-        self._context.membership.admission.note_among_others(now)
+        self._context.membership.admission.record_in_cluster(now)
 
     def settle(self, now: float, id: MemberId) -> None:
         """Send every newcomer that has to step down who goes before it, as others were listed."""

@@ -60,7 +60,7 @@ class Settings:
     corroborate: bool = True
     """A member that receives an accusation asks the suspect itself at once, and waits 0.55 alpha intervals for
     one whose port refuses, seen by itself and through a relay. Ours beyond SWIM and Lifeguard; see
-    `swim.detector.corroboration`. Nor does it rely on a relay's ack alone: `swim.detector.hearsay`."""
+    `swim.detector.corroboration`. Nor does it rely on a relay's ack alone: `swim.detector.relayed_ack`."""
 
     piggyback_probe: bool = True
     """A ping that is answered begins this interval's probe, too: one wake-up of an idle process for both. Ours; off in

@@ -41,7 +41,7 @@ class Timer(IntEnum):
     """The leave is sent again, or has taken long enough."""
     CORROBORATION = auto()
     """This node asks a suspect that others have asked before."""
-    HEARSAY = auto()
+    RELAYED_ACK = auto()
     """A member that only a relay has vouched for is asked again, or accused."""
 
 

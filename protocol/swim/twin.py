@@ -169,7 +169,7 @@ class TwinCheck:
         self._end(now, question, Holder.GONE if process.start == question.twin.start else Holder.RUNS)
         return True
 
-    def take_opened(self, stream: int) -> bool:
+    def handle_stream_opened(self, stream: int) -> bool:
         """Return whether a stream that opened was dialled for a question, which ended with that."""
         if stream not in self._answered:
             return False

@@ -251,7 +251,7 @@ class UpdateHandler:
         elif isinstance(statement, Eviction):
             by = statement.issuer
         if self._local.answer_claim(now, claim):
-            self._context.membership.admission.note_heal(now)  # its accuser was cut off from this node, or is lying
+            self._context.membership.admission.record_heal(now)  # its accuser was cut off from this node, or is lying
             self._context.note(now, self._own_member(), "refuted", by=by)
             self._context.trace("refute", by, incarnation=self._local.incarnation)
             self._answers.append(Claim(self._local.record))
@@ -277,7 +277,7 @@ class UpdateHandler:
         """Handle that a member was reaped or pruned elsewhere; the larger age wins, and this node itself refutes."""
         if id == self._context.own_id:
             if self._local.answer_forgotten(now, Forgotten(id, incarnation)):
-                self._context.membership.admission.note_heal(now)
+                self._context.membership.admission.record_heal(now)
                 self._context.note(
                     now, self._own_member(), "refuted", note="had been reaped, pruned or accused elsewhere"
                 )
@@ -323,7 +323,7 @@ class UpdateHandler:
         context.timers.disarm(Timer.REAP, member.id)
         context.publish(now, MemberEvent.ALIVE, member.id)
         if before is not None and not before.has_left and applied.status_before in (Status.FAILED, Status.LEFT):
-            context.membership.admission.note_heal(now)
+            context.membership.admission.record_heal(now)
         self._announce(now, member, applied)
         if before is None or before.has_left:
             self._has_newcomers = True
@@ -357,7 +357,7 @@ class UpdateHandler:
         context, subject = self._context, revocation.subject
         held = context.membership.revocations.get(subject)
         is_news = context.membership.revocations.merge(revocation, context.member_s(now, subject))
-        for dropped in context.membership.revocations.take_dropped():
+        for dropped in context.membership.revocations.pop_dropped():
             self._gossip.queue.forget_revocation(dropped)
             context.emit(RevocationDropped(dropped))
         if not is_news:

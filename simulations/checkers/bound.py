@@ -6,8 +6,8 @@ from shoal.protocol.budget import HOLDERS_MAX, Budget
 from shoal.protocol.swim.detector.corroboration import CORROBORATIONS_MAX
 from shoal.protocol.swim.detector.datagram_check import CHECKS_MAX as DATAGRAM_CHECKS_MAX
 from shoal.protocol.swim.detector.evidence import EVIDENCE_MAX
-from shoal.protocol.swim.detector.hearsay import ROUNDS as HEARSAY_ROUNDS
 from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_EACH_MAX, RELAYS_MAX
+from shoal.protocol.swim.detector.relayed_ack import ROUNDS as RELAYED_ACK_ROUNDS
 from shoal.protocol.swim.detector.suspicion_table import CHECKS_MAX
 from shoal.protocol.swim.facts.beside import BESIDE_SIZE_MAX, BESIDE_TOTAL_MAX
 from shoal.protocol.swim.facts.coordinate_tracker import PEERS_MAX
@@ -20,7 +20,7 @@ from shoal.protocol.swim.members.membership import FORGOTTEN_MAX, LIST_FACTOR_MA
 from shoal.protocol.swim.members.merge import ACCUSATIONS_MAX
 from shoal.protocol.swim.members.revocations import FORMER_MEMBERS_MAX, REVOCATIONS_MAX
 from shoal.protocol.swim.sync.streams import PEER_STREAMS_MAX, STREAMS_MAX
-from shoal.protocol.swim.sync.sync_pace import SETTLED_MAX, SLIGHTED_MAX
+from shoal.protocol.swim.sync.sync_limiter import BACKOFFS_MAX, SETTLED_MAX
 from shoal.protocol.swim.timers import STALE_MIN
 from shoal.protocol.wire.statement import RECORD_SIZE_MAX
 from shoal.simulations.checkers.checker import Checker
@@ -78,11 +78,11 @@ def _measures(node: Node) -> Iterator[Measure]:
     accepted = engine.streams.accepted()
     yield "STREAMS_MAX", accepted.total(), STREAMS_MAX
     yield "PEER_STREAMS_MAX", max(accepted.values(), default=0), PEER_STREAMS_MAX
-    yield "SETTLED_MAX", len(engine.streams.pace.settled), SETTLED_MAX
-    yield "SLIGHTED_MAX", len(engine.streams.pace.slighted), SLIGHTED_MAX
+    yield "SETTLED_MAX", len(engine.streams.limiter.settled), SETTLED_MAX
+    yield "BACKOFFS_MAX", len(engine.streams.limiter.backoffs), BACKOFFS_MAX
     yield "CHECKS_MAX", len(suspicions._checks), CHECKS_MAX
     yield "CORROBORATIONS_MAX", len(engine.corroborator), CORROBORATIONS_MAX
-    yield "ROUNDS * awareness_max", len(engine.hearsay), HEARSAY_ROUNDS * max(2, node.settings.awareness_max)
+    yield "ROUNDS * awareness_max", len(engine.relayed_acks), RELAYED_ACK_ROUNDS * max(2, node.settings.awareness_max)
     yield "PEERS_MAX", len(engine.coordinates._read), PEERS_MAX
     yield "the list and the address book (times)", len(context.times), len(membership) + len(context.book)
     yield "CHECKS_MAX (of datagrams)", len(engine.datagram_check), DATAGRAM_CHECKS_MAX

@@ -6,7 +6,7 @@ from hashlib import blake2b
 from shoal.protocol.status import Status
 from shoal.protocol.swim.gossip.broadcast_queue import BroadcastQueue
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.members.view_hash import BUCKET_COUNT, entry_mark
+from shoal.protocol.swim.members.view_hash import BUCKET_COUNT, entry_fingerprint
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact, fact_id
@@ -60,7 +60,7 @@ class PartsAgree(Checker):
         if mark is None:
             if len(self._entry_digests) >= MARKS_MAX:
                 self._entry_digests.clear()
-            mark = self._entry_digests[key] = entry_mark(entry)
+            mark = self._entry_digests[key] = entry_fingerprint(entry)
         return mark
 
     def _hash(self, node: Node, members: list[Member]) -> str:
@@ -169,7 +169,7 @@ def _names(node: Node, members: list[Member]) -> str:
             bearers[record.name].append(right)
         else:
             bearers[record.name] = [right]
-    index = node.engine.membership.names._bearers
+    index = node.engine.membership.names._claimants
     for name, rights in bearers.items():
         if list(index.get(name, ())) != (rights if len(rights) == 1 else sorted(rights)):
             return f"the index of names is wrong about {name!r}"

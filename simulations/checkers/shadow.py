@@ -61,7 +61,7 @@ NOTHING: list[Transition] = []
 
 
 class Shadow:
-    """Rows by node and life. Those of a census count as held before anything was seen."""
+    """Rows by node and life. Those of a shared view count as held before anything was seen."""
 
     def __init__(self) -> None:
         self._lists: dict[tuple[int, int], Rows] = {}
@@ -77,7 +77,7 @@ class Shadow:
         get, found = engine.membership.get, NOTHING
         for id in touched:
             member = get(id)
-            before = rows[id] if id in rows else _of_census(node, id)
+            before = rows[id] if id in rows else _from_shared_view(node, id)
             if member is None:
                 if before is None:
                     continue
@@ -96,8 +96,8 @@ class Shadow:
         """Store that a node that left dropped all others from its list."""
         key = (node.index, node.life)
         rows = self._lists.get(key, {})
-        gone: Rows = dict.fromkeys((*node.engine.context.census.rows, *rows))
-        gone[node.id] = rows.get(node.id, _of_census(node, node.id))
+        gone: Rows = dict.fromkeys((*node.engine.context.shared_view.rows, *rows))
+        gone[node.id] = rows.get(node.id, _from_shared_view(node, node.id))
         self._lists[key] = gone
 
     def silent(self, node: Node) -> Iterator[Transition]:
@@ -105,7 +105,7 @@ class Shadow:
         rows = self._lists.get((node.index, node.life))
         if rows is None:
             return
-        census, membership = node.engine.context.census.rows, node.engine.membership
+        shared_view, membership = node.engine.context.shared_view.rows, node.engine.membership
         for member in membership:
             entry = member.entry
             id = entry.record.id
@@ -113,9 +113,9 @@ class Shadow:
             if before is not None and before.entry is entry and before.failed_incarnation == member.failed_incarnation:
                 continue
             if before is None and id not in rows:
-                if census.get(id) is member:
+                if shared_view.get(id) is member:
                     continue
-                before = _of_census(node, id)
+                before = _from_shared_view(node, id)
             now = HeldState.of(member)
             rows[id] = now
             if before is None or (before.status, before.incarnation) != (now.status, now.incarnation):
@@ -126,6 +126,6 @@ class Shadow:
                 yield Transition(id, before, None)
 
 
-def _of_census(node: Node, id: MemberId) -> HeldState | None:
-    row = node.engine.context.census.rows.get(id)
+def _from_shared_view(node: Node, id: MemberId) -> HeldState | None:
+    row = node.engine.context.shared_view.rows.get(id)
     return None if row is None else HeldState(row.entry, NEVER, Status.ALIVE)

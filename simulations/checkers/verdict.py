@@ -5,7 +5,7 @@ from math import log10
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind, Send
-from shoal.protocol.swim.members.acquaintances import ACQUAINTANCES_MAX
+from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MAX
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import PingReq
@@ -64,7 +64,7 @@ class VerdictInTime(Checker):
         if now.has_left or (before is not None and before.has_left):
             node = step.node
             live_count = node.engine.membership.live_count
-            rounds = 2 if live_count <= ACQUAINTANCES_MAX else 4  # half of the probes are then for old acquaintances
+            rounds = 2 if live_count <= LONG_LIVED_MAX else 4  # half of the probes are then for long-lived peers
             round_s = rounds * live_count * node.settings.probe_interval_s
             for opened in self._opened.get((node.index, node.life), {}).values():
                 opened.running_from = node.now(step.at) + round_s if not now.has_left else float("inf")

@@ -151,7 +151,7 @@ class World:
         return self._engine(profile, settings, incarnation, key, index, EMPTY_VIEW), profile, incarnation
 
     def _engine(
-        self, profile: Profile, settings: Settings, incarnation: int, key: bytes, index: int, census: SharedView
+        self, profile: Profile, settings: Settings, incarnation: int, key: bytes, index: int, shared_view: SharedView
     ) -> Engine:
         return Engine(
             profile,
@@ -160,7 +160,7 @@ class World:
             sign=self.transport.signer(key),
             rng=Random(self.rng.getrandbits(64)),
             room=self.transport.room(index),
-            census=census,
+            shared_view=shared_view,
             credit=self.transport.credit(index),
             settle_probe=None if self._lazy_probes is None else self._lazy_probes.of(index),
         )
@@ -182,13 +182,13 @@ class World:
         return nodes
 
     def settled(self, size: int, clocks: Sequence[Clock] = ()) -> list[Node]:
-        """Start nodes that know each other from the first moment, from a census that they share."""
+        """Start nodes that know each other from the first moment, from a shared view."""
         nodes = [self._make(index, clock=clocks[index] if clocks else None) for index in range(size)]
-        census = SharedView.of([node.engine.local.record for node in nodes], self.settings)
+        shared_view = SharedView.of([node.engine.local.record for node in nodes], self.settings)
         for node in nodes:
             incarnation = node.engine.local.incarnation
-            node.engine = self._engine(node.profile, node.settings, incarnation, node.key, node.index, census)
-            node.disk.contacts = OverlayDict(census.contacts)
+            node.engine = self._engine(node.profile, node.settings, incarnation, node.key, node.index, shared_view)
+            node.disk.contacts = OverlayDict(shared_view.contacts)
             self.transport.start_process(node, incarnation)  # guards the engine that it finds
         for node in nodes:
             self.perform(node, "start", node.engine.start(node.now(self.now)))

@@ -74,7 +74,7 @@ async def test_member_gets_a_key_that_its_author_never_sent(tmp_path: Path, monk
     key_file = tmp_path / "a" / "cluster.key"
     async with open_node(config(tmp_path)) as first, open_node(config(tmp_path, "b", key_file=key_file)) as second:
         await second.join([str(first.address)])
-        monkeypatch.setattr("shoal.protocol.swim.sync.sync_pace.SyncPace.may_begin", lambda *_, **__: False)
+        monkeypatch.setattr("shoal.protocol.swim.sync.sync_limiter.SyncLimiter.may_begin", lambda *_, **__: False)
         key_id = await first.keyring.add()
         with trio.fail_after(DONE_WITHIN_S):
             while key_id not in second.keyring.keyring.key_ids:

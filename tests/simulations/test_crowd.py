@@ -4,7 +4,7 @@ import pytest
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Send
-from shoal.protocol.swim.members import acquaintances
+from shoal.protocol.swim.members import long_lived_peers
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Nack, Packet, Ping, PingReq
@@ -89,7 +89,7 @@ def test_crowd_hides_neither_a_change_nor_a_crash(size: int, seed: int) -> None:
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
 def test_crowd_that_stays_hides_neither(seed: int) -> None:
-    """After 25 minutes the crowd has all further places of old acquaintances, and the five still half of the turns."""
+    """After 25 minutes the crowd has all further places of long-lived peers, and the five still half of the turns."""
     spread_s, found_s = reach(300, seed, stays_s=1_500.0)
     assert spread_s is not None
     assert spread_s < 60.0
@@ -98,7 +98,7 @@ def test_crowd_that_stays_hides_neither(seed: int) -> None:
 
 
 def test_silent_crowd_makes_nobody_doubt_itself() -> None:
-    """Its probes fail and its relays say nothing, but an old acquaintance's nack shows each node that it is well."""
+    """Its probes fail and its relays say nothing, but a long-lived peer's nack shows each node that it is well."""
     world, nodes = crowded(300, 1)
     assert isinstance(world.transport, CrowdTransport)
     world.transport.is_silent = True
@@ -108,9 +108,9 @@ def test_silent_crowd_makes_nobody_doubt_itself() -> None:
     assert world.run_until(lambda: all_see([nodes[0], *nodes[2:]], nodes[1], Status.FAILED), 30.0) is not None
 
 
-def test_crowd_hides_both_where_nobody_keeps_old_acquaintances(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without turns for old acquaintances a crowd hides both a change and a death."""
-    monkeypatch.setattr(acquaintances, "ACQUAINTED_MIN_S", float("inf"))
+def test_crowd_hides_both_where_nobody_keeps_long_lived_peers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without turns for long-lived peers a crowd hides both a change and a death."""
+    monkeypatch.setattr(long_lived_peers, "LONG_LIVED_MIN_S", float("inf"))
     spread_s, found_s = reach(600)
     assert spread_s is None or spread_s > 30.0
     assert found_s is None or found_s > 120.0

@@ -27,7 +27,7 @@ def settled(size: int, seed: int = 1) -> Cluster:
 
 def dial_sync(world: World, node: Node, target: MemberId) -> None:
     """Begin a sync at once, though the node may have done so a moment ago."""
-    node.engine.streams.pace._last_at = float("-inf")
+    node.engine.streams.limiter._last_at = float("-inf")
     node.engine.streams.dial_sync(node.now(world.now), target)
     world.perform(node, "dial", node.engine.context.drain())
 

@@ -67,7 +67,7 @@ def test_member_gets_missed_changes_from_others_than_their_author(missed, monkey
     world, transport, nodes = cluster(4, Settings.lan())
     author, behind, old = nodes[0], nodes[3], transport.keyring(nodes[0]).primary
     is_deaf = is_author_cut = False
-    monkeypatch.setattr("shoal.protocol.swim.sync.sync_pace.SyncPace.may_begin", lambda *_, **__: False)
+    monkeypatch.setattr("shoal.protocol.swim.sync.sync_limiter.SyncLimiter.may_begin", lambda *_, **__: False)
 
     def keeps(node, send):
         return not (

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector import hearsay
+from shoal.protocol.swim.detector import relayed_ack
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Ack, Claim, PingReq
@@ -70,7 +70,7 @@ def test_verdict_names_the_relay_that_lied() -> None:
 
 def test_relay_that_lies_hides_a_death_where_it_is_believed(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without the check of hearsay the dead member stays alive for as long as the relay lies."""
-    monkeypatch.setattr(hearsay, "BELIEVED_INTERVALS", float("inf"))
+    monkeypatch.setattr(relayed_ack, "TRUSTED_INTERVALS", float("inf"))
     assert found_after_s(ObjectTransport, is_silent=False)[0] is None
 
 
@@ -84,5 +84,5 @@ def test_member_behind_a_cut_link_proves_itself_unseen(
     far, before, began_at = nodes[0], nodes[0].engine.local.incarnation, world.now
     Cut(WATCHED_S, (1, 2, 3), (0,), both_ways=both_ways).apply(world)
     world.run(WATCHED_S)
-    assert 2 <= far.engine.local.incarnation - before <= WATCHED_S / hearsay.BELIEVED_INTERVALS
+    assert 2 <= far.engine.local.incarnation - before <= WATCHED_S / relayed_ack.TRUSTED_INTERVALS
     assert not [change for node in nodes for kind in ChangeKind for change in changes(node, kind, since=began_at)]

@@ -107,7 +107,7 @@ async def settle(node: Node, peer: PlayedMember, records: tuple[Record, ...]) ->
             return
         await trio.sleep(0.05)
         peer.answer_waiting(node.membership.hash.hint)
-        node.engine.prober.rest()
+        node.engine.prober.stop()
     raise RuntimeError("broadcasts are still queued")
 
 

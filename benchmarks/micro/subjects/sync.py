@@ -115,7 +115,7 @@ def sync_sides(keyring: Keyring, one: SyncSide, other: SyncSide) -> Cost:
     speaks = 0
     while exchanges[speaks].has_more:
         receiver = 1 - speaks
-        while (message := exchanges[speaks].take(0.0)) is not None:
+        while (message := exchanges[speaks].next_message(0.0)) is not None:
             received = _carry(shaken, receiver, message, (one, other)[receiver].verifier, cost)
             exchanges[receiver].receive(0.0, received)
             for side in (one, other):

@@ -15,7 +15,7 @@ from shoal.benchmarks.micro.scale import Scale
 from shoal.benchmarks.progress import Progress
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, place_of
+from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, position_of
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.codec import KEY_CHANGES_MAX, SUMMARIES_MAX
@@ -41,9 +41,9 @@ ALL_BUCKETS = bytes(range(256))
 def _listing(topic: Topic) -> SyncSummaries:
     """List what nobody has met, as much as a stretch may."""
     ids = (MemberId((INCARNATION + number).to_bytes(16, "big")) for number in range(SUMMARIES_MAX))
-    keys = sorted(((topic, id) for id in ids), key=place_of)
+    keys = sorted(((topic, id) for id in ids), key=position_of)
     lines = tuple(Summary(topic, id, INCARNATION, NO_DIGEST) for _, id in keys)
-    return SyncSummaries(ALL_BUCKETS, START if topic is Topic.MEMBER else MEMBERS_END, place_of(keys[-1]), lines)
+    return SyncSummaries(ALL_BUCKETS, START if topic is Topic.MEMBER else MEMBERS_END, position_of(keys[-1]), lines)
 
 
 def _next_frame(insider: Insider) -> Turn:
@@ -84,7 +84,7 @@ def _timer_at(engine: Engine, at: float) -> Turn:
 
 def _list_last_bucket(insider: Insider) -> Turn:
     insider.fill()
-    after = place_of((Topic.FACT, MemberId(bytes(15) + b"\xff")))
+    after = position_of((Topic.FACT, MemberId(bytes(15) + b"\xff")))
     return insider.read(SyncSummaries(ALL_BUCKETS, after, END, ()), ROOT)
 
 

@@ -9,7 +9,7 @@ class Awareness:
         self._enabled = enabled
         self.score = 0
 
-    def feed(self, delta: int) -> None:
+    def apply_delta(self, delta: int) -> None:
         """Move the score: -1 for a probe that succeeded, +1 or more for signs that we are the slow one."""
         if self._enabled and (delta > 0 or self.score):
             self.score = min(max(self.score + delta, 0), self._largest - 1)

@@ -28,8 +28,8 @@ from dataclasses import dataclass
 
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.evidence import PathResult
-from shoal.protocol.swim.detector.inquiry import Inquiry
 from shoal.protocol.swim.detector.ping import Pinger
+from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import StreamClose
 from shoal.protocol.swim.gossip.gossiper import Gossiper
@@ -49,7 +49,7 @@ CORROBORATIONS_MAX = 32
 
 
 @dataclass(slots=True)
-class Corroboration(Inquiry):
+class Corroboration(ProbeAttempt):
     """One under way."""
 
     answered: bool = False
@@ -74,13 +74,13 @@ class Corroborator:
         self._gossip = gossip
         self._pinger = pinger
         self._suspicion_table = suspicion_table
-        self._under_way: dict[int, Corroboration] = {}
+        self._in_flight: dict[int, Corroboration] = {}
         """By number."""
         self._streams: dict[int, int] = {}
         """The number of the corroboration that dialled, by stream, until the shell reports how that ended."""
 
     def __len__(self) -> int:
-        return len(self._under_way)
+        return len(self._in_flight)
 
     def begin(self, now: float, id: MemberId) -> None:
         """Corroborate the accusation of a member, at once or later."""
@@ -91,93 +91,93 @@ class Corroborator:
             wait_s = (LATE_FIRST + span * context.rng.random()) * settings.probe_interval_s
             context.timers.arm(now + wait_s, Timer.CORROBORATION, id)
         else:
-            self._ask(now, id)
+            self._probe(now, id)
 
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Corroborate an accusation that nobody has refuted yet."""
         if self._suspicion_table.suspicion(id) is not None:
-            self._ask(now, id)
+            self._probe(now, id)
 
-    def _ask(self, now: float, id: MemberId) -> None:
+    def _probe(self, now: float, id: MemberId) -> None:
         context = self._context
         member = context.membership.get(id)
         if member is None or not context.settings.corroborate or context.silent or self._pinger.is_busy:
             return
-        if len(self._under_way) >= CORROBORATIONS_MAX:
+        if len(self._in_flight) >= CORROBORATIONS_MAX:
             return
         number = context.number()  # its pings have others
-        inquiry = Corroboration(number, member.id, member.record.incarnation, relay_number=number)
-        if number in self._under_way:
+        attempt = Corroboration(number, member.id, member.record.incarnation, relay_number=number)
+        if number in self._in_flight:
             return
-        self._under_way[inquiry.number] = inquiry
+        self._in_flight[attempt.number] = attempt
 
         def done(at: float, answered: bool) -> None:
-            if answered or not self._is_wanted(inquiry):
-                del self._under_way[inquiry.number]
+            if answered or not self._is_wanted(attempt):
+                del self._in_flight[attempt.number]
             else:
-                self._ask_around(at, inquiry)
+                self._probe_indirectly(at, attempt)
 
         wait_s = context.awareness.scale(context.settings.probe_timeout_s)
-        accusations_against = self._gossip.accusations_against(now, inquiry.subject)
-        self._pinger.ask(now, inquiry.subject, wait_s, done, claims=accusations_against, introduce=True, is_brief=True)
+        accusations_against = self._gossip.accusations_against(now, attempt.subject)
+        self._pinger.ask(now, attempt.subject, wait_s, done, claims=accusations_against, introduce=True, is_brief=True)
 
-    def _is_wanted(self, inquiry: Corroboration) -> bool:
-        suspicion = self._suspicion_table.suspicion(inquiry.subject)
-        return not self._context.silent and suspicion is not None and suspicion.incarnation == inquiry.incarnation
+    def _is_wanted(self, attempt: Corroboration) -> bool:
+        suspicion = self._suspicion_table.suspicion(attempt.subject)
+        return not self._context.silent and suspicion is not None and suspicion.incarnation == attempt.incarnation
 
-    def _ask_around(self, now: float, inquiry: Corroboration) -> None:
+    def _probe_indirectly(self, now: float, attempt: Corroboration) -> None:
         context = self._context
         settings = context.settings
 
-        inquiry.round_count += 1
+        attempt.round_count += 1
 
         def done(at: float, answered: bool) -> None:
-            is_open = not answered and not inquiry.answered and self._is_wanted(inquiry)
-            if is_open and inquiry.has_no_witness and inquiry.round_count < ROUNDS_MAX:
-                inquiry.relays.clear()
-                self._ask_around(at, inquiry)
+            is_open = not answered and not attempt.answered and self._is_wanted(attempt)
+            if is_open and attempt.has_no_witness and attempt.round_count < ROUNDS_MAX:
+                attempt.relays.clear()
+                self._probe_indirectly(at, attempt)
                 return
-            del self._under_way[inquiry.number]
-            if inquiry.stream in self._streams:  # a host that is silent holds up no other stream until that times out
-                context.emit(StreamClose(inquiry.stream))
+            del self._in_flight[attempt.number]
+            if attempt.stream in self._streams:  # a host that is silent holds up no other stream until that times out
+                context.emit(StreamClose(attempt.stream))
             if is_open:
-                self._suspicion_table.handle_corroborated(at, inquiry.subject, inquiry.paths())
+                self._suspicion_table.handle_corroborated(at, attempt.subject, attempt.paths())
 
         wait_s = context.awareness.scale(settings.probe_interval_s - settings.probe_timeout_s)
-        inquiry.ask_relays(now, context, self._gossip, wait_s)
-        stream = inquiry.dial(context)
+        attempt.ask_relays(now, context, self._gossip, wait_s)
+        stream = attempt.dial(context)
         if stream is not None:
-            self._streams[stream] = inquiry.number
-        self._pinger.ask(now, inquiry.subject, wait_s, done, introduce=True, is_brief=True)
+            self._streams[stream] = attempt.number
+        self._pinger.ask(now, attempt.subject, wait_s, done, introduce=True, is_brief=True)
 
     # --- what comes back ------------------------------------------------------------------------
 
     def handle_ack(self, sender: MemberId, number: int) -> bool:
         """Handle a relay's ack for the suspect; return False if that relay was not asked."""
-        inquiry = self._under_way.get(number)
-        if inquiry is None or sender not in inquiry.relays:
+        attempt = self._in_flight.get(number)
+        if attempt is None or sender not in attempt.relays:
             return False
-        inquiry.relays[sender] = PathResult.ACK
-        inquiry.answered = True
+        attempt.relays[sender] = PathResult.ACK
+        attempt.answered = True
         return True
 
     def handle_nack(self, sender: MemberId, number: int) -> None:
         """Handle a relay's nack: it could not reach the suspect either."""
-        inquiry = self._under_way.get(number)
-        if inquiry is not None:
-            inquiry.handle_nack(sender)
+        attempt = self._in_flight.get(number)
+        if attempt is not None:
+            attempt.handle_nack(sender)
 
-    def take_opened(self, stream: int) -> bool:
+    def handle_stream_opened(self, stream: int) -> bool:
         """Return whether a stream that opened was dialled for a corroboration, which ends well with that."""
         number = self._streams.pop(stream, None)
         if number is None:
             return False
-        if number in self._under_way:
-            self._under_way[number].answered = True
+        if number in self._in_flight:
+            self._in_flight[number].answered = True
         return True
 
     def handle_stream_failed(self, stream: int, reason: str, *, refused: bool) -> None:
         """Note that a stream gave no answer; `refused`: nobody listens at that port, by the host's system."""
-        inquiry = self._under_way.get(self._streams.pop(stream, -1))
-        if inquiry is not None:
-            inquiry.handle_stream_failed(reason, refused=refused)
+        attempt = self._in_flight.get(self._streams.pop(stream, -1))
+        if attempt is not None:
+            attempt.handle_stream_failed(reason, refused=refused)

@@ -98,7 +98,7 @@ class DatagramCheck:
         """Note that a datagram went to a member, and its answer came back."""
         self._underway.pop(sender, None)
 
-    def take_opened(self, now: float, stream: int) -> bool:
+    def handle_stream_opened(self, now: float, stream: int) -> bool:
         """Return whether a stream that opened was dialled by a check, which then sends its last ping."""
         check = self._streams.pop(stream, None)
         if check is None:

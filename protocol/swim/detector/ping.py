@@ -102,7 +102,7 @@ class Pinger:
             is_last_chance = times > 1 and not self._outstanding[number].left
             is_bare = is_brief and not is_last_chance and not self._gossip.proofs.is_proven(target, address)
             if at is not None or is_bare:
-                self._gossip.proofs.note_question(target, number, address)
+                self._gossip.proofs.record_challenge(target, number, address)
                 context.emit(Send(target, address, Packet((message(number),)), is_plain=True))
             else:
                 self._gossip.send(at_s, target, (message(number),), claims, introduce=introduce)

@@ -17,9 +17,9 @@ from dataclasses import dataclass
 
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.evidence import PathResult
-from shoal.protocol.swim.detector.hearsay import Accuse, HearsayCheck
-from shoal.protocol.swim.detector.inquiry import Inquiry
+from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
 from shoal.protocol.swim.detector.probe_ring import ProbeRing
+from shoal.protocol.swim.detector.relayed_ack import Accuse, RelayedAckCheck
 from shoal.protocol.swim.detector.suspicion import suspicion_shortest_s
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.timers import Timer
@@ -35,14 +35,14 @@ SettleProbe = Callable[[float, MemberId], float | None]
 
 
 @dataclass(slots=True)
-class Probe(Inquiry):
+class Probe(ProbeAttempt):
     """The one probe under way."""
 
     began_at: float = 0.0
     timed_out: bool = False
     early_s: float = 0.0
     """By how much it began before its time, to which the next one keeps."""
-    is_anew: bool = False
+    is_retry: bool = False
     """Whether it was begun anew after a stall."""
 
 
@@ -53,7 +53,7 @@ class Prober:
         self,
         context: Context,
         gossip: Gossiper,
-        hearsay: HearsayCheck,
+        relayed_acks: RelayedAckCheck,
         accuse: Accuse,
         measure: Measure,
         settle: SettleProbe | None = None,
@@ -62,10 +62,10 @@ class Prober:
         self._settle = settle
         self._context = context
         self._gossip = gossip
-        self._hearsay = hearsay
+        self._relayed_acks = relayed_acks
         self._accuse = accuse
         self._measure = measure
-        self._ring = ProbeRing(context.rng, context.census, context.own_id)
+        self._ring = ProbeRing(context.rng, context.shared_view, context.own_id)
         self._probe: Probe | None = None
         self._dialled: dict[int, Probe] = {}
         """Streams dialled for probes, until the shell reports how that ended: a probe may be over sooner."""
@@ -90,7 +90,7 @@ class Prober:
             return
         context.timers.arm(now + context.rng.random() * context.settings.probe_interval_s, Timer.PROBE)
 
-    def rest(self) -> None:
+    def stop(self) -> None:
         """Stop probing; the probe under way is dropped."""
         self._probe = None
         self._context.timers.disarm(Timer.PROBE)
@@ -126,21 +126,23 @@ class Prober:
         few seconds would else ask one dead member for ever.
         """
         probe = self._probe
-        if probe is None or probe.is_anew:
+        if probe is None or probe.is_retry:
             return
         self._probe = None
         self._context.timers.disarm(Timer.PROBE_TIMEOUT)
         if self._context.membership.is_live(probe.subject):
-            self._begin(now, probe.subject, probe.number, probe.early_s, is_anew=True)
+            self._begin(now, probe.subject, probe.number, probe.early_s, is_retry=True)
         else:
             self._context.timers.arm(now, Timer.PROBE)
 
     def _begin_next(self, now: float, early_s: float = 0.0) -> None:
-        target = self._context.acquaintances.take_turn() or self._ring.next(self._context.membership.is_live)
+        target = self._context.long_lived_peers.next_probe_target() or self._ring.next(self._context.membership.is_live)
         if target is not None:
             self._begin(now, target, self._context.number(), early_s)
 
-    def _begin(self, now: float, target: MemberId, number: int, early_s: float = 0.0, *, is_anew: bool = False) -> None:
+    def _begin(
+        self, now: float, target: MemberId, number: int, early_s: float = 0.0, *, is_retry: bool = False
+    ) -> None:
         context = self._context
         context.counters.probes += 1
         if self._settle is not None and (rtt_s := self._settle(now, target)) is not None:
@@ -150,7 +152,7 @@ class Prober:
             return
         member = context.membership.get(target)
         incarnation = member.record.incarnation if member else 0
-        self._probe = Probe(number, target, incarnation, began_at=now, early_s=early_s, is_anew=is_anew)
+        self._probe = Probe(number, target, incarnation, began_at=now, early_s=early_s, is_retry=is_retry)
         scale = context.awareness.scale
         context.timers.arm(now + scale(context.settings.probe_timeout_s), Timer.PROBE_TIMEOUT)
         context.timers.arm(now + scale(context.settings.probe_interval_s), Timer.PROBE)
@@ -177,7 +179,7 @@ class Prober:
         if probe is None or number not in (probe.number, probe.relay_number):
             return False
         if sender == probe.subject and number == probe.number:
-            self._take_rtt(now, probe)
+            self._record_rtt(now, probe)
             if self._context.traces:  # the usual end of a probe: not even the call
                 self._context.trace("probe", sender, result="answered", rtt_s=now - probe.began_at)
             self._succeed(probe, -1 if not probe.timed_out else 0)
@@ -188,7 +190,7 @@ class Prober:
             self._succeed(probe, 0)
             probe.relays[sender] = PathResult.ACK
             if probe.stream_result is not PathResult.ACK:
-                self._hearsay.begin(now, probe, sender)
+                self._relayed_acks.begin(now, probe, sender)
             return True
         return False
 
@@ -206,13 +208,13 @@ class Prober:
             self._context.trace("probe", probe.subject, result="answered by TCP only")
             self._succeed(probe, 0)
 
-    def take_opened(self, stream: int) -> bool:
+    def handle_stream_opened(self, stream: int) -> bool:
         """Return whether a stream that opened was dialled for a probe; its subject has then signed the handshake."""
         probe = self._dialled.pop(stream, None)
         if probe is None:
             return False
         probe.stream_result = PathResult.ACK
-        self._hearsay.end(probe.subject)
+        self._relayed_acks.end(probe.subject)
         return True
 
     def handle_stream_failed(self, stream: int, reason: str, *, refused: bool) -> None:
@@ -221,7 +223,7 @@ class Prober:
         if probe is not None and probe.stream == stream:
             probe.handle_stream_failed(reason, refused=refused)
 
-    def _take_rtt(self, now: float, probe: Probe) -> None:
+    def _record_rtt(self, now: float, probe: Probe) -> None:
         context, subject, began_at = self._context, probe.subject, probe.began_at
         if not probe.timed_out and context.stalled_at < began_at:
             rtt_s = now - began_at
@@ -235,7 +237,7 @@ class Prober:
         if probe.early_s and (due := timers.deadline(Timer.PROBE)) is not None:
             timers.arm(due + probe.early_s, Timer.PROBE)
         self._probe = None
-        self._context.awareness.feed(awareness)
+        self._context.awareness.apply_delta(awareness)
 
     def _count_missed(self, now: float, probe: Probe) -> int:
         """Return how many relays should have sent a nack, and did not (Lifeguard 4.1).
@@ -243,8 +245,10 @@ class Prober:
         In a crowd an old acquaintance's nack shows that this node is well. (Among 3,000 silent members all five real
         ones doubted themselves, and probed seven times as slowly.)
         """
-        old = self._context.acquaintances
-        if old.are_needed and any(result is PathResult.NACK and id in old for id, result in probe.relays.items()):
+        long_lived = self._context.long_lived_peers
+        if long_lived.is_active and any(
+            result is PathResult.NACK and id in long_lived for id, result in probe.relays.items()
+        ):
             return 0
         return sum(result is not PathResult.NACK and self._is_proven(now, id) for id, result in probe.relays.items())
 
@@ -272,7 +276,7 @@ class Prober:
             return
         context.counters.probe_failures += 1
         context.trace("probe", probe.subject, result="no answer", relays=len(probe.relays), stream=probe.stream_detail)
-        context.awareness.feed(self._count_missed(now, probe) if probe.relays else 1)
+        context.awareness.apply_delta(self._count_missed(now, probe) if probe.relays else 1)
         context.times.of(probe.subject).is_silent = True
         member = context.membership.get(probe.subject)
         if member is not None and member.is_live and member.record.incarnation == probe.incarnation:

@@ -19,18 +19,18 @@ class ProbeRing:
 
     __slots__ = ("_asked", "_base", "_count", "_exchanged", "_off", "_own", "_own_ids", "_rng", "_shared", "_slots")
 
-    def __init__(self, rng: Random, census: SharedView = EMPTY_VIEW, without: MemberId | None = None) -> None:
+    def __init__(self, rng: Random, shared_view: SharedView = EMPTY_VIEW, without: MemberId | None = None) -> None:
         """Begin with the members of a shared view, without `without`: this node itself."""
         self._rng = rng
-        self._base = census
-        self._shared = self._slots = len(census.ids)
+        self._base = shared_view
+        self._shared = self._slots = len(shared_view.ids)
         """How many slots belong to the shared view, and how many there are in all."""
-        self._off: set[MemberId] = {without} & census.rows.keys() if without is not None else set()
+        self._off: set[MemberId] = {without} & shared_view.rows.keys() if without is not None else set()
         """Of the shared view, not on its slot: a member that returns gets one of this node's own."""
         self._own: list[MemberId | None] = []
         """None where one was taken off within this round."""
         self._own_ids: set[MemberId] = set()
-        self._count = len(census.ids) - len(self._off)
+        self._count = len(shared_view.ids) - len(self._off)
         self._asked = 0
         """Slots drawn in this round."""
         self._exchanged: dict[int, int] = {}
@@ -46,11 +46,11 @@ class ProbeRing:
         """Insert a member at a random place of the round, so that joining together is not being probed together."""
         slot = self._slots
         self._slots += 1
-        place = int(self._rng.random() * self._slots)
+        position = int(self._rng.random() * self._slots)
         self._own.append(id)
         self._own_ids.add(id)
         self._count += 1
-        if place < self._asked:  # its turn in this round is over
+        if position < self._asked:  # its turn in this round is over
             head = self._exchanged.pop(self._asked, self._asked)
             if head != slot:
                 self._exchanged[slot] = head
@@ -60,35 +60,35 @@ class ProbeRing:
         """Return the next member for whom `is_candidate` holds; the others are removed from the ring."""
         for _ in range(2):
             while self._asked < self._slots:
-                slot = self._draw()
-                id = self._on(slot)
+                slot = self._next_slot()
+                id = self._member_at(slot)
                 if id is not None:
                     if is_candidate(id):
                         return id
-                    self._take_off(slot, id)
+                    self._remove(slot, id)
             self._end_round()
         return None
 
-    def _draw(self) -> int:
+    def _next_slot(self) -> int:
         """Draw one of the slots not asked yet, and put the first of them where it stood."""
         first = self._asked
-        place = first + int(self._rng.random() * (self._slots - first))
+        position = first + int(self._rng.random() * (self._slots - first))
         head = self._exchanged.pop(first, first)
         self._asked = first + 1
-        if place == first:
+        if position == first:
             return head
-        slot = self._exchanged.get(place, place)
-        self._exchanged[place] = head
+        slot = self._exchanged.get(position, position)
+        self._exchanged[position] = head
         return slot
 
-    def _on(self, slot: int) -> MemberId | None:
+    def _member_at(self, slot: int) -> MemberId | None:
         """Return who stands on a slot."""
         if slot >= self._shared:
             return self._own[slot - self._shared]
         id = self._base.ids[slot]
         return None if id in self._off else id
 
-    def _take_off(self, slot: int, id: MemberId) -> None:
+    def _remove(self, slot: int, id: MemberId) -> None:
         self._count -= 1
         if slot < self._shared:
             self._off.add(id)

@@ -27,7 +27,7 @@ class StallDetector:
         self._shortest_s = context.settings.probe_timeout_s * STALL_SHARE
         self._last_grace_at = float("-inf")
 
-    def notice(self, now: float) -> bool:
+    def check(self, now: float) -> bool:
         """Postpone deadlines if the process was stalled until now; return whether that could have cost an answer."""
         context = self._context
         due = context.timers.next_at()
@@ -43,7 +43,7 @@ class StallDetector:
         context.counters.stalls += 1
         is_long = context.stall_s > settings.probe_timeout_s * DOUBT_SHARE
         if is_long:
-            context.awareness.feed(1)
+            context.awareness.apply_delta(1)
         grace_s = 0.0
         if now - self._last_grace_at > GRACE_PAUSE * settings.probe_interval_s:
             self._last_grace_at, grace_s = now, settings.probe_timeout_s

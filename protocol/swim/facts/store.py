@@ -16,7 +16,7 @@ from hashlib import blake2b
 from heapq import heapify, heappop, heappush
 
 from shoal.protocol.swim.facts.beside import FactsBeside, KnownS
-from shoal.protocol.swim.members.view_hash import BUCKET_COUNT, DIGEST_SIZE, NO_MARK, ViewHash
+from shoal.protocol.swim.members.view_hash import BUCKET_COUNT, DIGEST_SIZE, NO_FINGERPRINT, ViewHash
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, FactId, fact_id
 from shoal.protocol.wire.message import Summary, Topic
@@ -257,7 +257,7 @@ class Facts:
         self._count += 1
         owned.weight += _weigh(fact)
         self._weight += _weigh(fact)
-        self._hash.replace(id, NO_MARK, mark)
+        self._hash.replace(id, NO_FINGERPRINT, mark)
 
     def _take_away(self, owned: _Owned, fact: Fact) -> None:
         id = fact_id(fact.owner, fact.key)
@@ -269,7 +269,7 @@ class Facts:
         self._count -= 1
         owned.weight -= _weigh(fact)
         self._weight -= _weigh(fact)
-        self._hash.replace(id, mark, NO_MARK)
+        self._hash.replace(id, mark, NO_FINGERPRINT)
 
     def _take_away_all(self, owned: _Owned, facts: Sequence[Fact]) -> None:
         """As `_take_away`, for thousands at once."""

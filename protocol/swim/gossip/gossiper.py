@@ -71,7 +71,7 @@ class Gossiper:
         """Send through a shell that knows how much room a datagram has; without `credit` each address is believed."""
         self._context = context
         self.room = room
-        self.proofs = AddressProofs(credit, context.census.contacts)
+        self.proofs = AddressProofs(credit, context.shared_view.contacts)
         self.queue = BroadcastQueue()
         """Claims about members."""
         self.fact_queue = BroadcastQueue(FACT_BROADCASTS_MAX)
@@ -127,17 +127,17 @@ class Gossiper:
         if asked is not None or any(type(message) in (ShowKeys, RecordReq) for message in messages):
             packed = self._pack(now, to, len(messages), claims, introduce=introduce, piggyback=False) if claims else ()
             if asked is not None:
-                proofs.note_question(to, asked.number, address)
+                proofs.record_challenge(to, asked.number, address)
             context.emit(Send(to, address, Packet(messages, packed), introduce))
             return
         room = 0 if proofs.credit is None else proofs.credit(to)
-        ping = Ping(proofs.open_number(to, address) or context.number())
+        ping = Ping(proofs.pending_challenge(to, address) or context.number())
         shortest = tuple(Ack(one.number, None) if isinstance(one, Ack) else one for one in messages)
         for chosen in ((*messages, ping), messages, shortest):
             left = room - len(encode_packet(Packet(chosen)))
             if left >= 0 and chosen:
                 if chosen[-1] is ping:
-                    proofs.note_question(to, ping.number, address)
+                    proofs.record_challenge(to, ping.number, address)
                 context.emit(Send(to, address, Packet(chosen, _fitting(claims, left)), is_answer=True))
                 return
 
@@ -272,7 +272,7 @@ class Gossiper:
         context, settings = self._context, self._context.settings
         targets = self._sample_proven(settings.gossip_fanout)
         recent = context.book.failed_since(now - settings.gossip_to_failed_s)
-        old = context.acquaintances.draw()
+        old = context.long_lived_peers.sample()
         if old is not None and old not in targets:
             targets[:1] = [old]
         if recent and context.rng.random() < len(recent) / (len(recent) + context.membership.live_count):

@@ -21,11 +21,11 @@ RETRY_LONGEST_INTERVALS = 60
 """The decay ends here (a minute at lan), so that two nodes alone heal within that after any partition."""
 RETRY_LONGEST_ON_LIST_INTERVALS = 10
 """The decay of members still on the list as failed: most partitions are short."""
-SHORT_LINE = 8
+SHORT_QUEUE = 8
 """Contacts that wait and are tried one after the other, without a turn for who failed last."""
-LINED_UP_AT_ONCE = 2_048
+ENQUEUE_BATCH = 2_048
 """Contacts that join the line before one attempt, some 15 ms. After a start all of a full book are due at once."""
-NOBODY: Mapping[MemberId, Contact] = {}
+NO_CONTACTS: Mapping[MemberId, Contact] = {}
 IsLive = Callable[[MemberId], bool]
 
 
@@ -37,7 +37,7 @@ def _never(id: MemberId) -> bool:
 class AddressBook:
     """Contacts by id, and when each of those not live is tried next (seconds, engine's clock)."""
 
-    def __init__(self, base: Mapping[MemberId, Contact] = NOBODY, is_live: IsLive = _never) -> None:
+    def __init__(self, base: Mapping[MemberId, Contact] = NO_CONTACTS, is_live: IsLive = _never) -> None:
         """Begin with contacts that others may begin with too, the least recent first.
 
         `is_live` returns whether a member is live on this node's list.
@@ -49,7 +49,7 @@ class AddressBook:
         self._failed_at: dict[MemberId, float] = {}
         self._due = TimerQueue()
         """When each is tried next."""
-        self._line: dict[MemberId, None] = {}
+        self._queue: dict[MemberId, None] = {}
         """Those whose time has come, the one that waits longest first."""
         self._latest = TimerQueue()
         """The same ones, by when they failed in place of a time: the latest first."""
@@ -92,20 +92,20 @@ class AddressBook:
 
     def remove(self, id: MemberId) -> bool:
         """Remove a contact; return whether it was there."""
-        self.rest(id)
+        self.stop_retrying(id)
         self._shortest.disarm(Timer.RETRY, id)
         return self._contacts.pop(id, None) is not None
 
-    def rest(self, id: MemberId) -> None:
+    def stop_retrying(self, id: MemberId) -> None:
         """Stop trying: the contact is live."""
         self._attempts.pop(id, None)
         self._failed_at.pop(id, None)
         self._serials.pop(id, None)
         self._due.disarm(Timer.RETRY, id)
-        self._leave_line(id)
+        self._dequeue(id)
 
-    def _leave_line(self, id: MemberId) -> None:
-        self._line.pop(id, None)
+    def _dequeue(self, id: MemberId) -> None:
+        self._queue.pop(id, None)
         self._latest.disarm(Timer.RETRY, id)
 
     def try_from(self, id: MemberId, at: float) -> None:
@@ -113,7 +113,7 @@ class AddressBook:
         self._attempts[id] = 0
         self._serial += 1
         self._serials[id] = self._serial
-        self._leave_line(id)
+        self._dequeue(id)
         self._due.arm(at, Timer.RETRY, id)
 
     def mark_failed(self, id: MemberId, now: float, probe_interval_s: float) -> None:
@@ -132,30 +132,34 @@ class AddressBook:
 
     def next_due_at(self) -> float | None:
         """Return when the next attempt is due."""
-        return -inf if self._line else self._due.next_at()
+        return -inf if self._queue else self._due.next_at()
 
-    def take_due(self, now: float) -> tuple[Contact, int] | None:
+    def pop_due(self, now: float) -> tuple[Contact, int] | None:
         """Return a contact whose time has come, with how many attempts went before.
 
         In a long line in turn the one that waits longest, and the one that failed last. (With the first alone a
         partition of two minutes healed after five among members of which 400 had crashed for good.)
         """
-        for _ in range(LINED_UP_AT_ONCE):
+        for _ in range(ENQUEUE_BATCH):
             if (due := self._due.pop_due(now)) is None:
                 break
             (_, due_id), _ = due
             if self._contacts.get(due_id) is None:  # type: ignore[arg-type]  # only ids are armed here
-                self.rest(due_id)  # type: ignore[arg-type]  # it had no room in the book when it failed
+                self.stop_retrying(due_id)  # type: ignore[arg-type]  # it had no room in the book when it failed
                 continue
-            self._line[due_id] = None  # type: ignore[index]
+            self._queue[due_id] = None  # type: ignore[index]
             self._latest.arm(-self._serials.get(due_id, 0), Timer.RETRY, due_id)  # type: ignore[arg-type]
-        if not self._line:
+        if not self._queue:
             return None
         self._is_latest_turn = not self._is_latest_turn
-        id = next(iter(self._line))
-        if self._is_latest_turn and len(self._line) > SHORT_LINE and (latest := self._latest.pop_due(inf)) is not None:
+        id = next(iter(self._queue))
+        if (
+            self._is_latest_turn
+            and len(self._queue) > SHORT_QUEUE
+            and (latest := self._latest.pop_due(inf)) is not None
+        ):
             id = latest[0][1]  # type: ignore[assignment]
-        self._leave_line(id)
+        self._dequeue(id)
         return self._contacts[id], self._attempts.get(id, 0)
 
     def try_again(self, id: MemberId, now: float, probe_interval_s: float, *, on_list: bool) -> None:

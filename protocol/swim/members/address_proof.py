@@ -49,7 +49,7 @@ class AddressProofs:
             self._proven[id] = address
             self.asked.pop(id, None)
 
-    def open_number(self, id: MemberId, address: Address) -> int | None:
+    def pending_challenge(self, id: MemberId, address: Address) -> int | None:
         """Return the number that was sent to an address last, and may still come back.
 
         With a new one in each answer two members of 100 ms distance overtook each other's proofs, and went on asking.
@@ -57,14 +57,14 @@ class AddressProofs:
         asked = self.asked.get(id)
         return asked[0] if asked is not None and asked[1] == address else None
 
-    def note_question(self, id: MemberId, number: int, address: Address) -> None:
+    def record_challenge(self, id: MemberId, number: int, address: Address) -> None:
         """Note that a number was sent to an address."""
         self.asked.pop(id, None)
         self.asked[id] = (number, address)
         if len(self.asked) > ASKED_MAX:
             del self.asked[next(iter(self.asked))]
 
-    def note_answer(self, id: MemberId, number: int) -> None:
+    def record_response(self, id: MemberId, number: int) -> None:
         """Prove an address by the number that its member repeats."""
         asked = self.asked.get(id)
         if asked is not None and asked[0] == number:

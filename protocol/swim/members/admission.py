@@ -70,7 +70,7 @@ class Admission:
 
     # --- what happened --------------------------------------------------------------------------
 
-    def note_newcomer(self, now: float, id: MemberId) -> None:
+    def record_newcomer(self, now: float, id: MemberId) -> None:
         """Remember who came lately."""
         if self.terms.seats is None:
             return
@@ -78,19 +78,19 @@ class Admission:
         if len(self._recent) > RECENT_MAX:
             self._recent.popitem(last=False)
 
-    def note_among_others(self, now: float) -> None:
+    def record_in_cluster(self, now: float) -> None:
         """Remember that this node is among other members; the first such time counts."""
         self._member_since = min(self._member_since, now)
 
-    def note_restarted(self) -> None:
+    def record_restart(self) -> None:
         """Remember that this node was a member when it last ran."""
         self._was_member = True
 
-    def note_returned(self) -> None:
+    def record_return(self) -> None:
         """Remember that this node had left, and so has given up its seat."""
         self._member_since, self._was_member = inf, False
 
-    def note_joined(self, now: float, own_id: MemberId, began_at: float, seed: MemberId | None) -> None:
+    def record_join(self, now: float, own_id: MemberId, began_at: float, seed: MemberId | None) -> None:
         """Remember that this node itself has just joined: for a while it steps down for a rival.
 
         A node that was a member before that join began keeps its seat: it joins its seeds again and again, and an
@@ -101,7 +101,7 @@ class Admission:
             self._joined_at, self._seed = now, seed
         self._member_since = -inf
         if self.on_probation(now):
-            self.note_newcomer(now, own_id)
+            self.record_newcomer(now, own_id)
 
     def obeys(self, sender: MemberId) -> bool:
         """Return whether a member's `NoSeat` counts: at a node that has restarted only that of its seed."""
@@ -123,7 +123,7 @@ class Admission:
             self._joined_at = float("-inf")
         self.terms = terms
 
-    def note_heal(self, now: float) -> None:
+    def record_heal(self, now: float) -> None:
         """Remember that a partition healed, or may have."""
         self._healed_at = now
 
@@ -143,7 +143,7 @@ class Admission:
         """Whether no seat is free."""
         return self.terms.seats is not None and self._seats_taken() >= self.terms.seats
 
-    def judge(
+    def check_peer(
         self, now: float, id: MemberId, license_id: str, *, seated: bool, known: bool, lets_in: bool
     ) -> Refusal | None:
         """Judge who shakes hands: revoked, license, limit, in this order.

@@ -16,7 +16,7 @@ ABSENT_SHARE_MAX = 0.5
 class LiveSet:
     """A set of ids that can be drawn from, in an order that depends on nothing but what was done."""
 
-    __slots__ = ("_absent", "_base", "_ids", "_own", "_place", "count")
+    __slots__ = ("_absent", "_base", "_ids", "_index", "_own", "count")
 
     def __init__(self, base: Mapping[MemberId, object], ids: tuple[MemberId, ...]) -> None:
         """Begin with `ids`, the keys of `base`; both stay as they are."""
@@ -25,7 +25,7 @@ class LiveSet:
         self._absent: set[MemberId] = set()
         """Of the base."""
         self._own: list[MemberId] = []
-        self._place: dict[MemberId, int] = {}
+        self._index: dict[MemberId, int] = {}
         """Where each of `_own` stands there."""
         self.count = len(ids)
 
@@ -33,7 +33,7 @@ class LiveSet:
         return self.count
 
     def __contains__(self, id: MemberId) -> bool:
-        return id in self._place or (id in self._base and id not in self._absent)
+        return id in self._index or (id in self._base and id not in self._absent)
 
     def __iter__(self) -> Iterator[MemberId]:
         if not self._absent:
@@ -46,26 +46,26 @@ class LiveSet:
         if id in self._base:
             self._absent.discard(id)
         else:
-            self._place[id] = len(self._own)
+            self._index[id] = len(self._own)
             self._own.append(id)
 
     def remove(self, id: MemberId) -> None:
         """Remove an id; the last takes its place."""
         self.count -= 1
-        place = self._place.pop(id, None)
-        if place is None:
+        index = self._index.pop(id, None)
+        if index is None:
             self._absent.add(id)
             if len(self._absent) > ABSENT_SHARE_MAX * len(self._ids):
-                self._part_with_base()
+                self._detach_base()
             return
         last = self._own.pop()
         if last != id:
-            self._own[place] = last
-            self._place[last] = place
+            self._own[index] = last
+            self._index[last] = index
 
-    def _part_with_base(self) -> None:
+    def _detach_base(self) -> None:
         self._own = list(self)
-        self._place = {id: place for place, id in enumerate(self._own)}
+        self._index = {id: index for index, id in enumerate(self._own)}
         self._base, self._ids = {}, ()
         self._absent.clear()
 
@@ -81,6 +81,6 @@ class LiveSet:
                 chosen.append(id)
         return chosen
 
-    def _at(self, place: int) -> MemberId:
+    def _at(self, index: int) -> MemberId:
         shared = len(self._ids)
-        return self._ids[place] if place < shared else self._own[place - shared]
+        return self._ids[index] if index < shared else self._own[index - shared]

@@ -23,7 +23,7 @@ from shoal.protocol.swim.members.name_index import NameIndex
 from shoal.protocol.swim.members.overlay_dict import OverlayDict
 from shoal.protocol.swim.members.revocations import Revocations
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
-from shoal.protocol.swim.members.view_hash import NO_MARK, ViewHash, entry_mark
+from shoal.protocol.swim.members.view_hash import NO_FINGERPRINT, ViewHash, entry_fingerprint
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
@@ -72,19 +72,19 @@ class Membership:
     The rows of the shared view are shared with other nodes: code that writes to a row calls `writable` first.
     """
 
-    def __init__(self, own_id: MemberId, settings: Settings, census: SharedView = EMPTY_VIEW) -> None:
+    def __init__(self, own_id: MemberId, settings: Settings, shared_view: SharedView = EMPTY_VIEW) -> None:
         """Begin with the members of a shared view.
 
         Raises:
             InvalidRequest: `settings` do not admit them.
         """
-        census.check(settings)
+        shared_view.check(settings)
         self.own_id = own_id
         self.settings = settings
-        self.hash = ViewHash(census.view)
-        self.names = NameIndex(census.names)
-        self._members: OverlayDict[MemberId, Member] = OverlayDict(census.rows)
-        self._live = LiveSet(census.rows, census.ids)
+        self.hash = ViewHash(shared_view.view)
+        self.names = NameIndex(shared_view.names)
+        self._members: OverlayDict[MemberId, Member] = OverlayDict(shared_view.rows)
+        self._live = LiveSet(shared_view.rows, shared_view.ids)
         self.get: Callable[[MemberId], Member | None] = self._members.finder
         """Find a member on the list. The mapping's own method: nothing is asked more often."""
         self.is_live: Callable[[MemberId], bool] = self._live.__contains__
@@ -156,11 +156,13 @@ class Membership:
 
     # --- changing -------------------------------------------------------------------------------
 
-    def judge(self, now: float, id: MemberId, license_id: str, *, lets_in: bool) -> Refusal | None:
+    def check_peer(self, now: float, id: MemberId, license_id: str, *, lets_in: bool) -> Refusal | None:
         """Judge a peer that shakes hands; a listed member keeps its place unless it has left."""
         member = self._members.get(id)
         seated = member is not None and not member.record.has_left
-        refusal = self.admission.judge(now, id, license_id, seated=seated, known=member is not None, lets_in=lets_in)
+        refusal = self.admission.check_peer(
+            now, id, license_id, seated=seated, known=member is not None, lets_in=lets_in
+        )
         if refusal is None and not self.is_live(id) and self.live_count >= self.settings.members_max:
             return Refusal.NODE_LIMIT
         return refusal
@@ -210,19 +212,19 @@ class Membership:
         if member is not None:
             if record.raw != member.record.raw and record_rank(record) < record_rank(member.record):
                 return MergeResult(MergeOutcome.STALE, member, member.status)
-            if self._refuses_back(now, member, record):
+            if self._rejects_update(now, member, record):
                 return MergeResult(MergeOutcome.REFUSED, member, member.status)
             was_away = member.record.has_left
             applied = self._merge(now, member, add_statement(member.entry, record), age_s)
             if was_away and self.is_live(record.id):
-                self.admission.note_newcomer(now, record.id)
+                self.admission.record_newcomer(now, record.id)
             return applied
         forgotten = self._forgotten.get(record.id)
         if forgotten is not None and record.incarnation <= forgotten[0]:
             return MergeResult(MergeOutcome.FORGOTTEN)
         if record.has_left and age_s >= self.settings.reap_after_s:
             return MergeResult(MergeOutcome.UNFOUNDED)
-        if self._refuses(now, record):
+        if self._rejects_new(now, record):
             return MergeResult(MergeOutcome.REFUSED)
         since = now - age_s
         member = Member(
@@ -233,10 +235,10 @@ class Membership:
         self._add_name(record.name, record.id, live=False)  # `_refresh` works it out
         self._refresh(member)
         if member.is_live:
-            self.admission.note_newcomer(now, record.id)
+            self.admission.record_newcomer(now, record.id)
         return MergeResult(MergeOutcome.NEWS, member)
 
-    def _refuses(self, now: float, record: Record) -> bool:
+    def _rejects_new(self, now: float, record: Record) -> bool:
         """Return whether a record of an id that is not on the list is kept off it."""
         if record.id == self.own_id:
             return False
@@ -248,7 +250,7 @@ class Membership:
             return True
         return not self.admission.admits(now, record.id, record.license_id)
 
-    def _refuses_back(self, now: float, member: Member, record: Record) -> bool:
+    def _rejects_update(self, now: float, member: Member, record: Record) -> bool:
         """Return whether a member's new record is refused: of another license, or it left and its seat is gone."""
         if member.id == self.own_id or record.has_left:
             return False
@@ -310,7 +312,7 @@ class Membership:
         self._gone.pop(id, None)
         self._failed.discard(id)
         self._evicted_suspects.discard(id)
-        self.hash.replace(id, member.mark, NO_MARK)
+        self.hash.replace(id, member.mark, NO_FINGERPRINT)
         self._discard_name(member.record.name, id, live=member.claims_name)
         del self._members[id]
         self._record_change(id)
@@ -322,7 +324,7 @@ class Membership:
     def _refresh(self, member: Member) -> None:
         """Bring view hash and live list up to date with a changed row."""
         self._record_change(member.id)
-        mark = entry_mark(member.entry)
+        mark = entry_fingerprint(member.entry)
         self.hash.replace(member.id, member.mark, mark)
         member.mark = mark
         live = member.is_live

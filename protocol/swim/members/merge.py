@@ -72,11 +72,11 @@ def add_statement(entry: MemberState, statement: MemberStatement) -> MemberState
 def _add_accusation(entry: MemberState, accusation: Accusation) -> MemberState:
     """Return what `merge` would, with four or five hashes in place of eighteen: the accusations held are in order."""
     held = entry.accusations
-    place = bisect_left(held, _accuser_rank(accusation), key=_accuser_rank)
-    replaces = place < len(held) and held[place].accuser == accusation.accuser
-    if place == ACCUSATIONS_MAX or (replaces and statement_digest(held[place]) <= statement_digest(accusation)):
+    index = bisect_left(held, _accuser_rank(accusation), key=_accuser_rank)
+    replaces = index < len(held) and held[index].accuser == accusation.accuser
+    if index == ACCUSATIONS_MAX or (replaces and statement_digest(held[index]) <= statement_digest(accusation)):
         return entry
-    accusations = (*held[:place], accusation, *held[place + replaces :])
+    accusations = (*held[:index], accusation, *held[index + replaces :])
     return MemberState(entry.record, accusations[:ACCUSATIONS_MAX], entry.eviction)
 
 

@@ -13,9 +13,9 @@ from shoal.protocol.ulid import ULID_TEXT_LENGTH, MemberId, format_ulid, parse_u
 
 SUFFIX_LENGTH = 4
 
-Right = tuple[bool, MemberId]
+Rank = tuple[bool, MemberId]
 """To a name: whether its bearer is gone, then its id. The smallest is the best."""
-NOBODY: Mapping[str, Sequence[Right]] = {}
+NO_NAMES: Mapping[str, Sequence[Rank]] = {}
 
 Lookup = Callable[[MemberId], Member | None]
 """Returns a member on the list."""
@@ -28,30 +28,30 @@ class NameIndex:
     search the best among them at each change or listing would stop the node for minutes.
     """
 
-    __slots__ = ("_bearers", "_spellings")
+    __slots__ = ("_claimants", "_spellings")
 
-    def __init__(self, base: Mapping[str, Sequence[Right]] = NOBODY) -> None:
+    def __init__(self, base: Mapping[str, Sequence[Rank]] = NO_NAMES) -> None:
         """Begin with names that others may begin with too."""
-        self._bearers: OverlayDict[str, Sequence[Right]] = OverlayDict(base)
+        self._claimants: OverlayDict[str, Sequence[Rank]] = OverlayDict(base)
         """In order of right; a tuple is shared, and copied before the first change."""
         self._spellings: dict[str, dict[str, None]] | None = None
         """Names borne by their lower case, where that is another. None until it is needed: ten thousand engines that
         begin with one shared view need not each go through its names."""
 
-    def _to_change(self, name: str) -> list[Right]:
-        bearers = self._bearers.get(name, ())
-        if isinstance(bearers, list):
-            return bearers
-        own = self._bearers[name] = list(bearers)
-        self._note_spelling(name)
+    def _writable(self, name: str) -> list[Rank]:
+        claimants = self._claimants.get(name, ())
+        if isinstance(claimants, list):
+            return claimants
+        own = self._claimants[name] = list(claimants)
+        self._add_spelling(name)
         return own
 
-    def _note_spelling(self, name: str) -> None:
+    def _add_spelling(self, name: str) -> None:
         lower = name.lower()
         if self._spellings is not None and lower != name:
             self._spellings.setdefault(lower, {})[name] = None
 
-    def _forget_spelling(self, name: str) -> None:
+    def _remove_spelling(self, name: str) -> None:
         lower = name.lower()
         if self._spellings is None or lower == name:
             return
@@ -62,34 +62,34 @@ class NameIndex:
 
     def add(self, name: str, id: MemberId, *, live: bool) -> None:
         """Note that a member bears a name."""
-        insort(self._to_change(name), (not live, id))
+        insort(self._writable(name), (not live, id))
 
     def discard(self, name: str, id: MemberId, *, live: bool) -> None:
         """Note that a member, which was noted as live or not, no longer bears a name."""
-        right = (not live, id)
-        bearers = self._bearers.get(name, ())
-        place = bisect_left(bearers, right)
-        if place == len(bearers) or bearers[place] != right:
+        rank = (not live, id)
+        claimants = self._claimants.get(name, ())
+        index = bisect_left(claimants, rank)
+        if index == len(claimants) or claimants[index] != rank:
             return
-        if len(bearers) == 1:
-            del self._bearers[name]
-            self._forget_spelling(name)
+        if len(claimants) == 1:
+            del self._claimants[name]
+            self._remove_spelling(name)
         else:
-            del self._to_change(name)[place]
+            del self._writable(name)[index]
 
     def ids(self, name: str) -> tuple[MemberId, ...]:
         """Return all who bear a name."""
-        return tuple(id for _, id in self._bearers.get(name, ()))
+        return tuple(id for _, id in self._claimants.get(name, ()))
 
     def holder(self, name: str) -> MemberId | None:
         """Return the id with the best right to a name, live or not."""
-        bearers = self._bearers.get(name)
-        return bearers[0][1] if bearers else None
+        claimants = self._claimants.get(name)
+        return claimants[0][1] if claimants else None
 
     def is_disputed(self, name: str) -> bool:
         """Return whether more than one live member bears a name."""
-        bearers = self._bearers.get(name, ())
-        return len(bearers) > 1 and not bearers[1][0]
+        claimants = self._claimants.get(name, ())
+        return len(claimants) > 1 and not claimants[1][0]
 
     def shown(self, member: Member) -> str:
         """Return the member's name as it is shown beside its rivals."""
@@ -117,11 +117,11 @@ class NameIndex:
         """List the names borne that differ from this one in case at most, the best right first."""
         if self._spellings is None:
             self._spellings = {}
-            for borne in self._bearers:
-                self._note_spelling(borne)
+            for known in self._claimants:
+                self._add_spelling(known)
         lower = name.lower()
-        names = [one for one in (lower, *self._spellings.get(lower, ())) if one in self._bearers]
-        return sorted(names, key=lambda one: self._bearers[one][0])
+        names = [one for one in (lower, *self._spellings.get(lower, ())) if one in self._claimants]
+        return sorted(names, key=lambda one: self._claimants[one][0])
 
     def _find_spelled(self, text: str, get: Lookup, spelled: Callable[[str], Sequence[str]]) -> Member | None:
         return (

@@ -18,7 +18,7 @@ from bisect import bisect_left, insort
 from hashlib import blake2b
 from heapq import heapify, heappop, heappush
 
-from shoal.protocol.swim.members.view_hash import DIGEST_SIZE, NO_MARK, ViewHash
+from shoal.protocol.swim.members.view_hash import DIGEST_SIZE, NO_FINGERPRINT, ViewHash
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Summary, Topic
 from shoal.protocol.wire.statement import Revocation, statement_digest
@@ -28,7 +28,7 @@ REVOCATIONS_MAX = 4_096
 FORMER_MEMBERS_MAX = 4_096
 """Revocations of ids that were on this node's own list."""
 
-_MARK_PERSON = b"shoal-revocation"
+_FINGERPRINT_PERSON = b"shoal-revocation"
 _Rank = tuple[int, bool, bytes, bytes]
 
 
@@ -43,7 +43,7 @@ class SharedRevocations:
     def __init__(self, hash: ViewHash) -> None:
         self._hash = hash
         self.held: dict[MemberId, Revocation] = {}
-        self.marks: dict[MemberId, bytes] = {}
+        self.fingerprints: dict[MemberId, bytes] = {}
         self._ranks: dict[MemberId, list[tuple[_Rank, MemberId]]] = {}
         """By issuer, in rising order: rank and subject."""
         self._fullest: list[tuple[int, _Rank, MemberId]] = []
@@ -52,11 +52,11 @@ class SharedRevocations:
     def put(self, revocation: Revocation) -> list[MemberId]:
         """Store a revocation in place of the one of its subject; return the subjects whose revocations went for it."""
         self.remove(revocation.subject)
-        mark = blake2b(revocation.raw, digest_size=DIGEST_SIZE, person=_MARK_PERSON).digest()
-        self.held[revocation.subject], self.marks[revocation.subject] = revocation, mark
-        self._hash.replace(revocation.subject, NO_MARK, mark)
+        fingerprint = blake2b(revocation.raw, digest_size=DIGEST_SIZE, person=_FINGERPRINT_PERSON).digest()
+        self.held[revocation.subject], self.fingerprints[revocation.subject] = revocation, fingerprint
+        self._hash.replace(revocation.subject, NO_FINGERPRINT, fingerprint)
         insort(self._ranks.setdefault(revocation.issuer, []), (revocation_rank(revocation), revocation.subject))
-        self._note(revocation.issuer)
+        self._push_issuer(revocation.issuer)
         dropped = []
         while len(self.held) > REVOCATIONS_MAX:
             subject = self._surplus()
@@ -69,31 +69,31 @@ class SharedRevocations:
         revocation = self.held.pop(subject, None)
         if revocation is None:
             return
-        self._hash.replace(subject, self.marks.pop(subject), NO_MARK)
+        self._hash.replace(subject, self.fingerprints.pop(subject), NO_FINGERPRINT)
         ranks = self._ranks[revocation.issuer]
         del ranks[bisect_left(ranks, (revocation_rank(revocation), subject))]
         if ranks:
-            self._note(revocation.issuer)
+            self._push_issuer(revocation.issuer)
         else:
             del self._ranks[revocation.issuer]
 
-    def _note(self, issuer: MemberId) -> None:
+    def _push_issuer(self, issuer: MemberId) -> None:
         """Note how many revocations an issuer has now."""
-        heappush(self._fullest, self._place(issuer))
+        heappush(self._fullest, self._heap_entry(issuer))
         if len(self._fullest) > 4 * REVOCATIONS_MAX:
-            self._fullest = [self._place(issuer) for issuer in self._ranks]
+            self._fullest = [self._heap_entry(issuer) for issuer in self._ranks]
             heapify(self._fullest)
 
-    def _place(self, issuer: MemberId) -> tuple[int, _Rank, MemberId]:
+    def _heap_entry(self, issuer: MemberId) -> tuple[int, _Rank, MemberId]:
         ranks = self._ranks[issuer]
         return -len(ranks), ranks[0][0], issuer
 
     def _surplus(self) -> MemberId:
         """Return the revocation that goes first; places that are out of date are dropped on the way."""
         while True:
-            place = self._fullest[0]
-            issuer = place[2]
-            if issuer in self._ranks and self._place(issuer) == place:
+            entry = self._fullest[0]
+            issuer = entry[2]
+            if issuer in self._ranks and self._heap_entry(issuer) == entry:
                 return self._ranks[issuer][0][1]
             heappop(self._fullest)
 
@@ -122,7 +122,7 @@ class Revocations:
         held = self._held.get(id)
         return held is not None and held.revoked
 
-    def besides(self, id: MemberId) -> Revocation | None:
+    def get_unshared(self, id: MemberId) -> Revocation | None:
         """Return a revocation that is kept beside the shared ones, and is in no listing."""
         return None if id in self._shared.held else self._held.get(id)
 
@@ -158,7 +158,7 @@ class Revocations:
             for dropped in self._shared.put(revocation):
                 self._forget(dropped)
         if member_s is not None or subject in self._former:
-            self._note_former(subject, member_s or 0.0)
+            self._record_former(subject, member_s or 0.0)
         if subject not in self._former and subject not in self._shared.held:
             self._dropped.append(subject)
             self._held.pop(subject, None)
@@ -166,7 +166,7 @@ class Revocations:
         self._held[subject] = revocation
         return is_news
 
-    def take_dropped(self) -> list[MemberId]:
+    def pop_dropped(self) -> list[MemberId]:
         """Return the ids of which nothing is kept any more, each once."""
         dropped, self._dropped = self._dropped, []
         return [id for id in dict.fromkeys(dropped) if id not in self._held]
@@ -175,7 +175,7 @@ class Revocations:
         """Return summaries of the shared revocations in some buckets of the view hash, in order of subjects."""
         wanted, held = frozenset(buckets), self._shared.held
         return [
-            Summary(Topic.REVOCATION, id, held[id].version, self._shared.marks[id])
+            Summary(Topic.REVOCATION, id, held[id].version, self._shared.fingerprints[id])
             for id in sorted(held)
             if id[-1] in wanted
         ]
@@ -186,7 +186,7 @@ class Revocations:
             self._held.pop(subject, None)
             self._dropped.append(subject)
 
-    def _note_former(self, subject: MemberId, member_s: float) -> None:
+    def _record_former(self, subject: MemberId, member_s: float) -> None:
         known_s = self._former.pop(subject, None)
         if known_s is not None:
             del self._shortest[bisect_left(self._shortest, (known_s, subject))]

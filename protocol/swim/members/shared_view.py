@@ -12,7 +12,13 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.merge import MemberState
-from shoal.protocol.swim.members.view_hash import EMPTY_MARKS, NO_MARK, SharedMarks, ViewHash, entry_mark
+from shoal.protocol.swim.members.view_hash import (
+    EMPTY_FINGERPRINTS,
+    NO_FINGERPRINT,
+    SharedFingerprints,
+    ViewHash,
+    entry_fingerprint,
+)
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.statement import Record
@@ -28,7 +34,7 @@ class SharedView:
     contacts: Mapping[MemberId, Contact]
     names: Mapping[str, tuple[tuple[bool, MemberId], ...]]
     """Who bears a name, as NameIndex keeps it."""
-    view: SharedMarks
+    view: SharedFingerprints
     """What the view hash is made of."""
     license_id: str | None
 
@@ -49,12 +55,12 @@ class SharedView:
                 raise InvalidRequest(
                     f"a census has one record of {format_ulid(record.id)}, and it is of no member that left"
                 )
-            mark = entry_mark(MemberState(record))
+            mark = entry_fingerprint(MemberState(record))
             rows[record.id] = Member(MemberState(record), since=since, gone_at=since, first_seen=since, mark=mark)
             names.setdefault(record.name, []).append((False, record.id))
-            hash.replace(record.id, NO_MARK, mark)
+            hash.replace(record.id, NO_FINGERPRINT, mark)
         licenses = {record.license_id for record in records}
-        census = cls(
+        shared_view = cls(
             tuple(rows),
             rows,
             {record.id: Contact.of(record) for record in records},
@@ -62,8 +68,8 @@ class SharedView:
             hash.share(),
             licenses.pop() if len(licenses) == 1 else None,
         )
-        census.check(settings)
-        return census
+        shared_view.check(settings)
+        return shared_view
 
     def check(self, settings: Settings) -> None:
         """See that a list with these settings would admit every member.
@@ -77,5 +83,5 @@ class SharedView:
             raise InvalidRequest(f"a census of {len(self.ids)} members, at most {settings.members_max}")
 
 
-EMPTY_VIEW = SharedView((), {}, {}, {}, EMPTY_MARKS, None)
+EMPTY_VIEW = SharedView((), {}, {}, {}, EMPTY_FINGERPRINTS, None)
 """What a node begins with that knows nobody."""

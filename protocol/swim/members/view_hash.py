@@ -20,13 +20,13 @@ from shoal.protocol.wire.statement import statement_digest
 
 BUCKET_COUNT = 256
 DIGEST_SIZE = 16
-NO_MARK = b""
+NO_FINGERPRINT = b""
 """Of what is not held."""
 _BUCKET_PERSON = b"shoal-bucket"
 _VIEW_PERSON = b"shoal-view"
 
 
-def entry_mark(entry: MemberState) -> bytes:
+def entry_fingerprint(entry: MemberState) -> bytes:
     """Return an entry's mark: (id, incarnation, digest of its record, accused?, left?).
 
     Without the digest two records that an equivocator signed with one incarnation would stay apart for ever.
@@ -37,32 +37,32 @@ def entry_mark(entry: MemberState) -> bytes:
     return blake2b(text, digest_size=DIGEST_SIZE).digest()
 
 
-def bucket_digest(marks: Sequence[bytes]) -> bytes:
+def bucket_digest(fingerprints: Sequence[bytes]) -> bytes:
     """Return the digest of a bucket that holds these marks, in rising order."""
-    return blake2b(b"".join(marks), digest_size=DIGEST_SIZE, person=_BUCKET_PERSON).digest()
+    return blake2b(b"".join(fingerprints), digest_size=DIGEST_SIZE, person=_BUCKET_PERSON).digest()
 
 
-class SharedMarks(NamedTuple):
+class SharedFingerprints(NamedTuple):
     """The marks and digests of a list, for others to begin with; never changed."""
 
-    marks: tuple[tuple[bytes, ...], ...]
+    fingerprints: tuple[tuple[bytes, ...], ...]
     digests: tuple[bytes, ...]
 
 
-EMPTY_MARKS = SharedMarks(((),) * BUCKET_COUNT, (bucket_digest(()),) * BUCKET_COUNT)
+EMPTY_FINGERPRINTS = SharedFingerprints(((),) * BUCKET_COUNT, (bucket_digest(()),) * BUCKET_COUNT)
 
 
-_NO_MARKS: frozenset[bytes] = frozenset()
+_NO_FINGERPRINTS: frozenset[bytes] = frozenset()
 
 
 class ViewHash:
     """The marks of one list, and their digests."""
 
-    __slots__ = ("_changed", "_digest", "_digests", "_gone", "_hint", "_marks")
+    __slots__ = ("_changed", "_digest", "_digests", "_fingerprints", "_gone", "_hint")
 
-    def __init__(self, view: SharedMarks = EMPTY_MARKS) -> None:
+    def __init__(self, view: SharedFingerprints = EMPTY_FINGERPRINTS) -> None:
         """Begin with the marks of a list that others may begin with too."""
-        self._marks: list[list[bytes] | tuple[bytes, ...]] = list(view.marks)
+        self._fingerprints: list[list[bytes] | tuple[bytes, ...]] = list(view.fingerprints)
         """By bucket, in rising order. A tuple is shared, and copied before the first change."""
         self._digests = view.digests
         self._gone: dict[int, set[bytes]] = {}
@@ -87,39 +87,41 @@ class ViewHash:
             self._refresh()
         return self._hint
 
-    def share(self) -> SharedMarks:
+    def share(self) -> SharedFingerprints:
         """Return the marks as another may begin with them."""
         self._refresh()
-        return SharedMarks(tuple(tuple(marks) for marks in self._marks), self._digests)
+        return SharedFingerprints(tuple(tuple(fingerprints) for fingerprints in self._fingerprints), self._digests)
 
-    def replace(self, id: MemberId, old_mark: bytes, new_mark: bytes) -> None:
-        """Exchange a mark; NO_MARK stands for not being held."""
-        if old_mark == new_mark:
+    def replace(self, id: MemberId, old: bytes, new: bytes) -> None:
+        """Exchange a mark; NO_FINGERPRINT stands for not being held."""
+        if old == new:
             return
         bucket = id[-1]
         if bucket in self._gone:
             self._clean(bucket)
-        marks = self._marks[bucket]
-        if isinstance(marks, tuple):
-            marks = self._marks[bucket] = list(marks)
-        if old_mark:
-            del marks[bisect_left(marks, old_mark)]
-        if new_mark:
-            insort(marks, new_mark)
+        fingerprints = self._fingerprints[bucket]
+        if isinstance(fingerprints, tuple):
+            fingerprints = self._fingerprints[bucket] = list(fingerprints)
+        if old:
+            del fingerprints[bisect_left(fingerprints, old)]
+        if new:
+            insort(fingerprints, new)
         self._changed.add(bucket)
         self._digest = b""
 
-    def remove(self, marks: Mapping[int, Set[bytes]]) -> None:
+    def remove(self, fingerprints: Mapping[int, Set[bytes]]) -> None:
         """Remove many marks, by their buckets."""
-        for bucket, gone in marks.items():
+        for bucket, gone in fingerprints.items():
             self._gone.setdefault(bucket, set()).update(gone)
             self._changed.add(bucket)
             self._digest = b""
 
     def _clean(self, bucket: int) -> None:
-        gone = self._gone.pop(bucket, _NO_MARKS)
+        gone = self._gone.pop(bucket, _NO_FINGERPRINTS)
         if gone:
-            self._marks[bucket] = [mark for mark in self._marks[bucket] if mark not in gone]
+            self._fingerprints[bucket] = [
+                fingerprint for fingerprint in self._fingerprints[bucket] if fingerprint not in gone
+            ]
 
     def encode_buckets(self) -> bytes:
         """Return the digests of the 256 buckets, 16 bytes each."""
@@ -142,7 +144,7 @@ class ViewHash:
             digests = list(self._digests)
             for bucket in self._changed:
                 self._clean(bucket)
-                digests[bucket] = bucket_digest(self._marks[bucket])
+                digests[bucket] = bucket_digest(self._fingerprints[bucket])
             self._digests = tuple(digests)
             self._changed.clear()
         self._digest = blake2b(b"".join(self._digests), digest_size=DIGEST_SIZE, person=_VIEW_PERSON).digest()

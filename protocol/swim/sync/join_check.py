@@ -62,14 +62,14 @@ class JoinCheck:
         self._silent: dict[MemberId, int] = {}
         """Ids whose process did not answer, with the start of the newcomer that is asked now; its pings end each."""
 
-    def judge(self, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> None:
+    def check(self, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> None:
         """Emit a StreamVerdict, at once or when the holder of a used id or name has had time to answer.
 
         Who wants to come in does not refuse for a name: it is who dialled to join, or who was invited.
         """
         context = self._context
         lets_in = candidate.purpose is (Purpose.INVITE if dialled else Purpose.JOIN)
-        refusal = context.membership.judge(now, candidate.id, candidate.license_id, lets_in=lets_in)
+        refusal = context.membership.check_peer(now, candidate.id, candidate.license_id, lets_in=lets_in)
         if refusal is Refusal.NODE_LIMIT and candidate.purpose is Purpose.INVITE and context.silent:
             refusal = None  # this node left: it has no seats to give, and its list may be old
         if context.silent and candidate.purpose is Purpose.JOIN and not dialled and refusal is not Refusal.REVOKED:
@@ -90,7 +90,7 @@ class JoinCheck:
         if self._twins.is_contested(candidate.id, candidate.process, candidate.address):
             self._ask_twin(now, stream, candidate, lets_in=lets_in)
         else:
-            self._judge_name(now, stream, candidate, lets_in=lets_in)
+            self._check_name(now, stream, candidate, lets_in=lets_in)
 
     def _ask_twin(self, now: float, stream: int, candidate: Candidate, *, lets_in: bool) -> None:
         """Refuse a process whose id is that of another one that runs; the older of two is let in, and then ends."""
@@ -101,7 +101,7 @@ class JoinCheck:
             if holder is Holder.RUNS and held is not None and held.record.process < candidate.process:
                 context.emit(StreamVerdict(stream, Refusal.ID_IN_USE))
             else:
-                self._judge_name(at, stream, candidate, lets_in=lets_in)
+                self._check_name(at, stream, candidate, lets_in=lets_in)
 
         if self._twins.is_busy:
             context.emit(StreamVerdict(stream, Refusal.BUSY))
@@ -151,7 +151,7 @@ class JoinCheck:
         wait_s = self._context.settings.probe_timeout_s
         self._pinger.ask(now, introduction.id, wait_s, ignore_answer, introduce=True)  # it waits for an answer
 
-    def _judge_name(self, now: float, stream: int, candidate: Candidate, *, lets_in: bool) -> None:
+    def _check_name(self, now: float, stream: int, candidate: Candidate, *, lets_in: bool) -> None:
         context = self._context
         holder = context.membership.name_holder(candidate.name) if lets_in else None
         if holder is None or holder.id == candidate.id:

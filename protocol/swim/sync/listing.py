@@ -19,13 +19,13 @@ MEMBERS_END = bytes((TOPICS.index(Topic.MEMBER),)) + b"\xff" * (PLACE_SIZE - 1)
 """Behind the last member, and before all facts."""
 
 
-def place_of(key: SyncKey) -> bytes:
+def position_of(key: SyncKey) -> bytes:
     """Return where a line stands."""
     topic, id = key
     return bytes((TOPICS.index(topic), id[-1])) + id
 
 
-def iterate_lines(context: Context, buckets: bytes, after: bytes, until: bytes) -> Iterator[Summary]:
+def iterate_summaries(context: Context, buckets: bytes, after: bytes, until: bytes) -> Iterator[Summary]:
     """List what is held in some buckets behind a place and up to another, in order of places.
 
     A bucket of facts is looked at when its turn comes, so that a long list is never sorted whole.
@@ -37,12 +37,12 @@ def iterate_lines(context: Context, buckets: bytes, after: bytes, until: bytes) 
         first = after[1] if after[:1] == bytes((rank,)) else 0
         last = until[1] if until[:1] == bytes((rank,)) else 0xFF
         for part in _parts(context, topic, bytes(bucket for bucket in wanted if first <= bucket <= last)):
-            for line in part:
-                place = place_of((topic, line.id))
-                if place > until:
+            for summary in part:
+                position = position_of((topic, summary.id))
+                if position > until:
                     return
-                if place > after:
-                    yield line
+                if position > after:
+                    yield summary
 
 
 def _parts(context: Context, topic: Topic, buckets: bytes) -> Iterator[Iterable[Summary]]:
@@ -58,8 +58,8 @@ def _parts(context: Context, topic: Topic, buckets: bytes) -> Iterator[Iterable[
                 yield membership.facts.summaries(bucket, topic)
 
 
-def _bucket(line: Summary) -> int:
-    return line.id[-1]
+def _bucket(summary: Summary) -> int:
+    return summary.id[-1]
 
 
 def claims_about(context: Context, now: float, key: SyncKey, *, to_newcomer: bool = False) -> Sequence[Claim]:

@@ -27,7 +27,7 @@ from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.key_sharing import KeySharing
 from shoal.protocol.swim.members.member import bounded_age_s
-from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, iterate_lines, place_of
+from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, iterate_summaries, position_of
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.codec import (
     CLAIMS_MAX,
@@ -67,7 +67,7 @@ class SyncStage(Enum):
     """Responder: the other's root."""
     ANSWER = auto()
     """Initiator: end, or buckets."""
-    STRETCH = auto()
+    PAGE = auto()
     """Responder: the next stretch, what it wanted of the last, or the end."""
     CLAIMS = auto()
     """Initiator: the answer to a stretch."""
@@ -81,7 +81,7 @@ class SyncStage(Enum):
 EXPECTED: dict[SyncStage, tuple[type, ...]] = {
     SyncStage.ROOT: (SyncRoot,),
     SyncStage.ANSWER: (SyncEnd, SyncBuckets),
-    SyncStage.STRETCH: (KeyringOffer, SyncSummaries, SyncClaims, SyncEnd),
+    SyncStage.PAGE: (KeyringOffer, SyncSummaries, SyncClaims, SyncEnd),
     SyncStage.CLAIMS: (SyncClaims,),
     SyncStage.KEYS: (KeyringOffer,),
     SyncStage.END: (SyncEnd,),
@@ -146,7 +146,7 @@ class PushPullSync:
         """Whether it is still this side's turn."""
         return self._next is not None
 
-    def take(self, now: float) -> StreamMessage | None:
+    def next_message(self, now: float) -> StreamMessage | None:
         """Return the next message to send; None while it is the other's turn."""
         self._now = now
         message = self._next
@@ -171,32 +171,32 @@ class PushPullSync:
             case SyncRoot():
                 self._answer_root(message)
             case KeyringOffer():
-                self._take_keys(now, message)
+                self._handle_keys(now, message)
             case SyncBuckets():
                 self._offers_keys = message.keyring_digest != self._keys.digest
                 self._buckets = self._context.membership.hash.differing_buckets(message.digests)
-                self._queue(self._go_on())
+                self._queue(self._continue())
             case SyncSummaries():
-                self._queue(self._compare(message, self._read_stretch(message)))
+                self._queue(self._compare(message, self._check_page(message)))
             case SyncClaims():
-                self._take_claims(now, message)
+                self._handle_claims(now, message)
             case _:
-                self._take_end()
+                self._handle_end()
 
-    def _take_keys(self, now: float, message: KeyringOffer) -> None:
+    def _handle_keys(self, now: float, message: KeyringOffer) -> None:
         """Merge the other's changes of keys; the responder answers with its own, once."""
-        if self.stage is SyncStage.STRETCH and not self._offers_keys:
+        if self.stage is SyncStage.PAGE and not self._offers_keys:
             raise MalformedMessage("a keyring offered twice, or where both are the same")
         self._listener.accept_all(now, self._peer, [Claim(change) for change in message.changes])
-        if self.stage is SyncStage.STRETCH:
+        if self.stage is SyncStage.PAGE:
             self._offers_keys = False
             self._queue((self._keys.offer(self._peer),))
         else:
-            self._queue(self._go_on())
+            self._queue(self._continue())
 
-    def _take_end(self) -> None:
+    def _handle_end(self) -> None:
         self.knows_members = True
-        if self.stage is SyncStage.STRETCH:
+        if self.stage is SyncStage.PAGE:
             self._queue((SyncEnd(),))
         self.stage = SyncStage.DONE
 
@@ -208,10 +208,10 @@ class PushPullSync:
             self.stage, self.knows_members = SyncStage.DONE, True
             self._queue((SyncEnd(),))
             return
-        self.stage = SyncStage.STRETCH
+        self.stage = SyncStage.PAGE
         self._queue((SyncBuckets(self._context.membership.hash.encode_buckets(), self._keys.digest),))
 
-    def _read_stretch(self, message: SyncSummaries) -> dict[SyncKey, Summary]:
+    def _check_page(self, message: SyncSummaries) -> dict[SyncKey, Summary]:
         """Check a stretch, which follows the last, has its lines in order, and is as long as it may be.
 
         For each all members are looked at: of stretches as short as it likes a peer could send 200,000.
@@ -225,20 +225,20 @@ class PushPullSync:
             raise MalformedMessage(f"a stretch that ends early, with {len(message.summaries)} lines")
         self.knows_members = self.knows_members or message.after >= MEMBERS_END
         last = message.after
-        for line in message.summaries:
-            place = place_of((line.topic, line.id))
-            if not last < place <= message.until or line.id[-1] not in message.buckets:
+        for summary in message.summaries:
+            position = position_of((summary.topic, summary.id))
+            if not last < position <= message.until or summary.id[-1] not in message.buckets:
                 raise MalformedMessage("a line that is out of order, or of no bucket that was named")
-            last = place
+            last = position
         self._until = message.until
-        return {(line.topic, line.id): line for line in message.summaries}
+        return {(summary.topic, summary.id): summary for summary in message.summaries}
 
-    def _compare(self, stretch: SyncSummaries, listed: dict[SyncKey, Summary]) -> Iterator[StreamMessage]:
+    def _compare(self, page: SyncSummaries, listed: dict[SyncKey, Summary]) -> Iterator[StreamMessage]:
         """Compose what the other lacks in a stretch, then what this side wants of it."""
-        return self._send_claims(self._lacking(stretch, listed), lambda: self._want(listed))
+        return self._send_claims(self._lacking(page, listed), lambda: self._want(listed))
 
-    def _lacking(self, stretch: SyncSummaries, listed: dict[SyncKey, Summary]) -> Iterator[SyncKey]:
-        for ours in iterate_lines(self._context, stretch.buckets, stretch.after, stretch.until):
+    def _lacking(self, page: SyncSummaries, listed: dict[SyncKey, Summary]) -> Iterator[SyncKey]:
+        for ours in iterate_summaries(self._context, page.buckets, page.after, page.until):
             key = (ours.topic, ours.id)
             theirs = listed.pop(key, None)
             if theirs is None or theirs.version < ours.version:
@@ -248,14 +248,14 @@ class PushPullSync:
             elif theirs.mark != ours.mark:
                 self._wanted[key] = None
                 yield key
-        yield from [(Topic.REVOCATION, line.id) for line in listed.values() if self._knows_better(line)]
+        yield from [(Topic.REVOCATION, summary.id) for summary in listed.values() if self._is_superseded(summary)]
 
-    def _knows_better(self, line: Summary) -> bool:
+    def _is_superseded(self, summary: Summary) -> bool:
         """Return whether a revocation that is in no listing beats a line."""
-        held = self._context.membership.revocations.besides(line.id)
+        held = self._context.membership.revocations.get_unshared(summary.id)
         if held is None:
             return False
-        return held.revoked if line.topic is Topic.MEMBER else held.version >= line.version
+        return held.revoked if summary.topic is Topic.MEMBER else held.version >= summary.version
 
     def _want(self, listed: dict[SyncKey, Summary]) -> None:
         """Note what the other listed and this side lacks, or forgot."""
@@ -277,10 +277,10 @@ class PushPullSync:
 
     # --- initiator ------------------------------------------------------------------------------
 
-    def _go_on(self) -> Iterator[StreamMessage]:
+    def _continue(self) -> Iterator[StreamMessage]:
         """Compose what was wanted of the last stretch, then the keyring, the next stretch, or the end."""
         if self._wanted or self._forgotten or self._beaten:
-            wanted = sorted(self._wanted | self._beaten, key=place_of)
+            wanted = sorted(self._wanted | self._beaten, key=position_of)
             self._wanted.clear()
             self._beaten.clear()
             yield from self._send_claims(wanted)
@@ -294,20 +294,20 @@ class PushPullSync:
             yield SyncEnd()
             return
         self.stage = SyncStage.CLAIMS
-        yield self._list_next()
+        yield self._next_page()
 
-    def _list_next(self) -> SyncSummaries:
+    def _next_page(self) -> SyncSummaries:
         after, until = self._until, MEMBERS_END if self._until < MEMBERS_END else END
         self.knows_members = self.knows_members or after >= MEMBERS_END
-        lines = tuple(islice(iterate_lines(self._context, self._buckets, after, until), SUMMARIES_MAX))
-        if len(lines) == SUMMARIES_MAX:
-            until = place_of((lines[-1].topic, lines[-1].id))
+        summaries = tuple(islice(iterate_summaries(self._context, self._buckets, after, until), SUMMARIES_MAX))
+        if len(summaries) == SUMMARIES_MAX:
+            until = position_of((summaries[-1].topic, summaries[-1].id))
         self._until = until
-        return SyncSummaries(self._buckets, after, until, lines)
+        return SyncSummaries(self._buckets, after, until, summaries)
 
     # --- both -----------------------------------------------------------------------------------
 
-    def _take_claims(self, now: float, message: SyncClaims) -> None:
+    def _handle_claims(self, now: float, message: SyncClaims) -> None:
         for claim in self._listener.accept_all(now, self._peer, message.claims):
             statement = claim.statement
             if not isinstance(statement, OTHER_STATEMENTS):
@@ -316,14 +316,14 @@ class PushPullSync:
                     self._forgotten[gone] = None
         for id, incarnation, age_s in message.forgotten:
             self._listener.handle_forgotten(now, id, incarnation, age_s)
-        if self.stage is SyncStage.STRETCH:  # what this side wanted of the last stretch
+        if self.stage is SyncStage.PAGE:  # what this side wanted of the last stretch
             return
         self._beaten |= dict.fromkeys(self._find_beaten(message))
         self._wanted |= dict.fromkeys(message.wanted)
         if len(self._wanted) > SUMMARIES_MAX:
             raise MalformedMessage(f"over {SUMMARIES_MAX} lines wanted, which is more than were listed")
         if message.last:
-            self._queue(self._go_on())
+            self._queue(self._continue())
 
     def _find_beaten(self, message: SyncClaims) -> Iterator[SyncKey]:
         revocations = self._context.membership.revocations
@@ -333,7 +333,7 @@ class PushPullSync:
                 if held is not None and held.raw != statement.raw:
                     yield Topic.REVOCATION, held.subject
             elif isinstance(statement, Record):
-                held = revocations.besides(statement.id)
+                held = revocations.get_unshared(statement.id)
                 if held is not None and held.revoked:
                     yield Topic.REVOCATION, held.subject
 

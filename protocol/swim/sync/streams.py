@@ -18,9 +18,9 @@ from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.key_sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.own_record import OwnRecord
-from shoal.protocol.swim.sync.conversation import FIRST_WORDS, JOINS, Conversation, Expecting, brings_in
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
-from shoal.protocol.swim.sync.sync_pace import Pair, SyncPace
+from shoal.protocol.swim.sync.stream_state import FIRST_MESSAGES, JOINS, Expecting, StreamState, is_own_join
+from shoal.protocol.swim.sync.sync_limiter import Pair, SyncLimiter
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.twin import IdRefusal
 from shoal.protocol.swim.updates import UpdateHandler
@@ -81,15 +81,15 @@ class Streams:
         self._datagram_check = datagram_check
         self._updates = updates
         self._keys = keys
-        self._streams: dict[int, Conversation] = {}
-        self.pace = SyncPace(context, gossip)
+        self._streams: dict[int, StreamState] = {}
+        self.limiter = SyncLimiter(context, gossip)
         self.push = FactPush(context, self._dial_push)
         self.id_refusal = IdRefusal(context, pinger)
         self._agreed_at = self._disagreed_at = float("-inf")
         """When an ack last showed this node's own view, and another."""
-        self._left_out = context.rng.randrange(AGREED_SKIPS_MAX + 1)
+        self._skipped = context.rng.randrange(AGREED_SKIPS_MAX + 1)
         """Slow syncs, since the last that ended well; as if some had been before, lest all go through at once."""
-        self._is_old_ones_turn = False
+        self._sync_long_lived = False
         """Whether the last slow sync was with an old acquaintance."""
 
     def __len__(self) -> int:
@@ -103,13 +103,13 @@ class Streams:
 
     def close_with(self, now: float, peer: MemberId) -> None:
         """End every conversation with a revoked peer."""
-        for stream in [stream for stream, held in self._streams.items() if held.peer == peer]:
+        for stream in [stream for stream, state in self._streams.items() if state.peer == peer]:
             self.handle_closed(now, stream, Refusal.REVOKED, "", own_echo=False)
             self._context.emit(StreamClose(stream))
 
     def cancel_joins(self, now: float) -> None:
         """End this node's own joins and invitations: it leaves, and each would bring it back."""
-        for stream in [stream for stream, held in self._streams.items() if brings_in(held)]:
+        for stream in [stream for stream, state in self._streams.items() if is_own_join(state)]:
             self.handle_closed(now, stream, None, "this node leaves", own_echo=False)
             self._context.emit(StreamClose(stream))
 
@@ -120,9 +120,9 @@ class Streams:
     def _dial_sync(self, now: float, peer: MemberId, pair: Pair | None, *, is_periodic: bool = False) -> None:
         context = self._context
         address = context.address(peer)
-        if context.silent or address is None or not self.pace.may_begin(now, peer, is_periodic=is_periodic):
+        if context.silent or address is None or not self.limiter.may_begin(now, peer, is_periodic=is_periodic):
             return
-        self.pace.begin(now, self._dial(Purpose.SYNC, peer, address), peer, pair)
+        self.limiter.begin(now, self._dial(Purpose.SYNC, peer, address), peer, pair)
         context.counters.syncs += 1
         context.trace("sync", peer, result="begun", why="periodic" if pair is None else "views differ")
 
@@ -138,7 +138,7 @@ class Streams:
 
     def _dial(self, purpose: Purpose, to: MemberId | None, address: Address) -> int:
         stream = self._context.new_stream()
-        self._streams[stream] = Conversation(purpose, Expecting.DIALLED, to, address=address)
+        self._streams[stream] = StreamState(purpose, Expecting.DIALLED, to, address=address)
         self._context.emit(Dial(stream, to, address, purpose))
         return stream
 
@@ -153,11 +153,11 @@ class Streams:
             self._report_synced(peer)  # gossip brought everything, so no sync will start
             return
         self._disagreed_at = now
-        if not self.pace.is_due(now):
+        if not self.limiter.is_due(now):
             return
         times.differs = True
         pair = (context.membership.hash.hint, view_hash)
-        if not self.pace.is_useless(now, peer, pair):
+        if not self.limiter.is_useless(now, peer, pair):
             self._dial_sync(now, peer, pair)
 
     def handle_alive(self, now: float, id: MemberId) -> None:
@@ -176,14 +176,14 @@ class Streams:
     def handle_sync_timer(self, now: float) -> None:
         """Sync with some live member, or, while all show the same view, now and then."""
         context = self._context
-        if self._left_out < AGREED_SKIPS_MAX and self._all_agree(now):
-            self._left_out += 1
+        if self._skipped < AGREED_SKIPS_MAX and self._all_agree(now):
+            self._skipped += 1
         elif peers := context.membership.sample_live(context.rng, 1, frozenset((context.own_id,))):
-            self._is_old_ones_turn = not self._is_old_ones_turn
-            old = context.acquaintances.draw() if self._is_old_ones_turn else None
-            self._dial_sync(now, old or peers[0], None, is_periodic=True)
-        for id in context.acquaintances.renew(now):
-            context.publish(now, MemberEvent.ACQUAINTED, id)
+            self._sync_long_lived = not self._sync_long_lived
+            long_lived = context.long_lived_peers.sample() if self._sync_long_lived else None
+            self._dial_sync(now, long_lived or peers[0], None, is_periodic=True)
+        for id in context.long_lived_peers.refresh(now):
+            context.publish(now, MemberEvent.LONG_LIVED, id)
         if len(context.times) > len(context.membership):  # some answered when they were off the list already
             for id in [id for id in context.times if context.membership.get(id) is None]:
                 context.times.forget(id)
@@ -199,16 +199,16 @@ class Streams:
 
     # --- events from the shell ------------------------------------------------------------------
 
-    def note_peer(self, stream: int, peer: MemberId) -> None:
+    def record_peer(self, stream: int, peer: MemberId) -> None:
         """Note who proved itself on a stream that we dialled."""
-        held = self._streams.get(stream)
-        if held is not None:
-            held.met, held.was_live = peer, self._context.membership.is_live(peer)
+        state = self._streams.get(stream)
+        if state is not None:
+            state.met, state.was_live = peer, self._context.membership.is_live(peer)
 
     @property
     def is_joining(self) -> bool:
         """Whether this node is on its way in: it dialled to join, or was invited, and that is not over."""
-        return any(brings_in(held) for held in self._streams.values())
+        return any(is_own_join(state) for state in self._streams.values())
 
     def handle_opened(self, now: float, stream: int, peer: MemberId, purpose: Purpose | None = None) -> None:
         """Send the first message on a stream that we dialled, or wait for it on one that was accepted."""
@@ -217,36 +217,36 @@ class Streams:
             self.handle_closed(now, stream, Refusal.REVOKED, "", own_echo=False)
             context.emit(StreamClose(stream))
             return
-        if self._prober.take_opened(stream):
+        if self._prober.handle_stream_opened(stream):
             self._datagram_check.begin(now, peer)
             self._ask_probed(stream, peer)
             return
-        if self._datagram_check.take_opened(now, stream):
+        if self._datagram_check.handle_stream_opened(now, stream):
             return
-        if self._corroborator.take_opened(stream):
+        if self._corroborator.handle_stream_opened(stream):
             context.emit(StreamClose(stream))
             return
-        held = self._streams.get(stream)
-        if held is None:
+        state = self._streams.get(stream)
+        if state is None:
             is_given_up = purpose is None  # this node dialled it, and waits for it no more
             if is_given_up or len(self._streams) >= STREAMS_MAX or self.accepted()[peer] >= PEER_STREAMS_MAX:
                 context.emit(StreamClose(stream))
                 return
-            self._streams[stream] = Conversation(
-                Purpose.SYNC, Expecting.REQUEST, peer, judged_for=purpose, opened_at=now
+            self._streams[stream] = StreamState(
+                Purpose.SYNC, Expecting.REQUEST, peer, accepted_for=purpose, opened_at=now
             )
             return
-        held.peer, held.opened_at = peer, now
-        if held.address is not None:
-            self._gossip.proofs.prove(peer, held.address)
-        if held.purpose in JOINS:
-            held.comes_in = held.purpose is Purpose.JOIN or self._is_alone
+        state.peer, state.opened_at = peer, now
+        if state.address is not None:
+            self._gossip.proofs.prove(peer, state.address)
+        if state.purpose in JOINS:
+            state.comes_in = state.purpose is Purpose.JOIN or self._is_alone
             self._announce_return(now)
-            held.turn = Expecting.JOIN_ANSWER
+            state.expecting = Expecting.JOIN_ANSWER
             context.emit(StreamSend(stream, Join(Claim(self._local.record))))
-        elif held.purpose is Purpose.SYNC:
+        elif state.purpose is Purpose.SYNC:
             self.push.handle_opened(stream)
-            self._open_sync(now, stream, held)
+            self._open_sync(now, stream, state)
         else:
             self._close(stream)
 
@@ -261,14 +261,14 @@ class Streams:
 
     def accepted(self) -> Counter[MemberId | None]:
         """Count the streams in conversation that each peer opened."""
-        return Counter(held.peer for held in self._streams.values() if held.judged_for is not None)
+        return Counter(state.peer for state in self._streams.values() if state.accepted_for is not None)
 
     def _ask_probed(self, stream: int, peer: MemberId) -> None:
         probe = self._prober.current
         if probe is None or probe.stream != stream:  # answered otherwise, or over: nothing is left to ask
             self._context.emit(StreamClose(stream))
             return
-        self._streams[stream] = Conversation(Purpose.PING, Expecting.PONG, peer, number=probe.number)
+        self._streams[stream] = StreamState(Purpose.PING, Expecting.PONG, peer, number=probe.number)
         self._context.emit(StreamSend(stream, StreamPing(probe.number)))
 
     def handle_message(self, now: float, stream: int, message: StreamMessage) -> None:
@@ -277,23 +277,23 @@ class Streams:
         Raises:
             MalformedMessage: out of turn; the shell closes the stream and reports it closed.
         """
-        held = self._streams.get(stream)
-        if held is None or held.peer is None:
+        state = self._streams.get(stream)
+        if state is None or state.peer is None:
             return
         if isinstance(message, Unknown):
             self._context.counters.unknown_messages[message.kind] += 1
             return
-        match held.turn:
+        match state.expecting:
             case Expecting.REQUEST:
-                self._handle_request(now, stream, held, message)
+                self._handle_request(now, stream, state, message)
             case Expecting.JOIN_ANSWER if isinstance(message, JoinAnswer):
-                self._handle_join_answer(now, stream, held, message)
+                self._handle_join_answer(now, stream, state, message)
             case Expecting.PONG if isinstance(message, StreamPong):
-                self._prober.handle_pong(held.peer, message.number)
+                self._prober.handle_pong(state.peer, message.number)
                 self._close(stream)
-                self.consider_hash(now, held.peer, message.view_hash)
-            case Expecting.SYNC | Expecting.JOIN_CHECK if held.exchange is not None:
-                self._advance_sync(now, stream, held, message)
+                self.consider_hash(now, state.peer, message.view_hash)
+            case Expecting.SYNC | Expecting.JOIN_CHECK if state.exchange is not None:
+                self._advance_sync(now, stream, state, message)
             case _:
                 raise MalformedMessage(f"{type(message).__name__} out of turn")
 
@@ -309,44 +309,44 @@ class Streams:
         self._prober.handle_stream_failed(stream, why, refused=False)
         self._corroborator.handle_stream_failed(stream, why, refused=False)
         self._datagram_check.handle_stream_failed(stream)
-        held = self._streams.pop(stream, None)
-        if held is None:
+        state = self._streams.pop(stream, None)
+        if state is None:
             return
         self._end_sync(now, stream, finished=False)
-        if refusal is Refusal.ID_IN_USE and held.turn is Expecting.DIALLED:
+        if refusal is Refusal.ID_IN_USE and state.expecting is Expecting.DIALLED:
             self.id_refusal.begin(now)
-        if held.purpose in JOINS and not held.has_joined:
+        if state.purpose in JOINS and not state.has_joined:
             self._context.emit(
-                JoinEnded(stream, None, refusal, reason, own_echo=own_echo, met=held.met, was_live=held.was_live)
+                JoinEnded(stream, None, refusal, reason, own_echo=own_echo, met=state.met, was_live=state.was_live)
             )
 
     # --- requests -------------------------------------------------------------------------------
 
-    def _handle_request(self, now: float, stream: int, held: Conversation, message: StreamMessage) -> None:
+    def _handle_request(self, now: float, stream: int, state: StreamState, message: StreamMessage) -> None:
         context = self._context
-        if held.judged_for not in FIRST_WORDS.get(type(message), ()):
+        if state.accepted_for not in FIRST_MESSAGES.get(type(message), ()):
             raise MalformedMessage(f"{type(message).__name__} on a stream opened for another purpose")
         match message:
             case StreamPing():
                 context.emit(StreamSend(stream, StreamPong(message.number, context.membership.hash.hint)))
                 self._close(stream)
-            case SyncRoot() if held.peer is not None:
-                held.turn = Expecting.SYNC
-                held.exchange = self._exchange(held.peer, SyncStage.ROOT)
-                self._advance_sync(now, stream, held, message)
-            case Join() if held.peer is not None:
-                self._handle_join(now, stream, held, message)
+            case SyncRoot() if state.peer is not None:
+                state.expecting = Expecting.SYNC
+                state.exchange = self._exchange(state.peer, SyncStage.ROOT)
+                self._advance_sync(now, stream, state, message)
+            case Join() if state.peer is not None:
+                self._handle_join(now, stream, state, message)
             case _:
                 raise MalformedMessage(f"{type(message).__name__} as a stream's first message")
 
-    def _handle_join(self, now: float, stream: int, held: Conversation, message: Join) -> None:
-        context, peer = self._context, held.peer
+    def _handle_join(self, now: float, stream: int, state: StreamState, message: Join) -> None:
+        context, peer = self._context, state.peer
         record = message.record.statement
         if not isinstance(record, Record) or record.id != peer:
             raise MalformedMessage("a join with another's record")
-        held.turn = Expecting.JOIN_CHECK
-        if held.judged_for is Purpose.INVITE:
-            held.comes_in = self._is_alone
+        state.expecting = Expecting.JOIN_CHECK
+        if state.accepted_for is Purpose.INVITE:
+            state.comes_in = self._is_alone
             self._announce_return(now)
         if not self._updates.accept(now, peer, message.record):
             self._updates.send_forgotten(now, peer)
@@ -355,10 +355,10 @@ class Streams:
             return
 
         def done(at: float, answered: bool) -> None:
-            if self._streams.get(stream) is not held:
+            if self._streams.get(stream) is not state:
                 return
-            held.turn = Expecting.SYNC
-            held.exchange = self._exchange(record.id, SyncStage.ROOT, to_newcomer=True)
+            state.expecting = Expecting.SYNC
+            state.exchange = self._exchange(record.id, SyncStage.ROOT, to_newcomer=True)
             context.emit(StreamSend(stream, JoinAnswer(Claim(self._local.record), answered)))
             del at
 
@@ -366,75 +366,77 @@ class Streams:
         wait_s = min(context.awareness.scale(context.settings.probe_timeout_s), context.settings.stream_timeout_s / 2)
         self._pinger.ask(now, record.id, wait_s, done, introduce=True)
 
-    def _handle_join_answer(self, now: float, stream: int, held: Conversation, message: JoinAnswer) -> None:
+    def _handle_join_answer(self, now: float, stream: int, state: StreamState, message: JoinAnswer) -> None:
         record = message.record.statement
-        if not isinstance(record, Record) or record.id != held.peer:
+        if not isinstance(record, Record) or record.id != state.peer:
             raise MalformedMessage("a join answered with another's record")
-        held.datagrams_reach = message.datagrams_reach
+        state.datagrams_reach = message.datagrams_reach
         self._updates.accept(now, record.id, message.record)
         if not message.datagrams_reach:
             self._datagram_check.begin(now, record.id)
-        self._open_sync(now, stream, held)
+        self._open_sync(now, stream, state)
 
     # --- syncs ----------------------------------------------------------------------------------
 
     def _exchange(self, peer: MemberId, stage: SyncStage, *, to_newcomer: bool = False) -> PushPullSync:
         return PushPullSync(self._context, peer, self._updates, self._keys, stage, to_newcomer=to_newcomer)
 
-    def _open_sync(self, now: float, stream: int, held: Conversation) -> None:
-        if held.peer is not None:
-            held.turn = Expecting.SYNC
-            held.exchange = self._exchange(held.peer, SyncStage.ANSWER)
-            self._go_on(now, stream, held, held.exchange)
+    def _open_sync(self, now: float, stream: int, state: StreamState) -> None:
+        if state.peer is not None:
+            state.expecting = Expecting.SYNC
+            state.exchange = self._exchange(state.peer, SyncStage.ANSWER)
+            self._send_next(now, stream, state, state.exchange)
 
-    def _advance_sync(self, now: float, stream: int, held: Conversation, message: StreamMessage) -> None:
-        exchange = held.exchange
+    def _advance_sync(self, now: float, stream: int, state: StreamState, message: StreamMessage) -> None:
+        exchange = state.exchange
         if exchange is None:
             raise MalformedMessage("a sync that was not opened")
         exchange.receive(now, message)
-        if self._streams.get(stream) is held:  # else it brought the peer's revocation
-            self._go_on(now, stream, held, exchange)
+        if self._streams.get(stream) is state:  # else it brought the peer's revocation
+            self._send_next(now, stream, state, exchange)
 
     def handle_sent(self, now: float, stream: int) -> None:
         """Send the next message of a stream whose last one is on its way."""
-        held = self._streams.get(stream)
-        if held is not None and held.exchange is not None:
-            self._go_on(now, stream, held, held.exchange)
+        state = self._streams.get(stream)
+        if state is not None and state.exchange is not None:
+            self._send_next(now, stream, state, state.exchange)
 
-    def _go_on(self, now: float, stream: int, held: Conversation, exchange: PushPullSync) -> None:
-        message = exchange.take(now)
+    def _send_next(self, now: float, stream: int, state: StreamState, exchange: PushPullSync) -> None:
+        message = exchange.next_message(now)
         if message is not None:
             self._context.emit(StreamSend(stream, message, exchange.has_more))
         if exchange.is_done:
-            sync = self.pace.find(stream)
+            sync = self.limiter.find(stream)
             if sync is not None and sync.pair is not None and sync.pair[0] == self._context.membership.hash.hint:
-                self.pace.settle(sync.pair)
-            elif held.peer is not None and (times := self._context.times.find(held.peer)) is not None:
+                self.limiter.settle(sync.pair)
+            elif state.peer is not None and (times := self._context.times.find(state.peer)) is not None:
                 times.differs = False
             self._end_sync(now, stream, finished=True)
             self._close(stream)
-        if exchange.knows_members and not held.has_joined:
-            self._count_join(now, stream, held)
-        if exchange.is_done and held.peer is not None:
-            self._report_synced(held.peer)
+        if exchange.knows_members and not state.has_joined:
+            self._count_join(now, stream, state)
+        if exchange.is_done and state.peer is not None:
+            self._report_synced(state.peer)
 
     def _report_synced(self, peer: MemberId) -> None:
         if self._context.reports_syncs:
             self._context.emit(Synced(peer))
 
-    def _count_join(self, now: float, stream: int, held: Conversation) -> None:
+    def _count_join(self, now: float, stream: int, state: StreamState) -> None:
         """End a join, as this side knows the members; their facts may still be on the way."""
-        held.has_joined = True
-        if held.comes_in:
-            seed = held.peer if held.purpose is Purpose.JOIN else None
-            self._context.membership.admission.note_joined(now, self._context.own_id, held.opened_at, seed)
+        state.has_joined = True
+        if state.comes_in:
+            seed = state.peer if state.purpose is Purpose.JOIN else None
+            self._context.membership.admission.record_join(now, self._context.own_id, state.opened_at, seed)
             self._local.announce(now)
-        if held.purpose in JOINS:
-            self._end_join(stream, held)
+        if state.purpose in JOINS:
+            self._end_join(stream, state)
 
-    def _end_join(self, stream: int, held: Conversation) -> None:
+    def _end_join(self, stream: int, state: StreamState) -> None:
         self._context.emit(
-            JoinEnded(stream, held.peer, datagrams_reach=held.datagrams_reach, met=held.peer, was_live=held.was_live)
+            JoinEnded(
+                stream, state.peer, datagrams_reach=state.datagrams_reach, met=state.peer, was_live=state.was_live
+            )
         )
 
     def _close(self, stream: int) -> None:
@@ -443,11 +445,11 @@ class Streams:
 
     def _end_sync(self, now: float, stream: int, *, finished: bool) -> None:
         self.push.handle_ended(now, stream, finished=finished)
-        sync = self.pace.end(now, stream, finished=finished)
+        sync = self.limiter.end(now, stream, finished=finished)
         if sync is None:
             return
         self._context.trace("sync", sync.peer, result="done" if finished else "broken off", took_s=now - sync.began_at)
         if finished:
             self._context.counters.sync_times.add(now - sync.began_at)
         if finished and sync.pair is None:  # one for a differing view comes to many at once: they would keep one rhythm
-            self._left_out = 0
+            self._skipped = 0

@@ -6,7 +6,7 @@ Members that have known each other for ten minutes have turns of their own in go
 from collections.abc import Iterator
 
 from shoal.protocol.swim.effects import ChangeKind
-from shoal.protocol.swim.members.acquaintances import ACQUAINTED_MIN_S
+from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MIN_S
 from shoal.simulations.attackers import Impact
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import Attack, Crash, Retag
@@ -16,7 +16,7 @@ from shoal.simulations.scenarios.environment import need, positive, settle_in
 from shoal.simulations.scenarios.observations import changes_of, faults_of, seen_after_s
 
 DRAWS_S = 50.0
-"""Until each has drawn its old acquaintances, which it does with each slow sync."""
+"""Until each has drawn its long-lived peers, which it does with each slow sync."""
 SIZE = 300
 PACE = 200.0
 COMES_S = 20.0
@@ -35,7 +35,7 @@ def draw(draft: Draft) -> None:
     size = round(positive(draft, "size", SIZE))
     attacker, changed, dead = draft.choose(3)
     share = max(1.0, size / SIZE)
-    begins_s, comes_s, parts_s = ACQUAINTED_MIN_S + DRAWS_S, COMES_S * share, PARTS_S * share
+    begins_s, comes_s, parts_s = LONG_LIVED_MIN_S + DRAWS_S, COMES_S * share, PARTS_S * share
     draft.at(begins_s, Attack(attacker, "crowd", comes_s + SPREAD_S + FOUND_S + parts_s, PACE, size))
     draft.at(begins_s + comes_s, Retag(changed, "colour", "green"))
     draft.at(begins_s + comes_s + SPREAD_S, Crash(dead))

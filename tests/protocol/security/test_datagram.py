@@ -199,7 +199,7 @@ def test_datagram_under_a_retired_key_is_dropped() -> None:
 
 def test_datagram_pairs_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Beyond the bound the peer unused for longest is forgotten, and its next datagram still opens."""
-    monkeypatch.setattr("shoal.protocol.security.datagram.PAIR_MAX", 2)
+    monkeypatch.setattr("shoal.protocol.security.datagram.SESSIONS_MAX", 2)
     receiver, peers = Node("receiver"), [Node(f"n{number}") for number in range(3)]
     for peer in peers:
         opened(receiver, peer.seal(receiver))

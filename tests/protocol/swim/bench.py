@@ -44,7 +44,7 @@ def make_engine(
     *,
     seed: int = 1,
     incarnation: int = FIRST,
-    census: SharedView = EMPTY_VIEW,
+    shared_view: SharedView = EMPTY_VIEW,
 ) -> Engine:
     """Return an engine that is not started.
 
@@ -52,7 +52,7 @@ def make_engine(
     """
     chosen = settings or Settings.lan(final_probe=False, corroborate=False)
     profile = profile_of(who, license_id=chosen.license_id)
-    return Engine(profile, chosen, incarnation=incarnation, sign=who.sign, rng=Random(seed), census=census)
+    return Engine(profile, chosen, incarnation=incarnation, sign=who.sign, rng=Random(seed), shared_view=shared_view)
 
 
 def started(who: Author = ME, settings: Settings | None = None, *known: Statement) -> Engine:
@@ -128,7 +128,7 @@ def exchange_messages(
     messages: list[StreamMessage] = []
     sender, receiver = initiator, responder
     while sender.has_more:
-        while (message := sender.take(now)) is not None:
+        while (message := sender.next_message(now)) is not None:
             messages.append(carry(message))
             receiver.receive(now, messages[-1])
         sender, receiver = receiver, sender

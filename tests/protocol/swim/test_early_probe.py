@@ -93,7 +93,7 @@ def test_ping_begins_no_probe_while_one_is_under_way() -> None:
 def test_ping_begins_no_probe_while_the_node_doubts_itself() -> None:
     """A node whose awareness score is above 0 does not probe early: it is to send less, not more."""
     node = Rested()
-    node.engine.context.awareness.feed(1)
+    node.engine.context.awareness.apply_delta(1)
     assert len(node.ping(node.due - 0.7)) == 1
 
 

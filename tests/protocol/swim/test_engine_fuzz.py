@@ -10,10 +10,10 @@ from shoal.protocol.swim.effects import Dial, Effect, PersistReserve, Send
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.members.shared_view import SharedView
-from shoal.protocol.swim.members.view_hash import NO_MARK, ViewHash, entry_mark
+from shoal.protocol.swim.members.view_hash import NO_FINGERPRINT, ViewHash, entry_fingerprint
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
-from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, place_of
+from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, position_of
 from shoal.protocol.wire.codec import PACKET_SIZE_MAX, decode_packet, encode_packet
 from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import (
@@ -103,7 +103,7 @@ stream_messages: st.SearchStrategy[StreamMessage] = st.one_of(
         st.sampled_from([START, MEMBERS_END]),
         st.sampled_from([MEMBERS_END, END]),
         st.lists(st.builds(Summary, topics, ids, incarnations, st.just(bytes(16))), max_size=4)
-        .map(lambda lines: sorted(lines, key=lambda line: place_of((line.topic, line.id))))
+        .map(lambda lines: sorted(lines, key=lambda line: position_of((line.topic, line.id))))
         .map(tuple),
     ),
     st.builds(
@@ -180,9 +180,9 @@ def check(engine: Engine, effects: list[Effect]) -> None:
     assert own.record is engine.local.record
     scratch = ViewHash()
     for member in engine.membership:
-        scratch.replace(member.id, NO_MARK, entry_mark(member.entry))
+        scratch.replace(member.id, NO_FINGERPRINT, entry_fingerprint(member.entry))
     for line in engine.membership.revocations.summaries(bytes(range(256))):
-        scratch.replace(line.id, NO_MARK, line.mark)
+        scratch.replace(line.id, NO_FINGERPRINT, line.mark)
         if engine.membership.revocations.is_revoked(line.id) and line.id != ME.id:
             assert engine.membership.get(line.id) is None
             assert engine.context.book.get(line.id) is None
@@ -215,9 +215,9 @@ def test_engine_survives_any_well_formed_input(plan: list[tuple[object, ...]], c
 
     The shared view that the engine starts from, empty or not, is unchanged at the end.
     """
-    census = SharedView.of([person.record(FIRST) for person in PEOPLE[:counted]], Settings.local())
-    before = repr(census)
-    engine = make_engine(settings=Settings.local(), census=census)
+    shared_view = SharedView.of([person.record(FIRST) for person in PEOPLE[:counted]], Settings.local())
+    before = repr(shared_view)
+    engine = make_engine(settings=Settings.local(), shared_view=shared_view)
     effects = engine.start(0.0)
     now, incarnation = 0.0, FIRST
     for step in plan:
@@ -236,5 +236,5 @@ def test_engine_survives_any_well_formed_input(plan: list[tuple[object, ...]], c
         assert engine.local.incarnation >= incarnation
         incarnation = engine.local.incarnation
         effects = []
-    assert repr(census) == before
-    assert all(not row.evidence for row in census.rows.values())
+    assert repr(shared_view) == before
+    assert all(not row.evidence for row in shared_view.rows.values())

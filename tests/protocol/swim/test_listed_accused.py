@@ -113,9 +113,9 @@ def test_sync_keeps_a_record_and_its_accusations_in_one_frame() -> None:
     newcomer = author(99)
     side = PushPullSync(engine.context, newcomer.id, engine.updates, engine.keys, SyncStage.ROOT)
     side.receive(1.0, SyncRoot(bytes(16), bytes(16)))
-    side.take(1.0)
+    side.next_message(1.0)
     side.receive(1.0, SyncSummaries(bytes(range(256)), START, MEMBERS_END, ()))
-    frames = [frame for frame in iter(lambda: side.take(1.0), None) if isinstance(frame, SyncClaims)]
+    frames = [frame for frame in iter(lambda: side.next_message(1.0), None) if isinstance(frame, SyncClaims)]
     assert len(frames) > 1
     assert sum(isinstance(claim.statement, Record) for frame in frames for claim in frame.claims) == 83
     for frame in frames:

@@ -12,7 +12,7 @@ TABLE = {
     "LEFT": "Reconnector.forget",
     "REVOKED": "Streams.close_with, Reconnector.forget",
     "REMOVED": "UpdateHandler.forget_traces",
-    "ACQUAINTED": "Reconnector.handle_acquainted",
+    "LONG_LIVED": "Reconnector.handle_long_lived",
     "SEATS_CHANGED": "SeatConflict.settle",
     "SELF_REVOKED": "LeaveSequence.handle_revoked",
     "SELF_INVITED": "Engine._return",

@@ -129,12 +129,12 @@ def test_sync_request_for_an_unknown_revocation_gets_no_answer() -> None:
     """A request for a revocation that is not held gets no answer, and no member's statement in its place."""
     one, other = pair(SUBJECT.record(FIRST))
     side = exchange(one, other, SyncStage.ANSWER)
-    side.take(NOW)
+    side.next_message(NOW)
     side.receive(NOW, SyncBuckets(bytes(4_096), bytes(16)))
-    side.take(NOW)
+    side.next_message(NOW)
     wished: tuple[tuple[Topic, MemberId], ...] = ((Topic.REVOCATION, ABOUT), (Topic.REVOCATION, author(77).id))
     side.receive(NOW, SyncClaims((), wished, (), True))
-    answers = list(iter(lambda: side.take(NOW), None))
+    answers = list(iter(lambda: side.next_message(NOW), None))
     assert [claim for m in answers if isinstance(m, SyncClaims) for claim in m.claims] == []
 
 

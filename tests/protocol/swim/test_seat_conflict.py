@@ -241,7 +241,7 @@ def test_member_that_joins_again_keeps_its_seat(past: str, obeyed: tuple[Author,
     now = RACE_S + 1
     engine.context.timers.postpone(now, 0.0)
     join(engine, now)
-    engine.membership.admission.note_heal(now)  # as any accusation does: the rival is listed beyond the seats
+    engine.membership.admission.record_heal(now)  # as any accusation does: the rival is listed beyond the seats
     effects = engine.handle_packet(now, sender.id, Packet((NoSeat(X.id),), (Claim(X.record(FIRST)),)))
     assert bool(only(SteppedDown, effects)) is (sender in obeyed)
     assert engine.membership.admission.excess == 1 or sender in obeyed
@@ -274,7 +274,7 @@ def test_newcomer_of_the_smallest_id_does_not_step_down() -> None:
     Its sender may not know all newcomers, and count wrong.
     """
     engine = joined(2, ME, Z.record(FIRST))
-    engine.membership.admission.note_heal(LATE)
+    engine.membership.admission.record_heal(LATE)
     deliver_claim(engine, LATE, Y.record(FIRST))
     assert engine.membership.admission.excess
     assert only(SteppedDown, no_seat(engine)) == []
@@ -291,7 +291,7 @@ def test_no_seat_is_ignored_by_a_member_with_a_seat(why: str) -> None:
     elif why == "not on probation":
         engine.context.timers.postpone(RACE_S + 1, 0.0)
         now = LATE + RACE_S + 1
-        engine.membership.admission.note_heal(now)  # the seats are exceeded all the same
+        engine.membership.admission.record_heal(now)  # the seats are exceeded all the same
         effects = no_seat(engine, X, now=now)
         assert engine.membership.admission.excess == 1
     elif why == "never joined":

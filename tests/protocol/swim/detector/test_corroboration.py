@@ -24,7 +24,7 @@ def accused(*, corroborate: bool = True, accusers: int = 3) -> tuple[Engine, lis
     """Return an engine among ten members that probes nobody, with the effects of accusations of SUBJECT at time 0."""
     people = (SUBJECT.record(FIRST), *(who.record(FIRST) for who in CROWD))
     engine = started(ME, Settings.lan(corroborate=corroborate, final_probe=False), *people)
-    engine.prober.rest()
+    engine.prober.stop()
     effects: list[Effect] = []
     for who in CROWD[:accusers]:
         effects += deliver_claim(engine, 0.0, who.accuse(SUBJECT.id, FIRST), sender=who)
@@ -206,7 +206,7 @@ def test_own_probe_with_a_refused_connection_shortens_the_suspicion() -> None:
         PathTried(PathKind.RELAY, PathResult.NACK, CROWD[0].id),
         PathTried(PathKind.STREAM, PathResult.REFUSED),
     )
-    engine.prober.rest()
+    engine.prober.stop()
     engine.suspicions.accuse(0.0, member, paths)
     assert failed_at(engine) == pytest.approx(GONE_S, abs=0.11)
 
@@ -220,12 +220,12 @@ def test_the_others_of_a_large_cluster_ask_later_and_only_if_nobody_refutes(refu
         engine = started(
             ME, Settings.lan(final_probe=False), SUBJECT.record(FIRST), *(who.record(FIRST) for who in people)
         )
-        engine.prober.rest()
+        engine.prober.stop()
         if pings(deliver_claim(engine, 0.0, people[turn].accuse(SUBJECT.id, FIRST), sender=people[turn])):
             continue
         if refuted:
             deliver_claim(engine, 1.0, SUBJECT.record(FIRST + 1), sender=people[turn])
-            engine.prober.rest()
+            engine.prober.stop()
         for tenth in range(1, 60):
             if pings(advance(engine, tenth / 10)):
                 asked_at.append(tenth / 10)
@@ -238,7 +238,7 @@ def test_corroborations_are_bounded() -> None:
     """The number of corroborations at a time is bounded."""
     crowd = [author(number) for number in range(10, 10 + 2 * CORROBORATIONS_MAX)]
     engine = started(ME, Settings.lan(members_max=500), *(who.record(FIRST) for who in crowd))
-    engine.prober.rest()
+    engine.prober.stop()
     for who in crowd[1:]:
         deliver_claim(engine, 0.0, crowd[0].accuse(who.id, FIRST), sender=crowd[0])
         if len(engine.corroborator) == CORROBORATIONS_MAX:
@@ -252,7 +252,7 @@ def test_large_cluster_has_few_corroborators() -> None:
     """In a large cluster about CORROBORATORS members probe a suspect, not all of them."""
     crowd = [author(number) for number in range(1, 250)]
     engine = started(crowd[0], Settings.lan(), *(who.record(FIRST) for who in crowd[1:]))
-    engine.prober.rest()
+    engine.prober.stop()
     looked = 0
     for accuser, who in pairwise(crowd[1:]):
         looked += len(pings(deliver_claim(engine, 0.0, accuser.accuse(who.id, FIRST), sender=accuser), who))

@@ -17,7 +17,7 @@ def probed(*others: Author) -> tuple[Engine, Dial]:
         due = engine.next_deadline()
         assert due is not None
         effects = engine.handle_timer(due)
-    engine.prober.rest()
+    engine.prober.stop()
     return engine, dials[0]
 
 

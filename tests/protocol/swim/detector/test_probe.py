@@ -34,7 +34,7 @@ class Bench:
         for who in people:
             self.engine.context.times.of(who.id).add(0.001)
         self.now = 0.0
-        self.engine.context.awareness.feed(3)
+        self.engine.context.awareness.apply_delta(3)
         while self.engine.prober.current is None:
             self.step()
         probe = self.engine.prober.current

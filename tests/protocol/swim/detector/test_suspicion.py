@@ -70,19 +70,19 @@ def test_suspicion_without_lifeguard_is_always_the_shortest() -> None:
 def test_awareness_stays_within_its_bounds() -> None:
     """The awareness score stays between 0 and 7, and scales a time by score + 1."""
     awareness = Awareness(8)
-    awareness.feed(-1)
+    awareness.apply_delta(-1)
     assert awareness.score == 0
-    awareness.feed(100)
+    awareness.apply_delta(100)
     assert awareness.score == 7
     assert awareness.scale(0.5) == 4.0
-    awareness.feed(-1)
+    awareness.apply_delta(-1)
     assert awareness.score == 6
 
 
 def test_awareness_switched_off_never_moves() -> None:
     """With LHA-Probe off the awareness score never changes."""
     awareness = Awareness(8, enabled=False)
-    awareness.feed(5)
+    awareness.apply_delta(5)
     assert awareness.scale(1.0) == 1.0
 
 

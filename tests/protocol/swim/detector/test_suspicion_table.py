@@ -29,7 +29,7 @@ CROWD = [author(index) for index in range(10, 18)]
 def accused(at: float) -> Engine:
     """Return an engine among ten members, one of which was accused once; it probes nobody."""
     engine = started(ME, None, SUBJECT.record(FIRST), *(who.record(FIRST) for who in CROWD))
-    engine.prober.rest()
+    engine.prober.stop()
     deliver_claim(engine, at, CROWD[0].accuse(SUBJECT.id, FIRST), sender=CROWD[0])
     return engine
 
@@ -63,7 +63,7 @@ def test_suspicion_ends_with_a_refutation() -> None:
     engine = accused(0.0)
     deliver_claim(engine, 3.0, SUBJECT.record(FIRST + 1))
     assert engine.context.timers.deadline(Timer.SUSPICION, SUBJECT.id) is None
-    engine.prober.rest()
+    engine.prober.stop()
     advance(engine, 100.0)
     assert status(engine) is Status.ALIVE
 
@@ -74,7 +74,7 @@ def test_old_accusation_of_a_new_member_needs_no_confirmation() -> None:
     So a newcomer that learns of a member that failed an hour ago pings it once, and does not wait for others.
     """
     engine = started(ME, None, *(who.record(FIRST) for who in CROWD))
-    engine.prober.rest()
+    engine.prober.stop()
     deliver_claim(engine, 0.0, SUBJECT.record(FIRST))
     deliver_claim(engine, 0.0, CROWD[0].accuse(SUBJECT.id, FIRST), age_s=3_600)
     assert [message for message in messages_to(advance(engine, 0.0), SUBJECT.id) if isinstance(message, Ping)]
@@ -90,7 +90,7 @@ def test_old_accusation_of_a_new_member_needs_no_confirmation() -> None:
 def test_old_accusation_waits_for_a_ping(monkeypatch: pytest.MonkeyPatch) -> None:
     """An old accusation does not end in a failure before the member was pinged."""
     engine = started(ME, None, *(who.record(FIRST) for who in CROWD))
-    engine.prober.rest()
+    engine.prober.stop()
     monkeypatch.setattr("shoal.protocol.swim.detector.ping.PINGS_MAX", 0)
     deliver_claim(engine, 0.0, SUBJECT.record(FIRST))
     deliver_claim(engine, 0.0, CROWD[0].accuse(SUBJECT.id, FIRST), age_s=3_600)
@@ -103,7 +103,7 @@ def test_old_accusation_waits_for_a_ping(monkeypatch: pytest.MonkeyPatch) -> Non
 def test_old_accusation_of_a_known_member_shortens_nothing() -> None:
     """An old accusation of a member that was known before shortens nothing: its age is the sender's claim."""
     engine = started(ME, None, SUBJECT.record(FIRST), *(who.record(FIRST) for who in CROWD))
-    engine.prober.rest()
+    engine.prober.stop()
     advance(engine, 60.0)
     deliver_claim(engine, 60.0, CROWD[0].accuse(SUBJECT.id, FIRST), age_s=3_600)
     advance(engine, 80.0)
@@ -114,7 +114,7 @@ def final_probe() -> Engine:
     """Return an engine with the final probe alone; SUBJECT, one of ten members, is suspect for 4 s more."""
     people = (SUBJECT.record(FIRST), *(who.record(FIRST) for who in CROWD))
     engine = started(ME, Settings.lan(corroborate=False), *people)
-    engine.prober.rest()
+    engine.prober.stop()
     for who in CROWD[:3]:
         deliver_claim(engine, 0.0, who.accuse(SUBJECT.id, FIRST), sender=who)
     return engine

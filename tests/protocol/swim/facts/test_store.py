@@ -305,7 +305,7 @@ def test_owner_with_the_most_facts_loses_some_beyond_the_total_bound(monkeypatch
     assert [len(held.of(who.id)) for who in (ONE, OTHER, newcomer)] == [2, 20, 2]
 
 
-def test_facts_of_an_old_acquaintance_are_kept_beside_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_facts_of_a_long_lived_peer_are_kept_beside_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     """Made-up owners displace what an old one publishes from the hash, and not from the node, until that ends it."""
     monkeypatch.setattr(facts_module, "FACTS_TOTAL_MAX", 6)
     held = Facts(ViewHash(), OTHER.id)

@@ -32,7 +32,7 @@ def gaps(*, on_list: bool) -> list[float]:
         assert due is not None
         waits.append(due - now)
         now = due
-        assert book.take_due(now) is not None
+        assert book.pop_due(now) is not None
         book.try_again(ONE.id, now, 1.0, on_list=on_list)
     return waits
 
@@ -49,7 +49,7 @@ def test_address_book_does_not_retry_a_live_contact() -> None:
     book.put(ONE)
     book.mark_failed(ONE.id, 0.0, 1.0)
     assert book.failed_since(0.0) == [ONE.id]
-    book.rest(ONE.id)
+    book.stop_retrying(ONE.id)
     assert book.next_due_at() is None
     assert book.failed_since(0.0) == []
 
@@ -71,7 +71,7 @@ def test_address_book_does_not_retry_a_removed_contact() -> None:
     book.try_from(ONE.id, 0.0)
     assert book.remove(ONE.id)
     assert not book.remove(ONE.id)
-    assert book.take_due(100.0) is None
+    assert book.pop_due(100.0) is None
 
 
 def test_address_book_is_not_filled_by_those_that_come_and_go(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -109,25 +109,25 @@ def test_address_book_tries_in_turn_who_waits_longest_and_who_failed_last() -> N
     book.mark_failed(ONE.id, 100.0, 1.0)
     tried = []
     for _ in range(4):
-        due = book.take_due(102.0)
+        due = book.pop_due(102.0)
         assert due is not None
         tried.append(due[0].id)
         book.try_again(due[0].id, 102.0, 1.0, on_list=False)
     assert tried == [ONE.id, old[0].id, old[-1].id, old[1].id]
     for held in (*old, ONE):
-        book.rest(held.id)
+        book.stop_retrying(held.id)
     assert book.next_due_at() is None
 
 
 def test_contacts_that_are_due_at_once_line_up_in_portions(monkeypatch: pytest.MonkeyPatch) -> None:
     """An attempt costs no more where all of a large book are due, and each still gets its turn."""
-    monkeypatch.setattr(address_book, "LINED_UP_AT_ONCE", 4)
+    monkeypatch.setattr(address_book, "ENQUEUE_BATCH", 4)
     book = AddressBook()
     contacts = [contact(author(number).id) for number in range(200)]
     for one in contacts:
         book.put(one)
         book.try_from(one.id, 0.0)
     taken: list[tuple[Contact, int] | None] = []
-    assert count_lines(lambda: taken.append(book.take_due(0.0))) < 500
-    taken += iter(lambda: book.take_due(0.0), None)
+    assert count_lines(lambda: taken.append(book.pop_due(0.0))) < 500
+    taken += iter(lambda: book.pop_due(0.0), None)
     assert sorted(due[0].id for due in taken if due is not None) == [one.id for one in contacts]

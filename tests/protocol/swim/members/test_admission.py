@@ -41,7 +41,7 @@ class Rules:
         settings = Settings.lan(seats=seats, license_id=license_id)
         self.admission = Admission(settings, self.barred.__contains__, lambda: self.taken, lambda id: True)
 
-    def judge(
+    def check_peer(
         self,
         id: MemberId,
         license_id: str = "",
@@ -52,7 +52,7 @@ class Rules:
         lets_in: bool = True,
     ) -> Refusal | None:
         """Return the refusal of a candidate's stream, or None."""
-        return self.admission.judge(now, id, license_id, seated=seated, known=known or seated, lets_in=lets_in)
+        return self.admission.check_peer(now, id, license_id, seated=seated, known=known or seated, lets_in=lets_in)
 
 
 # --- at a stream's start ------------------------------------------------------------------------
@@ -84,22 +84,22 @@ def test_candidate_is_refused_for_the_first_reason(
         expected = Refusal.LICENSE_EXPIRED
     elif not seated and full:
         expected = Refusal.NODE_LIMIT
-    assert rules.judge(X.id, "other" if other else "acme", seated=seated, known=known, lets_in=lets_in) is expected
+    assert rules.check_peer(X.id, "other" if other else "acme", seated=seated, known=known, lets_in=lets_in) is expected
 
 
 @pytest.mark.parametrize(("after_s", "refusal"), [(0.0, None), (HEAL_S, None), (HEAL_S + 0.1, Refusal.NODE_LIMIT)])
 def test_healing_partition_allows_syncs_and_no_joins(after_s: float, refusal: Refusal | None) -> None:
     """While a partition heals, members of the other side may sync with a full cluster, and nobody may join it."""
     rules = Rules(taken=3)
-    rules.admission.note_heal(LATE)
-    assert rules.judge(X.id, now=LATE + after_s, lets_in=False) is refusal
-    assert rules.judge(X.id, now=LATE + after_s, lets_in=True) is Refusal.NODE_LIMIT
+    rules.admission.record_heal(LATE)
+    assert rules.check_peer(X.id, now=LATE + after_s, lets_in=False) is refusal
+    assert rules.check_peer(X.id, now=LATE + after_s, lets_in=True) is Refusal.NODE_LIMIT
 
 
 def test_license_without_a_number_of_seats_is_never_full() -> None:
     """A license without a number of seats never refuses by number; members_max is checked by Membership."""
     rules = Rules(seats=None, taken=99_999)
-    assert rules.judge(X.id) is None
+    assert rules.check_peer(X.id) is None
     assert rules.admission.admits(LATE, X.id, "")
     assert not rules.admission.is_full
     assert rules.admission.excess == 0
@@ -121,7 +121,7 @@ def test_merge_never_admits_the_revoked_or_another_license() -> None:
     """A merge never accepts revoked members or another license, not even while a partition heals."""
     rules = Rules(taken=0)
     rules.barred.add(X.id)
-    rules.admission.note_heal(LATE)
+    rules.admission.record_heal(LATE)
     assert not rules.admission.admits(LATE, X.id, "")
     assert not rules.admission.admits(LATE, Y.id, "other")
 
@@ -130,7 +130,7 @@ def test_merge_never_admits_the_revoked_or_another_license() -> None:
 def test_merge_admits_beyond_the_limit_while_a_partition_heals(after_s: float, admitted: bool) -> None:
     """For 30 probe intervals after a partition heals a merge accepts members beyond the seats."""
     rules = Rules(taken=30)
-    rules.admission.note_heal(LATE)
+    rules.admission.record_heal(LATE)
     assert rules.admission.admits(LATE + after_s, X.id, "") == admitted
 
 
@@ -141,14 +141,14 @@ def test_merge_admits_beyond_the_limit_while_a_partition_heals(after_s: float, a
 def test_merge_admits_beside_a_rival_of_a_larger_id(rival: Author, after_s: float, admitted: bool) -> None:
     """A merge accepts a newcomer beyond the seats for 10 probe intervals after one of a larger id took the last."""
     rules = Rules(taken=3)
-    rules.admission.note_newcomer(LATE, rival.id)
+    rules.admission.record_newcomer(LATE, rival.id)
     assert rules.admission.admits(LATE + after_s, Y.id, "") == admitted
 
 
 def test_merge_admits_a_bounded_number_beside_rivals() -> None:
     """A merge accepts at most eight members beyond the seats, whatever their ids."""
     rules = Rules(seats=3, taken=3 + RACE_EXCESS_MAX - 1)
-    rules.admission.note_newcomer(LATE, Z.id)
+    rules.admission.record_newcomer(LATE, Z.id)
     assert rules.admission.admits(LATE, X.id, "")
     rules.taken += 1
     assert not rules.admission.admits(LATE, X.id, "")
@@ -161,13 +161,13 @@ def test_losers_are_the_largest_of_the_newcomers() -> None:
     """
     rules = Rules(seats=3, taken=3)
     for who in (Y, X, Z):
-        rules.admission.note_newcomer(LATE, who.id)
+        rules.admission.record_newcomer(LATE, who.id)
     assert rules.admission.losers(LATE) == []
     for taken, expected in ((4, [Z.id]), (5, [Z.id, Y.id]), (9, [Z.id, Y.id, X.id])):
         rules.taken = taken
         assert rules.admission.losers(LATE) == expected
         assert rules.admission.losers(LATE + RACE_S + 0.1) == []
-    rules.admission.note_heal(LATE)
+    rules.admission.record_heal(LATE)
     assert rules.admission.losers(LATE) == []
 
 
@@ -175,10 +175,10 @@ def test_newcomers_remembered_are_bounded() -> None:
     """The last 64 newcomers are remembered, and none under a license without seats."""
     rules = Rules()
     for number in range(RECENT_MAX + 5):
-        rules.admission.note_newcomer(LATE, author(100 + number).id)
+        rules.admission.record_newcomer(LATE, author(100 + number).id)
     assert rules.admission.rivals(LATE) == [author(105 + number).id for number in range(RECENT_MAX)]
     unlimited = Rules(seats=None)
-    unlimited.admission.note_newcomer(LATE, X.id)
+    unlimited.admission.record_newcomer(LATE, X.id)
     assert unlimited.admission.rivals(LATE) == []
 
 
@@ -186,8 +186,8 @@ def test_probation_begins_with_the_own_join_and_ends() -> None:
     """A node is on probation for 10 probe intervals after its join; members that were there before do not compete."""
     rules = Rules()
     assert not rules.admission.on_probation(LATE)
-    rules.admission.note_newcomer(LATE, Z.id)
-    rules.admission.note_joined(LATE, Y.id, LATE, None)
+    rules.admission.record_newcomer(LATE, Z.id)
+    rules.admission.record_join(LATE, Y.id, LATE, None)
     assert rules.admission.rivals(LATE) == [Y.id]
     assert rules.admission.on_probation(LATE + RACE_S)
     assert not rules.admission.on_probation(LATE + RACE_S + 0.1)

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.members import membership as membership_module
 from shoal.protocol.swim.members.membership import Membership, MergeOutcome
-from shoal.protocol.swim.members.view_hash import NO_MARK, ViewHash, entry_mark
+from shoal.protocol.swim.members.view_hash import NO_FINGERPRINT, ViewHash, entry_fingerprint
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Statement
@@ -113,7 +113,7 @@ def test_membership_hash_and_live_list_follow_every_claim(
             members.forget(member, 0.0)
     scratch = ViewHash()
     for member in members:
-        scratch.replace(member.id, NO_MARK, entry_mark(member.entry))
+        scratch.replace(member.id, NO_FINGERPRINT, entry_fingerprint(member.entry))
     assert members.hash.digest == scratch.digest
     assert set(members.live_ids()) == {member.id for member in members if member.is_live}
     assert members.live_count == len(members.live_ids())
@@ -144,10 +144,10 @@ def test_membership_admits_by_license_and_limit() -> None:
     """A join is refused by license and by limit; a live member is always admitted."""
     members = make(A.record(5), settings=Settings.lan(members_max=2))
     for lets_in in (True, False):
-        assert members.judge(1.0, B.id, "", lets_in=lets_in) is Refusal.NODE_LIMIT
-        assert members.judge(1.0, A.id, "", lets_in=lets_in) is None
-        assert members.judge(1.0, A.id, "other", lets_in=lets_in) is Refusal.LICENSE_MISMATCH
-        assert members.judge(1.0, B.id, "other", lets_in=lets_in) is Refusal.LICENSE_MISMATCH
+        assert members.check_peer(1.0, B.id, "", lets_in=lets_in) is Refusal.NODE_LIMIT
+        assert members.check_peer(1.0, A.id, "", lets_in=lets_in) is None
+        assert members.check_peer(1.0, A.id, "other", lets_in=lets_in) is Refusal.LICENSE_MISMATCH
+        assert members.check_peer(1.0, B.id, "other", lets_in=lets_in) is Refusal.LICENSE_MISMATCH
 
 
 def test_membership_refuses_records_that_a_join_would_be_refused_for() -> None:

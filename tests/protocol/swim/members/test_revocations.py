@@ -229,7 +229,7 @@ def test_revocations_of_one_issuer_displace_its_own_alone() -> None:
     flood(held, 1, REVOCATIONS_MAX + 100)
     assert all(held.get(decision.subject) is decision for decision in honest)
     assert len(held) == len(held.shared()) == REVOCATIONS_MAX == 4_096
-    assert len(held.take_dropped()) == 110
+    assert len(held.pop_dropped()) == 110
 
 
 @pytest.mark.usefixtures("four_shared")
@@ -245,7 +245,7 @@ def test_revocation_of_a_former_member_survives_a_flood() -> None:
     flood(held, 5, 2)
     assert (held.is_revoked(SUBJECT.id), held.is_revoked(SUBJECTS[1].id)) == (True, False)
     assert decision not in held.shared()
-    assert held.take_dropped().count(SUBJECT.id) == 0
+    assert held.pop_dropped().count(SUBJECT.id) == 0
     assert not held.merge(decision)  # no news
     newer = ISSUERS[1].revoke(SUBJECT.id, 12, revoked=False)
     assert held.merge(newer)
@@ -266,7 +266,7 @@ def test_revocations_of_the_shortest_members_are_dropped_first(monkeypatch: pyte
     for who, member_s in zip(SUBJECTS, (900.0, 1.0, 2.0, 600.0, 3.0), strict=False):
         held.merge(ISSUERS[0].revoke(who.id, 5), member_s)
     assert [decision.subject for decision in held.listing()] == [SUBJECTS[0].id, SUBJECTS[3].id]
-    assert sorted(held.take_dropped()) == [SUBJECTS[1].id, SUBJECTS[2].id, SUBJECTS[4].id]
+    assert sorted(held.pop_dropped()) == [SUBJECTS[1].id, SUBJECTS[2].id, SUBJECTS[4].id]
 
 
 def test_revocation_that_is_not_kept_is_no_news(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -275,4 +275,4 @@ def test_revocation_that_is_not_kept_is_no_news(monkeypatch: pytest.MonkeyPatch)
     held = store_of([ISSUERS[0].revoke(SUBJECT.id, 5)])
     assert not held.merge(ISSUERS[0].revoke(SUBJECTS[1].id, 4))
     assert held.get(SUBJECTS[1].id) is None
-    assert held.take_dropped() == [SUBJECTS[1].id]
+    assert held.pop_dropped() == [SUBJECTS[1].id]

@@ -49,14 +49,14 @@ def own_record(who: Author, incarnation: int = FIRST) -> Record:
     return make_engine(who, incarnation=incarnation).local.record
 
 
-def census_of(*people: Author) -> SharedView:
+def shared_view_of(*people: Author) -> SharedView:
     """Return a shared view of some members, with the records that their engines sign."""
     return SharedView.of([own_record(who) for who in people], LAN)
 
 
-def begun(who: Author, census: SharedView) -> Engine:
+def begun(who: Author, shared_view: SharedView) -> Engine:
     """Start an engine with a shared view at time 0; it has no effects."""
-    engine = make_engine(who, LAN, census=census)
+    engine = make_engine(who, LAN, shared_view=shared_view)
     assert engine.start(0.0) == []
     return engine
 
@@ -73,13 +73,13 @@ def crash(engine: Engine, who: Author, until: float) -> None:
 # --- its content --------------------------------------------------------------------------------
 
 
-def test_census_equals_a_view_learnt_by_records() -> None:
+def test_shared_view_equals_a_view_learnt_by_records() -> None:
     """An engine with a shared view has the view hash, statuses, names and contacts of one that merged each record."""
     learned = make_engine(ME, LAN)
     learned.start(0.0)
     for who in MANY[1:]:
         deliver_claim(learned, 0.0, own_record(who))
-    counted = begun(ME, census_of(*MANY))
+    counted = begun(ME, shared_view_of(*MANY))
     for engine in (learned, counted):
         assert engine.membership.hash.digest == learned.membership.hash.digest
         assert engine.membership.hash.encode_buckets() == learned.membership.hash.encode_buckets()
@@ -93,9 +93,9 @@ def test_census_equals_a_view_learnt_by_records() -> None:
         assert engine.own_member.record is engine.local.record
 
 
-def test_census_is_no_news() -> None:
+def test_shared_view_is_no_news() -> None:
     """A shared view publishes and broadcasts nothing, and starts the timers for probes and syncs."""
-    engine = begun(ME, census_of(*MANY))
+    engine = begun(ME, shared_view_of(*MANY))
     assert len(engine.gossip.queue) == 0
     timers = engine.context.timers
     assert timers.deadline(Timer.GOSSIP) is None
@@ -104,21 +104,21 @@ def test_census_is_no_news() -> None:
     assert deliver_claim(engine, 0.0, own_record(PEER)) == []
 
 
-def test_census_without_the_node_itself_makes_the_node_broadcast_its_record() -> None:
+def test_shared_view_without_the_node_itself_makes_the_node_broadcast_its_record() -> None:
     """A node that its shared view does not list broadcasts its record."""
-    engine = begun(ME, census_of(*MANY[1:]))
+    engine = begun(ME, shared_view_of(*MANY[1:]))
     assert engine.membership.live_count == len(MANY)
     assert statements_to(advance(engine, 0.1), PEER.id) or len(engine.gossip.queue) == 1
 
 
-def test_census_of_the_node_alone_leaves_nothing_to_do() -> None:
+def test_shared_view_of_the_node_alone_leaves_nothing_to_do() -> None:
     """A shared view of the node alone starts no timer."""
-    assert begun(ME, census_of(ME)).next_deadline() is None
+    assert begun(ME, shared_view_of(ME)).next_deadline() is None
 
 
-def test_census_of_everybody_is_probed_once_a_round() -> None:
+def test_shared_view_of_everybody_is_probed_once_a_round() -> None:
     """Each member of a shared view is probed once per round, and never the node itself."""
-    engine = begun(ME, census_of(*MANY))
+    engine = begun(ME, shared_view_of(*MANY))
     asked: list[MemberId] = []
     while len(asked) < 2 * (len(MANY) - 1):
         due = engine.next_deadline()
@@ -132,10 +132,10 @@ def test_census_of_everybody_is_probed_once_a_round() -> None:
     assert set(asked[:half]) == set(asked[half:]) == {who.id for who in MANY[1:]}
 
 
-def test_census_holds_a_later_record_of_this_node() -> None:
+def test_shared_view_holds_a_later_record_of_this_node() -> None:
     """A node whose shared view has a later record of it, as after a lost disk, starts above that incarnation."""
-    census = SharedView.of([own_record(ME, FIRST + 7), own_record(PEER)], LAN)
-    engine = make_engine(ME, LAN, census=census)
+    shared_view = SharedView.of([own_record(ME, FIRST + 7), own_record(PEER)], LAN)
+    engine = make_engine(ME, LAN, shared_view=shared_view)
     effects = engine.start(0.0)
     assert only(StartRaised, effects) == [StartRaised(FIRST + 8)]
     assert engine.own_member.record is engine.local.record
@@ -143,18 +143,18 @@ def test_census_holds_a_later_record_of_this_node() -> None:
     assert len(engine.gossip.queue) == 1
 
 
-def test_census_holds_an_earlier_record_of_this_node() -> None:
+def test_shared_view_holds_an_earlier_record_of_this_node() -> None:
     """A node whose shared view has an earlier record of it, as after a restart, broadcasts the new one."""
-    census = SharedView.of([own_record(ME, FIRST - 1), own_record(PEER)], LAN)
-    engine = make_engine(ME, LAN, census=census)
+    shared_view = SharedView.of([own_record(ME, FIRST - 1), own_record(PEER)], LAN)
+    engine = make_engine(ME, LAN, shared_view=shared_view)
     engine.start(0.0)
     assert engine.own_member.record is engine.local.record
     assert len(engine.gossip.queue) == 1
 
 
-def test_census_of_a_node_that_stays_out_waits_for_its_join() -> None:
+def test_shared_view_of_a_node_that_stays_out_waits_for_its_join() -> None:
     """A node with a shared view that starts with `stays_out` lists itself alone until it joins."""
-    engine = make_engine(ME, LAN, census=census_of(*MANY))
+    engine = make_engine(ME, LAN, shared_view=shared_view_of(*MANY))
     engine.start(0.0, stays_out=True)
     assert engine.next_deadline() is None
     assert len(engine.membership) == 1
@@ -162,10 +162,10 @@ def test_census_of_a_node_that_stays_out_waits_for_its_join() -> None:
     assert engine.context.timers.deadline(Timer.RETRY) is not None
 
 
-def test_census_members_on_disk_are_not_contacted() -> None:
+def test_shared_view_members_on_disk_are_not_contacted() -> None:
     """Of the contacts on disk only those that are not live in the shared view are contacted."""
     contacts = [Contact.of(own_record(who)) for who in (PEER, SUBJECT)]
-    engine = make_engine(ME, LAN, census=census_of(ME, PEER))
+    engine = make_engine(ME, LAN, shared_view=shared_view_of(ME, PEER))
     engine.start(0.0, contacts)
     effects = engine.handle_timer(0.0)
     assert {send.to for send in only(Send, effects)} == {SUBJECT.id}
@@ -174,28 +174,28 @@ def test_census_members_on_disk_are_not_contacted() -> None:
 # --- sharing ------------------------------------------------------------------------------------
 
 
-def test_census_is_shared_until_something_is_written() -> None:
+def test_shared_view_is_shared_until_something_is_written() -> None:
     """An engine copies a member's entry when it first changes it; the shared view and other engines keep theirs."""
-    census = census_of(*MANY)
-    one, other = begun(ME, census), begun(PEER, census)
-    before = repr(census)
+    shared_view = shared_view_of(*MANY)
+    one, other = begun(ME, shared_view), begun(PEER, shared_view)
+    before = repr(shared_view)
     crash(one, SUBJECT, 150.0)
     assert status(one) is Status.FAILED
     assert status(other) is Status.ALIVE
     assert one.membership.live_count == len(MANY) - 1
     assert other.membership.live_count == len(MANY)
-    copied = {who.id for who in MANY if one.membership.get(who.id) is not census.rows[who.id]}
+    copied = {who.id for who in MANY if one.membership.get(who.id) is not shared_view.rows[who.id]}
     assert copied == {SUBJECT.id}
     assert one.round_trip_s(PEER.id) is not None
-    assert repr(census) == before
-    assert not census.rows[SUBJECT.id].evidence
-    assert other.membership.hash.digest == ViewHash(census.view).digest
+    assert repr(shared_view) == before
+    assert not shared_view.rows[SUBJECT.id].evidence
+    assert other.membership.hash.digest == ViewHash(shared_view.view).digest
     assert one.membership.hash.digest != other.membership.hash.digest
 
 
-def test_census_member_is_suspected_with_its_first_failed_probe() -> None:
+def test_shared_view_member_is_suspected_with_its_first_failed_probe() -> None:
     """A member of a shared view is suspected after its first failed probe."""
-    engine = begun(ME, census_of(ME, SUBJECT))
+    engine = begun(ME, shared_view_of(ME, SUBJECT))
     effects = []
     while not engine.counters.probe_failures:
         due = engine.next_deadline()
@@ -205,24 +205,24 @@ def test_census_member_is_suspected_with_its_first_failed_probe() -> None:
     assert status(engine) is Status.SUSPECT
 
 
-def test_census_has_no_notes_of_an_engine() -> None:
+def test_shared_view_has_no_notes_of_an_engine() -> None:
     """Evidence about a member is noted in the engine's copy, and not in the shared view."""
-    census = census_of(*MANY)
-    one, other = begun(ME, census), begun(PEER, census)
-    one.context.note(1.0, census.rows[SUBJECT.id], "first")
-    one.context.note(1.0, census.rows[SUBJECT.id], "second")
+    shared_view = shared_view_of(*MANY)
+    one, other = begun(ME, shared_view), begun(PEER, shared_view)
+    one.context.note(1.0, shared_view.rows[SUBJECT.id], "first")
+    one.context.note(1.0, shared_view.rows[SUBJECT.id], "second")
     held = one.membership.get(SUBJECT.id)
     assert held is not None
     assert [note.event for note in held.evidence] == ["first", "second"]
-    assert not census.rows[SUBJECT.id].evidence
-    assert other.membership.get(SUBJECT.id) is census.rows[SUBJECT.id]
+    assert not shared_view.rows[SUBJECT.id].evidence
+    assert other.membership.get(SUBJECT.id) is shared_view.rows[SUBJECT.id]
 
 
-def test_census_member_whose_name_was_taken_is_superseded() -> None:
+def test_shared_view_member_whose_name_was_taken_is_superseded() -> None:
     """A member of a shared view whose name was taken over is evicted in the engine, and unchanged in the view."""
-    census = census_of(*MANY)
-    engine = begun(ME, census)
-    engine.prober.rest()
+    shared_view = shared_view_of(*MANY)
+    engine = begun(ME, shared_view)
+    engine.prober.stop()
     newcomer = Candidate(
         author(99).id, author(99).key, "n3", "", profile_of(SUBJECT).address, Purpose.JOIN, Process(1, 1)
     )
@@ -233,12 +233,12 @@ def test_census_member_whose_name_was_taken_is_superseded() -> None:
     assert held is not None
     assert held.entry.eviction is not None
     assert [note.event for note in held.evidence] == ["superseded", "probe-failed", "member-suspect"]
-    assert census.rows[SUBJECT.id].entry == MemberState(own_record(SUBJECT))
+    assert shared_view.rows[SUBJECT.id].entry == MemberState(own_record(SUBJECT))
 
 
-def test_census_member_that_failed_returns() -> None:
+def test_shared_view_member_that_failed_returns() -> None:
     """A member of a shared view that failed joins again like any other, and is probed again."""
-    engine = begun(ME, census_of(*MANY))
+    engine = begun(ME, shared_view_of(*MANY))
     crash(engine, SUBJECT, 150.0)
     effects = deliver_claim(engine, 150.0, SUBJECT.record(FIRST + 1, name="n3"), sender=SUBJECT)
     assert kinds(effects) == [ChangeKind.JOIN]
@@ -249,25 +249,25 @@ def test_census_member_that_failed_returns() -> None:
     assert engine.round_trip_s(SUBJECT.id) is not None
 
 
-def test_census_member_is_reaped() -> None:
+def test_shared_view_member_is_reaped() -> None:
     """A failed member of a shared view is reaped by one engine, and stays in the others."""
-    census = census_of(*MANY)
-    one, other = begun(ME, census), begun(PEER, census)
+    shared_view = shared_view_of(*MANY)
+    one, other = begun(ME, shared_view), begun(PEER, shared_view)
     crash(one, SUBJECT, 150.0)
-    one.prober.rest()
+    one.prober.stop()
     assert ChangeKind.REAP in kinds(advance(one, DAY_S + 151.0))
     assert one.membership.get(SUBJECT.id) is None
     assert one.membership.find("n3") is None
     assert one.membership.forgotten(SUBJECT.id) is not None
     assert len(one.membership) == len(MANY) - 1
     assert one.context.book.get(SUBJECT.id) is not None
-    assert other.membership.find("n3") is census.rows[SUBJECT.id]
+    assert other.membership.find("n3") is shared_view.rows[SUBJECT.id]
 
 
-def test_census_member_that_leaves_is_removed_from_one_address_book() -> None:
+def test_shared_view_member_that_leaves_is_removed_from_one_address_book() -> None:
     """A member of a shared view that leaves is removed from the engine's address book, and from no other."""
-    census = census_of(*MANY)
-    one, other = begun(ME, census), begun(PEER, census)
+    shared_view = shared_view_of(*MANY)
+    one, other = begun(ME, shared_view), begun(PEER, shared_view)
     effects = deliver_claim(one, 1.0, SUBJECT.record(FIRST + 1, has_left=True), sender=SUBJECT)
     assert only(ForgetContact, effects) == [ForgetContact(SUBJECT.id)]
     assert one.context.book.get(SUBJECT.id) is None
@@ -275,10 +275,10 @@ def test_census_member_that_leaves_is_removed_from_one_address_book() -> None:
     assert (status(one), status(other)) == (Status.LEFT, Status.ALIVE)
 
 
-def test_census_member_changes_its_name_in_one_engine() -> None:
+def test_shared_view_member_changes_its_name_in_one_engine() -> None:
     """A member of a shared view can change its name in one engine, and keeps it in the others."""
-    census = census_of(*MANY)
-    one, other = begun(ME, census), begun(PEER, census)
+    shared_view = shared_view_of(*MANY)
+    one, other = begun(ME, shared_view), begun(PEER, shared_view)
     effects = deliver_claim(one, 1.0, SUBJECT.record(FIRST + 1, name="n4"), sender=SUBJECT)
     assert ChangeKind.CONFLICT in kinds(effects)
     assert only(PersistContact, effects)
@@ -289,14 +289,14 @@ def test_census_member_changes_its_name_in_one_engine() -> None:
     assert accuser is not None
     assert one.membership.shown_name(accuser).startswith("n4~")
     assert one.membership.find("n3") is None
-    assert other.membership.find("n3") is census.rows[SUBJECT.id]
+    assert other.membership.find("n3") is shared_view.rows[SUBJECT.id]
     assert not other.membership.names.is_disputed("n4")
-    assert census.rows[SUBJECT.id].entry == MemberState(own_record(SUBJECT))
+    assert shared_view.rows[SUBJECT.id].entry == MemberState(own_record(SUBJECT))
 
 
-def test_census_member_that_is_accused_gets_the_accusation() -> None:
+def test_shared_view_member_that_is_accused_gets_the_accusation() -> None:
     """An accused member of a shared view gets the accusation with the ack of its ping (Lifeguard's buddy system)."""
-    engine = begun(ME, census_of(*MANY))
+    engine = begun(ME, shared_view_of(*MANY))
     deliver_claim(engine, 0.0, ACCUSER.accuse(SUBJECT.id, FIRST))
     assert status(engine) is Status.SUSPECT
     assert ACCUSER.accuse(SUBJECT.id, FIRST) in statements_to(
@@ -310,13 +310,13 @@ plans = st.lists(st.tuples(some_claims, st.sampled_from([0.0, 0.3, 7.0, 40.0, 90
 
 @given(plans)
 @settings(max_examples=examples(12), deadline=None)
-def test_census_and_records_lead_to_the_same_events(plan: list[tuple[tuple[Claim, ...], float]]) -> None:
+def test_shared_view_and_records_lead_to_the_same_events(plan: list[tuple[tuple[Claim, ...], float]]) -> None:
     """An engine with a shared view publishes the same changes as one that merged the records.
 
     It does so after any claims and pauses; only the order of probes is random.
     """
     records = [who.record(FIRST) for who in PEOPLE[1:]]
-    learned, counted = make_engine(ME, LAN), make_engine(ME, LAN, census=SharedView.of(records, LAN))
+    learned, counted = make_engine(ME, LAN), make_engine(ME, LAN, shared_view=SharedView.of(records, LAN))
     for engine in (learned, counted):
         engine.start(0.0)
     for record in records:
@@ -325,7 +325,7 @@ def test_census_and_records_lead_to_the_same_events(plan: list[tuple[tuple[Claim
     for claims, pause_s in plan:
         seen = []
         for engine in (learned, counted):
-            engine.prober.rest()
+            engine.prober.stop()
             engine.context.timers.disarm(Timer.SYNC)
             effects = advance(engine, now) + engine.handle_packet(now, PEER.id, Packet((), claims))
             rows = {row.id: (row.entry, row.status, row.since, row.gone_at) for row in engine.membership}
@@ -350,30 +350,30 @@ def test_census_and_records_lead_to_the_same_events(plan: list[tuple[tuple[Claim
     ],
     ids=["twice", "left", "license", "licenses", "too many"],
 )
-def test_census_has_admissible_members_alone(records: list[Record]) -> None:
+def test_shared_view_has_admissible_members_alone(records: list[Record]) -> None:
     """A shared view refuses duplicates, members that left, different licenses, and more members than the limit."""
     with pytest.raises(InvalidRequest):
         SharedView.of(records, Settings.lan(members_max=3))
 
 
-def test_census_made_for_other_settings_is_refused() -> None:
+def test_shared_view_made_for_other_settings_is_refused() -> None:
     """An engine refuses a shared view that was made for another license or a larger limit."""
     with pytest.raises(InvalidRequest):
-        make_engine(ME, Settings.lan(license_id="other"), census=census_of(PEER))
+        make_engine(ME, Settings.lan(license_id="other"), shared_view=shared_view_of(PEER))
     with pytest.raises(InvalidRequest):
-        make_engine(ME, Settings.lan(members_max=1), census=census_of(PEER, SUBJECT))
+        make_engine(ME, Settings.lan(members_max=1), shared_view=shared_view_of(PEER, SUBJECT))
 
 
-def test_census_of_nobody_is_the_empty_one() -> None:
+def test_shared_view_of_nobody_is_the_empty_one() -> None:
     """A shared view of nobody equals the empty one, and fits every license."""
     assert repr(SharedView.of([], LAN)) == repr(EMPTY_VIEW)
-    engine = make_engine(ME, Settings.lan(license_id="other"), census=SharedView.of([], LAN))
+    engine = make_engine(ME, Settings.lan(license_id="other"), shared_view=SharedView.of([], LAN))
     engine.start(0.0)
     assert engine.membership.live_count == 1
 
 
-def test_census_has_since_when_its_members_are_known() -> None:
+def test_shared_view_has_since_when_its_members_are_known() -> None:
     """The members of a shared view are known since the given time of the engines' clock."""
-    census = SharedView.of([PEER.record(1)], LAN, since=5_000.0)
-    row = census.rows[PEER.id]
+    shared_view = SharedView.of([PEER.record(1)], LAN, since=5_000.0)
+    row = shared_view.rows[PEER.id]
     assert (row.since, row.gone_at, row.first_seen) == (5_000.0, 5_000.0, 5_000.0)

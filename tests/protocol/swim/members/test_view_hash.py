@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.swim.members.merge import MemberState
-from shoal.protocol.swim.members.view_hash import NO_MARK, ViewHash, entry_mark
+from shoal.protocol.swim.members.view_hash import NO_FINGERPRINT, ViewHash, entry_fingerprint
 from shoal.protocol.ulid import MemberId
 from tests.protocol.wire.sample import author
 
@@ -20,7 +20,7 @@ def hash_of(view: dict[MemberId, bytes]) -> ViewHash:
     """Return the hash of a view from scratch."""
     view_hash = ViewHash()
     for id, mark in view.items():
-        view_hash.replace(id, NO_MARK, mark)
+        view_hash.replace(id, NO_FINGERPRINT, mark)
     return view_hash
 
 
@@ -41,7 +41,7 @@ def test_view_hash_changed_step_by_step_equals_one_from_scratch(
     """A hash that is updated by each change equals one from scratch, also if its digest is read in between."""
     view_hash = hash_of(before)
     for id in before.keys() | after.keys():
-        view_hash.replace(id, before.get(id, NO_MARK), after.get(id, NO_MARK))
+        view_hash.replace(id, before.get(id, NO_FINGERPRINT), after.get(id, NO_FINGERPRINT))
         if is_asked:
             assert len(view_hash.digest) == 16
     assert view_hash.digest == hash_of(after).digest
@@ -55,7 +55,7 @@ def test_view_hash_leaves_its_shared_base_unchanged(shared: dict[MemberId, bytes
     base = hash_of(shared).share()
     one, other = ViewHash(base), ViewHash(base)
     for id, mark in more.items():
-        one.replace(id, shared.get(id, NO_MARK), mark)
+        one.replace(id, shared.get(id, NO_FINGERPRINT), mark)
     assert one.digest == hash_of(shared | more).digest
     assert other.digest == hash_of(shared).digest
 
@@ -80,7 +80,7 @@ def test_view_hash_changes_do_not_cancel_out() -> None:
     for pair in ((half, half), (b"\x00" * 15 + b"\x01", b"\xff" * 16)):
         view = ViewHash()
         for mark in pair:
-            view.replace(id, NO_MARK, mark)
+            view.replace(id, NO_FINGERPRINT, mark)
         assert view.digest != empty
 
 
@@ -95,7 +95,7 @@ def test_entry_mark_differs_with_all_that_views_must_agree_on() -> None:
         MemberState(A.record(1), (B.accuse(A.id),), B.evict(A.id)),
         MemberState(A.record(1, has_left=True)),
     ]
-    assert len({entry_mark(entry) for entry in entries}) == len(entries)
-    assert entry_mark(MemberState(A.record(1), (B.accuse(A.id),))) == entry_mark(
+    assert len({entry_fingerprint(entry) for entry in entries}) == len(entries)
+    assert entry_fingerprint(MemberState(A.record(1), (B.accuse(A.id),))) == entry_fingerprint(
         MemberState(A.record(1), (C.accuse(A.id), B.accuse(A.id)))
     )

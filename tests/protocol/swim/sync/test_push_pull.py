@@ -11,7 +11,7 @@ from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import KeyChangeReceived
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.sync import push_pull as sync_module
-from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, place_of
+from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, position_of
 from shoal.protocol.swim.sync.push_pull import EXPECTED, PushPullSync, SyncStage
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.codec import CLAIMS_MAX, SUMMARIES_MAX, decode_stream_message, encode_stream_message
@@ -188,14 +188,14 @@ def test_sync_sends_revocations_before_it_offers_keys(forward: bool) -> None:
 def test_sync_accepts_one_offer_of_keys() -> None:
     """A second offer of keys, or one between equal keyrings, raises MalformedMessage."""
     one, other = pair()
-    side = waiting(one, other, SyncStage.STRETCH)
+    side = waiting(one, other, SyncStage.PAGE)
     with pytest.raises(MalformedMessage, match="twice, or where both are the same"):
         side.receive(0.0, KeyringOffer(()))
     side = exchange(one, other, SyncStage.ROOT)
     side.receive(0.0, SyncRoot(bytes(16), b"x" * 16))
-    side.take(0.0)
+    side.next_message(0.0)
     side.receive(0.0, KeyringOffer(()))
-    assert isinstance(side.take(0.0), KeyringOffer)
+    assert isinstance(side.next_message(0.0), KeyringOffer)
     with pytest.raises(MalformedMessage):
         side.receive(0.0, KeyringOffer(()))
 
@@ -216,7 +216,7 @@ def waiting(one: Engine, other: Engine, stage: SyncStage) -> PushPullSync:
     """Return a side in a stage, with nothing left to send."""
     begins = stage in (SyncStage.ANSWER, SyncStage.CLAIMS, SyncStage.KEYS, SyncStage.END)
     side = exchange(one, other, SyncStage.ANSWER if begins else SyncStage.ROOT)
-    side.take(0.0)
+    side.next_message(0.0)
     if stage is SyncStage.CLAIMS:
         side.receive(0.0, SyncBuckets(bytes(4_096), bytes(16)))
     elif stage is SyncStage.KEYS:
@@ -226,10 +226,10 @@ def waiting(one: Engine, other: Engine, stage: SyncStage) -> PushPullSync:
     elif stage is not SyncStage.ROOT and stage is not SyncStage.ANSWER:
         side.receive(0.0, SyncRoot(bytes(16), bytes(16)))
     if stage is SyncStage.DONE:
-        while side.take(0.0):
+        while side.next_message(0.0):
             pass
         side.receive(0.0, SyncEnd())
-    while side.take(0.0):
+    while side.next_message(0.0):
         pass
     assert side.stage is stage
     return side
@@ -241,7 +241,7 @@ def test_sync_stage_accepts_only_expected_messages(stage: SyncStage, message: St
     """Each stage accepts its own messages; any other raises MalformedMessage and leaves the stage."""
     one, other = pair()
     side = waiting(one, other, stage)
-    if isinstance(message, EXPECTED[stage]) and not (stage is SyncStage.STRETCH and isinstance(message, KeyringOffer)):
+    if isinstance(message, EXPECTED[stage]) and not (stage is SyncStage.PAGE and isinstance(message, KeyringOffer)):
         side.receive(0.0, message)
         assert side.has_more or isinstance(message, KeyringOffer | SyncClaims | SyncEnd)
     else:
@@ -253,16 +253,16 @@ def test_sync_stage_accepts_only_expected_messages(stage: SyncStage, message: St
 def test_sync_side_refuses_a_request_during_its_answer() -> None:
     """A new request to a side that has not sent its whole answer raises MalformedMessage."""
     one, other = pair(*(author(3_000 + index).record() for index in range(200)))
-    side = waiting(one, other, SyncStage.STRETCH)
+    side = waiting(one, other, SyncStage.PAGE)
     side.receive(0.0, SyncSummaries(ALL, START, END, ()))
-    assert side.take(0.0)
+    assert side.next_message(0.0)
     assert side.has_more
     with pytest.raises(MalformedMessage):
         side.receive(0.0, SyncSummaries(ALL, START, END, ()))
 
 
 A_LINE = Summary(Topic.MEMBER, SUBJECT.id, 1, bytes(16))
-A_PLACE = place_of((Topic.MEMBER, SUBJECT.id))
+A_PLACE = position_of((Topic.MEMBER, SUBJECT.id))
 STRETCHES = {
     "one that goes back": SyncSummaries(ALL, START, END, ()),
     "an empty one": SyncSummaries(ALL, MEMBERS_END, MEMBERS_END, ()),
@@ -281,10 +281,10 @@ def test_sync_stretch_follows_the_last_with_its_lines_in_order(stretch: SyncSumm
     So no peer has one list compared over and over, or more than one stretch held.
     """
     one, other = pair()
-    side = waiting(one, other, SyncStage.STRETCH)
+    side = waiting(one, other, SyncStage.PAGE)
     if stretch.after == START and stretch.until == END:
         side.receive(0.0, SyncSummaries(ALL, START, MEMBERS_END, ()))
-        while side.take(0.0):
+        while side.next_message(0.0):
             pass
     with pytest.raises(MalformedMessage):
         side.receive(0.0, stretch)
@@ -305,7 +305,7 @@ def test_sync_sends_a_member_requested_twice_once() -> None:
     one, other = pair(SUBJECT.record(5))
     side = waiting(one, other, SyncStage.CLAIMS)
     side.receive(0.0, SyncClaims((), ((Topic.MEMBER, SUBJECT.id),) * SUMMARIES_MAX, (), True))
-    answer = list(iter(lambda: side.take(0.0), None))
+    answer = list(iter(lambda: side.next_message(0.0), None))
     assert [len(m.claims) for m in answer if isinstance(m, SyncClaims)] == [1]
 
 
@@ -319,10 +319,10 @@ def test_sync_frame_is_composed_when_it_is_sent(monkeypatch: pytest.MonkeyPatch)
 
     monkeypatch.setattr(sync_module, "claims_about", look_up)
     one, other = pair(*(author(3_000 + index).record() for index in range(2_000)))
-    side = waiting(one, other, SyncStage.STRETCH)
+    side = waiting(one, other, SyncStage.PAGE)
     side.receive(0.0, SyncSummaries(ALL, START, END, ()))
     frames = 0
-    while side.take(0.0):
+    while side.next_message(0.0):
         frames += 1
         assert len(looked_up) <= (frames + 1) * CLAIMS_MAX
     assert frames >= 4
@@ -332,7 +332,7 @@ def test_sync_frame_is_composed_when_it_is_sent(monkeypatch: pytest.MonkeyPatch)
 def test_sync_with_a_slow_reader_holds_no_listing() -> None:
     """A sync with a slow reader holds no whole listing, so a peer that opens many streams does not fill the memory."""
     one, other = pair(*(author(3_000 + index).record() for index in range(2_000)))
-    side = waiting(one, other, SyncStage.STRETCH)
+    side = waiting(one, other, SyncStage.PAGE)
     tracemalloc.start()
     try:
         side.receive(0.0, SyncSummaries(ALL, START, MEMBERS_END, ()))

@@ -229,7 +229,7 @@ def test_join_answer_has_whether_datagrams_reach() -> None:
 def test_join_is_answered_before_the_newcomer_gives_up(settings: Settings) -> None:
     """A join is answered within the newcomer's timeout also by a node with the worst awareness score."""
     engine = started(ME, settings)
-    engine.context.awareness.feed(7)
+    engine.context.awareness.apply_delta(7)
     stream = engine.new_stream()
     engine.handle_stream_opened(0.0, stream, PEER.id, Purpose.JOIN)
     engine.handle_stream_message(0.0, stream, MESSAGES["join"])

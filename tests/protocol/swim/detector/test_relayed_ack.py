@@ -3,8 +3,8 @@
 import pytest
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.hearsay import BELIEVED_INTERVALS, ROUNDS
 from shoal.protocol.swim.detector.ping import RELAYS_BURST
+from shoal.protocol.swim.detector.relayed_ack import ROUNDS, TRUSTED_INTERVALS
 from shoal.protocol.swim.effects import Changed, Dial, Effect, Refuted, Send
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.own_record import PROOF_PAUSE
@@ -32,7 +32,7 @@ ASKED = RecordReq(SUBJECT.id, FIRST)
 def vouch_until(engine: Engine, since: float, until: float) -> list[Effect]:
     """Run an engine whose pings PEER answers, for itself and for SUBJECT; stop early when a check begins."""
     effects: list[Effect] = []
-    count = len(engine.hearsay)
+    count = len(engine.relayed_acks)
     for step in range(round((until - since) / STEP_S)):
         now = since + (step + 1) * STEP_S
         news = advance(engine, now)
@@ -40,7 +40,7 @@ def vouch_until(engine: Engine, since: float, until: float) -> list[Effect]:
             if isinstance(message, Ping | PingReq):
                 news += deliver_message(engine, now, Ack(message.number, engine.membership.hash.hint))
         effects += news
-        if len(engine.hearsay) > count:
+        if len(engine.relayed_acks) > count:
             break
     return effects
 
@@ -48,14 +48,14 @@ def vouch_until(engine: Engine, since: float, until: float) -> list[Effect]:
 def checking(settings: Settings | None = None) -> tuple[Engine, float, list[Effect]]:
     """Return an engine at the moment in which it begins to doubt PEER's word about SUBJECT, that time, and effects."""
     engine = started(ME, settings or Settings.lan(), PEER.record(FIRST), SUBJECT.record(FIRST))
-    effects = vouch_until(engine, 0.0, 2 * BELIEVED_INTERVALS)
+    effects = vouch_until(engine, 0.0, 2 * TRUSTED_INTERVALS)
     return engine, engine.context.answered_at, effects
 
 
 def test_member_that_only_a_relay_vouches_for_is_accused() -> None:
     """The relay is believed while the record is recent; then a new one is asked for, and an accusation follows."""
     engine, now, effects = checking()
-    assert BELIEVED_INTERVALS < now < BELIEVED_INTERVALS + 4
+    assert TRUSTED_INTERVALS < now < TRUSTED_INTERVALS + 4
     assert ASKED not in messages_to(effects, PEER.id)
     effects = vouch_until(engine, now, now + ROUNDS - 0.1)
     assert messages_to(effects, PEER.id).count(ASKED) == ROUNDS - 1
@@ -79,7 +79,7 @@ def test_check_ends_with_what_only_the_member_can_send(proof: str) -> None:
     else:
         deliver_claim(engine, now, SUBJECT.record(FIRST + 1))
     effects = vouch_until(engine, now, now + ROUNDS + 0.1)
-    assert len(engine.hearsay) == (proof != "record")  # the next probe is answered by the relay alone again
+    assert len(engine.relayed_acks) == (proof != "record")  # the next probe is answered by the relay alone again
     assert ASKED not in messages_to(effects, PEER.id)
     assert status(engine) is Status.ALIVE
 
@@ -87,7 +87,7 @@ def test_check_ends_with_what_only_the_member_can_send(proof: str) -> None:
 def test_relays_are_believed_where_nobody_corroborates() -> None:
     """The configurations of the papers have no such check."""
     engine, _, _ = checking(Settings.lan(corroborate=False))
-    assert not len(engine.hearsay)
+    assert not len(engine.relayed_acks)
 
 
 def test_relay_passes_a_request_on_in_as_many_bytes() -> None:

@@ -1,4 +1,4 @@
-"""Acquaintances: members known before a crowd of newcomers are still probed and get gossip."""
+"""LongLivedPeers: members known before a crowd of newcomers are still probed and get gossip."""
 
 from collections import Counter
 from random import Random
@@ -6,34 +6,37 @@ from random import Random
 import pytest
 
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.members.acquaintances import ACQUAINTANCES_MAX, ACQUAINTED_MIN_S, Acquaintances
+from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MAX, LONG_LIVED_MIN_S, LongLivedPeers
 from shoal.protocol.ulid import MemberId
 from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, deliver_claim, started
 from tests.protocol.wire.sample import author
 
-LATE = ACQUAINTED_MIN_S + 1.0
+LATE = LONG_LIVED_MIN_S + 1.0
 CROWD = [author(1_000 + number) for number in range(400)]
 
 
 def crowded() -> Engine:
     """Return an engine that knew two members for ten minutes, and hundreds for a moment."""
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
-    engine.context.acquaintances.renew(LATE)
+    engine.context.long_lived_peers.refresh(LATE)
     for who in CROWD:
         deliver_claim(engine, LATE, who.record(FIRST))
-    engine.context.acquaintances.renew(LATE)
+    engine.context.long_lived_peers.refresh(LATE)
     return engine
 
 
-def test_small_cluster_has_no_turns_for_acquaintances() -> None:
-    """In a cluster of up to 64 members acquaintances get no turns of their own."""
+def test_small_cluster_has_no_turns_for_long_lived_peers() -> None:
+    """In a cluster of up to 64 members long-lived peers get no turns of their own."""
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
-    engine.context.acquaintances.renew(LATE)
-    assert len(engine.context.acquaintances) == 2
-    assert (engine.context.acquaintances.draw(), engine.context.acquaintances.take_turn()) == (None, None)
+    engine.context.long_lived_peers.refresh(LATE)
+    assert len(engine.context.long_lived_peers) == 2
+    assert (engine.context.long_lived_peers.sample(), engine.context.long_lived_peers.next_probe_target()) == (
+        None,
+        None,
+    )
 
 
-def test_node_that_starts_in_a_crowd_finds_its_acquaintances_at_once() -> None:
+def test_node_that_starts_in_a_crowd_finds_its_long_lived_peers_at_once() -> None:
     """A node that starts in a crowd finds the members that it knew by its disk at once.
 
     Drawing eight members at random each time took hours.
@@ -41,35 +44,35 @@ def test_node_that_starts_in_a_crowd_finds_its_acquaintances_at_once() -> None:
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
     for who in CROWD:
         deliver_claim(engine, LATE, who.record(FIRST))
-    engine.context.acquaintances.renew(LATE)
-    assert len(engine.context.acquaintances) == 2
+    engine.context.long_lived_peers.refresh(LATE)
+    assert len(engine.context.long_lived_peers) == 2
 
 
 def test_each_second_probe_is_for_those_known_before_the_crowd() -> None:
-    """Each second probe is for an acquaintance, in round robin; the others are for all members."""
-    known = crowded().context.acquaintances
+    """Each second probe is for a long-lived peer, in round robin; the others are for all members."""
+    known = crowded().context.long_lived_peers
     assert len(known) == 2
-    turns = [known.take_turn() for _ in range(40)]
+    turns = [known.next_probe_target() for _ in range(40)]
     assert Counter(turns) == {None: 20, PEER.id: 10, SUBJECT.id: 10}
 
 
-def test_failed_acquaintance_keeps_its_place_without_turns() -> None:
+def test_failed_long_lived_peer_keeps_its_place_without_turns() -> None:
     """An acquaintance that failed keeps its place without turns; a revoked one loses it."""
     engine = crowded()
-    known = engine.context.acquaintances
+    known = engine.context.long_lived_peers
     member = engine.membership.get(SUBJECT.id)
     assert member is not None
     engine.membership.mark_failed(LATE, member)
-    known.renew(LATE)
+    known.refresh(LATE)
     assert len(known) == 2
-    assert {known.draw() for _ in range(9)} == {PEER.id}
+    assert {known.sample() for _ in range(9)} == {PEER.id}
     deliver_claim(engine, LATE, PEER.revoke(SUBJECT.id, 5))
-    known.renew(LATE)
+    known.refresh(LATE)
     assert len(known) == 1
 
 
-def test_gossip_has_an_acquaintance_among_its_targets() -> None:
-    """Each round of gossip has an acquaintance among its targets."""
+def test_gossip_has_a_long_lived_peer_among_its_targets() -> None:
+    """Each round of gossip has a long-lived peer among its targets."""
     engine = crowded()
     rounds = [engine.gossip._choose_targets(LATE) for _ in range(50)]
     assert all({PEER.id, SUBJECT.id} & set(targets) for targets in rounds)
@@ -82,9 +85,9 @@ def test_load_is_even_where_everybody_is_old(size: int) -> None:
     engine = started(ME, None, *(author(2_000 + number).record(FIRST) for number in range(size)))
     drawn: Counter[MemberId] = Counter()
     for seed in range(size):
-        known = Acquaintances(engine.membership, engine.context.book, Random(seed), engine.context.member_s)
-        known.renew(LATE)
-        assert len(known) == ACQUAINTANCES_MAX
+        known = LongLivedPeers(engine.membership, engine.context.book, Random(seed), engine.context.member_s)
+        known.refresh(LATE)
+        assert len(known) == LONG_LIVED_MAX
         drawn.update(known._ids)
     assert len(drawn) == size
-    assert max(drawn.values()) < 2 * ACQUAINTANCES_MAX
+    assert max(drawn.values()) < 2 * LONG_LIVED_MAX

@@ -3,7 +3,7 @@
 from shoal.protocol.swim.effects import Dial
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.sync.streams import AGREED_SKIPS_MAX
-from shoal.protocol.swim.sync.sync_pace import SYNCS_MAX
+from shoal.protocol.swim.sync.sync_limiter import SYNCS_MAX
 from shoal.protocol.wire.message import Claim, KeysShown, SyncEnd
 from tests.protocol.swim.bench import ME, PEER, SUBJECT, deliver_claim, deliver_message, only, started
 from tests.protocol.wire.sample import author
@@ -47,7 +47,7 @@ def test_periodic_sync_has_a_place_while_others_are_held() -> None:
     assert not only(Dial, engine.context.drain())
     for id in (who.id for who in holders):
         engine.membership.drop(engine.membership.get(id))  # type: ignore[arg-type]  # only the other two are left
-    engine.streams._left_out = AGREED_SKIPS_MAX
+    engine.streams._skipped = AGREED_SKIPS_MAX
     engine.streams.handle_sync_timer(9.5)
     assert len(only(Dial, engine.context.drain())) == 1
 

@@ -27,18 +27,18 @@ SYNCS_MAX = 3
 """Syncs of our own in flight at once, each with another peer: one that never answers must not stop the repair."""
 SYNC_LONGEST_S = 30.0
 """A sync that takes longer goes on, but holds up no other: a peer may draw it out for two minutes."""
-SLIGHT_LONGEST = 64
+BACKOFF_LONGEST_S = 64
 """Seconds, at most, for which a peer that did not finish syncs is no reason to begin another; doubles from 2."""
 SLOW_MIN_S = 5.0
 """A sync that takes so long is slow: over a link of 300 ms it takes 4 s."""
-SLIGHT_SHARE = 8
+BACKOFF_FACTOR = 8
 """A peer that took at least 5 s for a sync is no reason to begin another for eight times as long: three insiders held
 all three places, and a member that was away learned of a revocation after an hour."""
 RECENT_S = 30.0
 """The last free place is for old acquaintances; where there are none, for who had no sync for so long."""
 RECENT_MAX = 64
 """Peers remembered with the end of their last sync; beyond it the oldest goes, and counts as one without a sync."""
-SLIGHTED_MAX = 1_024
+BACKOFFS_MAX = 1_024
 """Peers remembered as slow or unfinished; beyond it the one that was so the longest ago is asked again."""
 SETTLED_MAX = 256
 """Pairs of hashes remembered as settled; each change of a view makes new ones."""
@@ -57,7 +57,7 @@ class OwnSync:
     began_at: float
 
 
-class SyncPace:
+class SyncLimiter:
     """The syncs that this node began, and those that it does not begin."""
 
     def __init__(self, context: Context, gossip: Gossiper) -> None:
@@ -72,7 +72,7 @@ class SyncPace:
         """Since when a differing view has waited for the news that is on its way."""
         self.settled: OrderedDict[Pair, None] = OrderedDict()
         """Pairs of view hashes that a sync did not bring together: what one side does not admit stays so."""
-        self.slighted: OrderedDict[MemberId, tuple[int, float]] = OrderedDict()
+        self.backoffs: OrderedDict[MemberId, tuple[int, float]] = OrderedDict()
         """Peers that were slow, or did not finish: how often in a row, and until when their view hash is ignored."""
 
     def may_begin(self, now: float, peer: MemberId, *, is_periodic: bool) -> bool:
@@ -84,12 +84,12 @@ class SyncPace:
         if now - self._last_at < SYNC_PAUSE_S and self._context.membership.live_count > 1:
             return False  # a node that is alone tries its contacts one after the other: the first may be gone
         count = sum(now - sync.began_at < SYNC_LONGEST_S for sync in self._under_way.values())
-        return count < SYNCS_MAX - 1 or (count < SYNCS_MAX and self._may_have_last_place(now, peer))
+        return count < SYNCS_MAX - 1 or (count < SYNCS_MAX and self._may_use_last_slot(now, peer))
 
-    def _may_have_last_place(self, now: float, peer: MemberId) -> bool:
-        acquaintances = self._context.acquaintances
-        if len(acquaintances):
-            return peer in acquaintances
+    def _may_use_last_slot(self, now: float, peer: MemberId) -> bool:
+        long_lived_peers = self._context.long_lived_peers
+        if len(long_lived_peers):
+            return peer in long_lived_peers
         return now - self._ended.get(peer, float("-inf")) >= RECENT_S
 
     def begin(self, now: float, stream: int, peer: MemberId, pair: Pair | None) -> None:
@@ -109,7 +109,7 @@ class SyncPace:
 
     def is_useless(self, now: float, peer: MemberId, pair: Pair) -> bool:
         """Return whether a sync for a differing view would bring nothing, or the peer was slow a moment ago."""
-        return pair in self.settled or (peer in self.slighted and now < self.slighted[peer][1])
+        return pair in self.settled or (peer in self.backoffs and now < self.backoffs[peer][1])
 
     def find(self, stream: int) -> OwnSync | None:
         """Return the sync that this node began on a stream."""
@@ -133,13 +133,13 @@ class SyncPace:
         self._ended[sync.peer] = now
         if len(self._ended) > RECENT_MAX:
             self._ended.popitem(last=False)
-        count, _ = self.slighted.pop(sync.peer, (0, 0.0))
+        count, _ = self.backoffs.pop(sync.peer, (0, 0.0))
         count, took_s = 0 if finished else count + 1, now - sync.began_at
         wait_s = 2.0 ** min(count, 16) * SYNC_PAUSE_S if count else 0.0
         if took_s >= SLOW_MIN_S:
-            wait_s = max(wait_s, SLIGHT_SHARE * took_s)
+            wait_s = max(wait_s, BACKOFF_FACTOR * took_s)
         if wait_s:
-            self.slighted[sync.peer] = (count, now + min(wait_s, SLIGHT_LONGEST))
-            if len(self.slighted) > SLIGHTED_MAX:
-                self.slighted.popitem(last=False)
+            self.backoffs[sync.peer] = (count, now + min(wait_s, BACKOFF_LONGEST_S))
+            if len(self.backoffs) > BACKOFFS_MAX:
+                self.backoffs.popitem(last=False)
         return sync

@@ -20,19 +20,19 @@ from shoal.protocol.swim.members.address_book import AddressBook
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
 
-ACQUAINTANCES_MAX = 64
+LONG_LIVED_MAX = 64
 """Also the members beyond which they count: each is then in some 64 sets, so the load stays even."""
-KEPT_MAX = 2 * ACQUAINTANCES_MAX
+KEPT_MAX = 2 * LONG_LIVED_MAX
 """With those that failed, of whom the first to be drawn go."""
-ACQUAINTED_MIN_S = 600.0
+LONG_LIVED_MIN_S = 600.0
 """For how long a member must have been on the list. Tests of real clusters end before."""
-FIRST_COUNT = 8
+OLDEST_COUNT = 8
 """Drawn by chance like all others, so that the load stays even where there is no crowd."""
-TURNS = (0, FIRST_COUNT, 0, ACQUAINTANCES_MAX)
+PROBE_PHASES = (0, OLDEST_COUNT, 0, LONG_LIVED_MAX)
 """Among how many of them each probe in turn chooses; 0 is the ring's turn."""
 
 
-class Acquaintances:
+class LongLivedPeers:
     """Owned by one Engine; renewed with each slow sync."""
 
     def __init__(
@@ -48,8 +48,8 @@ class Acquaintances:
         self._rng = rng
         self._member_s = member_s
         self._ids: list[MemberId] = []
-        self._turn = 0
-        self._asked = {FIRST_COUNT: 0, ACQUAINTANCES_MAX: 0}
+        self._phase = 0
+        self._last_probed = {OLDEST_COUNT: 0, LONG_LIVED_MAX: 0}
         """Who was probed last of the first ones, and of all."""
 
     def __len__(self) -> int:
@@ -59,11 +59,11 @@ class Acquaintances:
         return id in self._ids
 
     @property
-    def are_needed(self) -> bool:
+    def is_active(self) -> bool:
         """Whether there is a crowd, and somebody known from before it."""
-        return bool(self._ids) and self._membership.live_count > ACQUAINTANCES_MAX
+        return bool(self._ids) and self._membership.live_count > LONG_LIVED_MAX
 
-    def renew(self, now: float) -> list[MemberId]:
+    def refresh(self, now: float) -> list[MemberId]:
         """Remove members that left or were revoked, and draw others for free places. Return them all.
 
         Failed ones stay, and hold no place: a partition may have taken them. Of those drawn at once the ones known for
@@ -74,13 +74,13 @@ class Acquaintances:
         """
         membership = self._membership
         self._ids = [id for id in self._ids if self._may_return(id)]
-        free = ACQUAINTANCES_MAX - len(self._live())
+        free = LONG_LIVED_MAX - len(self._live())
         if free:
-            held = frozenset((membership.own_id, *self._ids))
-            others = (id for id in membership.live_ids() if id not in held)
-            old = [id for id in others if (self._member_s(now, id) or 0.0) >= ACQUAINTED_MIN_S]
-            drawn = self._rng.sample(old, min(free, len(old)))
-            self._ids += sorted(drawn, key=lambda id: -int(self._member_s(now, id) or 0.0).bit_length())
+            known = frozenset((membership.own_id, *self._ids))
+            others = (id for id in membership.live_ids() if id not in known)
+            old = [id for id in others if (self._member_s(now, id) or 0.0) >= LONG_LIVED_MIN_S]
+            sampled = self._rng.sample(old, min(free, len(old)))
+            self._ids += sorted(sampled, key=lambda id: -int(self._member_s(now, id) or 0.0).bit_length())
             for id in [id for id in self._ids if not membership.is_live(id)][: max(0, len(self._ids) - KEPT_MAX)]:
                 self._ids.remove(id)
         return self._ids
@@ -92,21 +92,21 @@ class Acquaintances:
     def _live(self) -> list[MemberId]:
         return [id for id in self._ids if self._membership.is_live(id)]
 
-    def draw(self) -> MemberId | None:
+    def sample(self) -> MemberId | None:
         """Return one that is live, by chance; None where there is no crowd, or none lives."""
-        live = self._live() if self.are_needed else []
+        live = self._live() if self.is_active else []
         if not live:
             return None
-        return self._rng.choice(live[:FIRST_COUNT] if self._rng.random() < 0.5 else live)
+        return self._rng.choice(live[:OLDEST_COUNT] if self._rng.random() < 0.5 else live)
 
-    def take_turn(self) -> MemberId | None:
+    def next_probe_target(self) -> MemberId | None:
         """Return the member to probe next, each second time; None where it is the ring's turn."""
-        if not self.are_needed:
+        if not self.is_active:
             return None
-        self._turn = (self._turn + 1) % len(TURNS)
-        among = TURNS[self._turn]
+        self._phase = (self._phase + 1) % len(PROBE_PHASES)
+        among = PROBE_PHASES[self._phase]
         live = self._live()[:among]
         if not live:
             return None
-        self._asked[among] = (self._asked[among] + 1) % len(live)
-        return live[self._asked[among]]
+        self._last_probed[among] = (self._last_probed[among] + 1) % len(live)
+        return live[self._last_probed[among]]

@@ -10,7 +10,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Join, StreamPing, SyncRoot
 
 JOINS = (Purpose.JOIN, Purpose.INVITE)
-FIRST_WORDS: dict[type, tuple[Purpose, ...]] = {
+FIRST_MESSAGES: dict[type, tuple[Purpose, ...]] = {
     StreamPing: (Purpose.PING,),
     SyncRoot: (Purpose.SYNC,),
     Join: JOINS,
@@ -36,15 +36,15 @@ class Expecting(Enum):
 
 
 @dataclass(slots=True)
-class Conversation:
+class StreamState:
     """One stream whose hands are shaken, or that this node dials."""
 
     purpose: Purpose
-    turn: Expecting
+    expecting: Expecting
     peer: MemberId | None
     exchange: PushPullSync | None = None
     number: int = 0
-    judged_for: Purpose | None = None
+    accepted_for: Purpose | None = None
     """What the peer opened it for; None for one that this node dialled."""
     datagrams_reach: bool = True
     address: Address | None = None
@@ -60,6 +60,6 @@ class Conversation:
     """Whether the join is over: members are known, and what follows is a sync like any other."""
 
 
-def brings_in(held: Conversation) -> bool:
+def is_own_join(state: StreamState) -> bool:
     """Return whether this node comes in by a stream: it dialled to join or to invite, or was invited."""
-    return not held.has_joined and (held.purpose in JOINS or held.judged_for is Purpose.INVITE)
+    return not state.has_joined and (state.purpose in JOINS or state.accepted_for is Purpose.INVITE)

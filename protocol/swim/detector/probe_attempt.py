@@ -16,7 +16,7 @@ from shoal.protocol.wire.message import PingReq
 
 
 @dataclass(slots=True)
-class Inquiry:
+class ProbeAttempt:
     """One under way."""
 
     number: int
@@ -40,9 +40,9 @@ class Inquiry:
         if self.relay_number is None:
             self.relay_number = context.number()
         relays = context.membership.sample_live(context.rng, context.settings.indirect_probes, without)
-        old = context.acquaintances.draw() if relays else None
-        if old is not None and old not in without and old not in relays:
-            relays[0] = old
+        long_lived = context.long_lived_peers.sample() if relays else None
+        if long_lived is not None and long_lived not in without and long_lived not in relays:
+            relays[0] = long_lived
         for relay in relays:
             self.relays[relay] = PathResult.SILENCE
             gossip.send(now, relay, (PingReq(self.relay_number, self.subject, max(1, int(wait_s * 1000))),))

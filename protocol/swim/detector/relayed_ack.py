@@ -17,15 +17,15 @@ from dataclasses import dataclass
 
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.evidence import PathTried
-from shoal.protocol.swim.detector.inquiry import Inquiry
 from shoal.protocol.swim.detector.ping import Pinger
+from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import RecordReq
 
-BELIEVED_INTERVALS = 30
+TRUSTED_INTERVALS = 30
 """Probe intervals after a member's last record in which relays are believed. All who cannot reach it share one record
 in that time; a death that follows a record can be hidden for so long."""
 ROUNDS = 4
@@ -38,13 +38,13 @@ Accuse = Callable[[float, Member, tuple[PathTried, ...]], None]
 class _Check:
     """One under way."""
 
-    probe: Inquiry
+    probe: ProbeAttempt
     relay: MemberId
     """The one that vouched for the subject."""
     round_count: int = 0
 
 
-class HearsayCheck:
+class RelayedAckCheck:
     """Checks members whose probes only a relay has answered."""
 
     def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, accuse: Accuse) -> None:
@@ -52,28 +52,28 @@ class HearsayCheck:
         self._gossip = gossip
         self._pinger = pinger
         self._accuse = accuse
-        self._under_way: dict[MemberId, _Check] = {}
+        self._in_flight: dict[MemberId, _Check] = {}
 
     def __len__(self) -> int:
-        return len(self._under_way)
+        return len(self._in_flight)
 
-    def begin(self, now: float, probe: Inquiry, relay: MemberId) -> None:
+    def begin(self, now: float, probe: ProbeAttempt, relay: MemberId) -> None:
         """Check the subject of a probe, unless that is under way, or its last record is recent."""
         settings, member = self._context.settings, self._context.membership.get(probe.subject)
-        if member is None or not settings.corroborate or probe.subject in self._under_way:
+        if member is None or not settings.corroborate or probe.subject in self._in_flight:
             return
-        if now - member.record_at > BELIEVED_INTERVALS * settings.probe_interval_s:
-            self._under_way[probe.subject] = _Check(probe, relay)
+        if now - member.record_at > TRUSTED_INTERVALS * settings.probe_interval_s:
+            self._in_flight[probe.subject] = _Check(probe, relay)
             self.handle_timer(now, probe.subject)
 
     def end(self, id: MemberId) -> None:
         """End the check of a member, if there is one."""
-        if self._under_way.pop(id, None) is not None:
-            self._context.timers.disarm(Timer.HEARSAY, id)
+        if self._in_flight.pop(id, None) is not None:
+            self._context.timers.disarm(Timer.RELAYED_ACK, id)
 
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Ask the member once more, or accuse it after the last round."""
-        context, check = self._context, self._under_way[id]
+        context, check = self._context, self._in_flight[id]
         member = context.membership.get(id)
         if context.silent or member is None or not member.is_live:
             self.end(id)
@@ -96,7 +96,7 @@ class HearsayCheck:
                 self.end(id)
 
         wait_s = context.awareness.scale(context.settings.probe_interval_s)
-        context.timers.arm(now + wait_s, Timer.HEARSAY, id)
+        context.timers.arm(now + wait_s, Timer.RELAYED_ACK, id)
         self._pinger.ask(now, id, wait_s, done, is_brief=True)
         if check.round_count:  # after a lost datagram the first round is enough
             without = frozenset((context.own_id, id, check.relay))
