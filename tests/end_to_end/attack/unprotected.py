@@ -37,14 +37,14 @@ def _serve_in_order() -> None:
 
 def _compose_at_once() -> None:
     """Compose and queue all frames of a sync as soon as they are requested."""
-    go_on = Streams._go_on
+    go_on = Streams._send_next
 
     def go_on_to_the_end(self, now, stream, held, exchange) -> None:  # type: ignore[no-untyped-def]
         go_on(self, now, stream, held, exchange)
         while exchange.has_more and self._streams.get(stream) is held:
             go_on(self, now, stream, held, exchange)
 
-    Streams._go_on = go_on_to_the_end  # type: ignore[method-assign]
+    Streams._send_next = go_on_to_the_end  # type: ignore[method-assign]
     connection.QUEUED_MAX = NO_BOUND
 
 
