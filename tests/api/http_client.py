@@ -15,8 +15,7 @@ from shoal.api.app import HttpSettings, MatchedRule, build_consul_app, build_htt
 from shoal.api.facade.node import NodeView
 from shoal.api.http.server import CONNECTIONS_MAX, ListenConfig, serve
 from shoal.protocol.address import Address
-from tests.api.fake_tokens import ADMIN_TOKEN
-from tests.api.fake_view import FakeView
+from tests.api.memory_node import ADMIN_TOKEN
 
 ADMIN = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
 
@@ -60,14 +59,14 @@ class HttpResponse:
         return json.loads(self.body)
 
 
-def make_app(view: FakeView, allowed_hosts: frozenset[str] = frozenset(), acl: bool = False) -> QuartTrio:
+def make_app(view: Any, allowed_hosts: frozenset[str] = frozenset(), acl: bool = False) -> QuartTrio:
     """Build the app over a fake node; mypy checks here that the fake is a NodeView."""
     node: NodeView = view
     return build_http_app(node, HttpSettings(allowed_hosts, acl))
 
 
 async def fetch(
-    view: FakeView,
+    view: Any,
     method: str,
     target: str,
     headers: dict[str, str] | None = None,
@@ -78,14 +77,14 @@ async def fetch(
     return await fetch_app(make_app(view, acl=acl), method, target, headers, body)
 
 
-def make_consul_app(view: FakeView, acl: bool = False) -> QuartTrio:
+def make_consul_app(view: Any, acl: bool = False) -> QuartTrio:
     """Build the app of Consul's dialect over a fake node."""
     node: NodeView = view
     return build_consul_app(node, HttpSettings(acl=acl))
 
 
 async def fetch_consul(
-    view: FakeView,
+    view: Any,
     method: str,
     target: str,
     body: object = None,

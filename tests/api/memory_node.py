@@ -1,0 +1,416 @@
+"""A real node behind the facade, without sockets, files or tasks.
+
+Engine, registry, catalog, tokens and SQLite are the production code. Only the outside world is replaced:
+
+* Other members exist as signed records and facts, which reach the engine as gossip. Member `number` is named
+  `n<number>`, has the tag `rack=r<number>` and listens on 127.0.0.1:(4646 + number). The node itself is member 1.
+* Nothing is sent or resolved. A join or an invitation succeeds for the address of any member number below 100, which
+  adds that member, and is refused everywhere else.
+* The engine's timers never fire and checks never run, so a status changes only when a test changes it.
+"""
+
+import atexit
+import shutil
+import sqlite3
+import tempfile
+from collections.abc import Coroutine, Mapping
+from functools import cache
+from hashlib import blake2b
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any, TypeVar
+
+import outcome
+import trio
+
+from shoal.api.facade.tokens import Scope
+from shoal.node import startup
+from shoal.node.agent.view import AgentView
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.config.config import Config
+from shoal.node.storage.database import Batch
+from shoal.node.storage.error import StoreError
+from shoal.node.storage.schema import migrate
+from shoal.node.storage.state import State
+from shoal.node.storage.store import Store, StoredToken
+from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, hash_secret, token_id
+from shoal.node.version import VERSION
+from shoal.protocol.address import Address, split_host_port
+from shoal.protocol.catalog.check import Check
+from shoal.protocol.catalog.key import check_key, service_key
+from shoal.protocol.catalog.service import Service
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.security.identity import Identity, StatementSigner
+from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.status import Status
+from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
+from shoal.protocol.swim.facts.vivaldi import Coordinate
+from shoal.protocol.ulid import MemberId, format_ulid
+from shoal.protocol.wire.fact import encode_fact
+from shoal.protocol.wire.message import Claim, Packet
+from shoal.protocol.wire.statement import Process, decode_statement, encode_accusation, encode_record
+from tests.node.node_harness import FakeDatagrams
+
+T = TypeVar("T")
+
+CREATED_AT = 1_763_000_000_000
+"""Unix ms in the ID of member 0."""
+BASE_PORT = 4646
+ADMIN_TOKEN = "the-admin-token"
+WEAK_TOKEN = "a-token-without-scopes"
+DISK_FULL = "state.db cannot be written: the disk is full"
+
+
+def token_of(scope: Scope) -> str:
+    """Return the secret of the token that has only this scope."""
+    return f"token-of-{scope.value}"
+
+
+def token_without(scope: Scope) -> str:
+    """Return the secret of the token that has every scope except this one and admin."""
+    return f"token-without-{scope.value}"
+
+
+def id_of(secret: str) -> str:
+    """Return the ID of a token."""
+    return token_id(hash_secret(secret))
+
+
+ADMIN_ID = id_of(ADMIN_TOKEN)
+
+
+@cache
+def identity(number: int) -> Identity:
+    """Return the identity of a member; IDs sort by number."""
+    return Identity.generate(CREATED_AT + number, lambda size: blake2b(b"%d" % number, digest_size=size).digest())
+
+
+def member_id(number: int) -> str:
+    """Return the ID of a member as the API shows it."""
+    return format_ulid(identity(number).id)
+
+
+def member_address(number: int) -> Address:
+    """Return the default gossip address of a member."""
+    return Address("127.0.0.1", BASE_PORT + number)
+
+
+def remote_service(id: str, name: str = "", tags: tuple[str, ...] = (), port: int = 9000) -> Service:
+    """Return a service for `MemoryNode.add_remote`."""
+    return Service(id, name or id, tags, port=port)
+
+
+def place(x: float, height: float = 1e-5, adjustment: float = 0.0) -> Coordinate:
+    """Return a coordinate on a line."""
+    return Coordinate((x, *(0.0,) * 7), 1.5, adjustment, height)
+
+
+def run_now(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine that checkpoints but never blocks, from synchronous code in a Trio task."""
+    try:
+        trap = coroutine.send(None)
+        while True:
+            assert "Checkpoint" in repr(trap), "the coroutine blocks"
+            trap = coroutine.send(outcome.Value(None))
+    except StopIteration as stop:
+        return stop.value
+
+
+def _new_keyring() -> Keyring:
+    return Keyring.generate(CREATED_AT, lambda size: b"k" * size)
+
+
+CLUSTER_ID = _new_keyring().cluster_id
+
+
+@cache
+def sign(number: int, body: bytes) -> bytes:
+    """Return a statement that a member has signed."""
+    return StatementSigner(identity(number), CLUSTER_ID).sign(body) + body
+
+
+@cache
+def _empty_directory() -> Path:
+    path = Path(tempfile.mkdtemp(prefix="shoal-memory-"))
+    atexit.register(shutil.rmtree, path, ignore_errors=True)
+    return path
+
+
+class MemoryStore(Store):
+    """SQLite in memory, written on the event loop."""
+
+    is_full = False
+
+    def __init__(self, image: bytes | None = None) -> None:
+        path = _empty_directory() / "state.db"
+        connection = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
+        if image is None:
+            migrate(connection, path)
+            connection.execute("COMMIT")
+        else:
+            connection.deserialize(image)
+        super().__init__(path, None, connection, is_draft=False)  # type: ignore[arg-type]
+        self._is_starting = False
+
+    def __del__(self) -> None:
+        self._connection.close()
+
+    async def _save_unsynced(self, *statements: Any) -> None:
+        batch = Batch(list(statements))
+        self._commit(batch)
+        self._set_failure(batch.failure)
+        if batch.failure:
+            raise StoreError(batch.failure)
+        await trio.lowlevel.checkpoint()
+
+    async def _check_room(self, *table: Any) -> None:
+        """Skip the row count, which is read in a thread."""
+
+    def _check_files(self) -> None:
+        if self.is_full:
+            raise StoreError(DISK_FULL)
+
+
+@cache
+def _database_image() -> bytes:
+    """Return a database that holds the standard tokens."""
+    tokens = {ADMIN_TOKEN: {Scope.ADMIN}, WEAK_TOKEN: set()}
+    tokens |= {token_of(scope): {scope} for scope in Scope}
+    tokens |= {token_without(scope): set(Scope) - {scope, Scope.ADMIN} for scope in Scope}
+    store = MemoryStore()
+    for age, (secret, scopes) in enumerate(tokens.items()):
+        name = ADMIN_TOKEN_NAME if secret == ADMIN_TOKEN else secret.replace("token", "test")
+        names = tuple(sorted(scope.value for scope in scopes))
+        run_now(store.save_token(StoredToken(hash_secret(secret), name, names, CREATED_AT / 1000 + age)))
+    return store._connection.serialize()
+
+
+class _MemoryState(State):
+    """Writes no files, and writes its queue when flushed instead of in a task."""
+
+    async def commit_start(self, incarnation: int) -> None:
+        pass
+
+    async def save_keyring(self, keyring: Keyring) -> None:
+        await self.store.save_keyring(keyring.encode())
+
+    async def flush(self, done: str = "") -> None:
+        if self._written < self._queued and not await self.write():
+            raise StoreError(f"{done}, but this is not stored: {self._write_failure}")
+
+
+class _Datagrams(FakeDatagrams):
+    kernel_drops = 0
+
+
+@cache
+def _default_config() -> Config:
+    return Config.lan(
+        name="n1",
+        data_dir=_empty_directory(),
+        bind=member_address(1),
+        http=Address("127.0.0.1", BASE_PORT),
+        tags={"rack": "r1"},
+    )
+
+
+class MemoryNode(AgentView):
+    """The facade of a node that knows `member_count` members, plus methods that play the other members.
+
+    Keyword arguments override fields of `Config`. Create it inside a Trio test; outside one it is only good for reads.
+    """
+
+    def __init__(self, member_count: int = 3, **config: Any) -> None:
+        self.dialed: list[Address] = []
+        """Every address that the node tried to join or invite."""
+        self.join_blocks = False
+        """Whether joins and invitations hang."""
+        self._records: dict[int, dict[str, Any]] = {}
+        self._version = CREATED_AT
+        if trio.lowlevel.in_trio_task():
+            run_now(self._start(member_count, config))
+        else:
+            trio.run(self._start, member_count, config)
+
+    async def _start(self, member_count: int, changes: dict[str, Any]) -> None:
+        config = _default_config().replace(**changes) if changes else _default_config()
+        self.store = store = MemoryStore(_database_image())
+        tokens = TokenStore(_empty_directory(), store)
+        state = _MemoryState(_empty_directory(), store, identity(1), _new_keyring(), tokens, is_keyring_new=False)
+        datagrams: Any = _Datagrams(member_address(1))
+        self.node = node = await startup._make_node(config, state, datagrams, datagrams.address)
+        self._now = node.driver.now
+        node.driver.clock = lambda: self._now
+        node._resolver.resolve = _resolve  # type: ignore[method-assign]
+        node.caller._call = self._answer_dial  # type: ignore[method-assign]
+        node.streams._dial = lambda effect: None  # type: ignore[method-assign]
+        self._end_leaves_at_once()
+        super().__init__(node, config.http, lambda: node.unjoined_reason)
+        for number in range(2, member_count + 1):
+            self.add_member(number)
+
+    # --- members --------------------------------------------------------------------------------
+
+    def add_member(self, number: int, *, accused: bool = False, **fields: Any) -> None:
+        """Let a member join; `fields` as in `change_member`. An `accused` one arrives as a suspect: failed, to Serf."""
+        self._records[number] = {
+            "name": f"n{number}",
+            "address": member_address(number),
+            "region": "global",
+            "datacenter": "dc1",
+            "tags": {"rack": f"r{number}"},
+            "display_name": "",
+            "protocol_range": (1, 1, 1),
+            "has_left": False,
+            "incarnation": self._records.get(number, {}).get("incarnation", CREATED_AT + number - 1),
+        }
+        statements = [self._next_record(number, fields)]
+        if accused:
+            accuser = next(other for other in self._records if other != number) if len(self._records) > 1 else 1
+            body = encode_accusation(identity(accuser).id, identity(number).id, self._records[number]["incarnation"])
+            statements.append(sign(accuser, body))
+        self.receive(number, *statements)
+
+    def change_member(self, number: int, **fields: Any) -> None:
+        """Let another member publish a new record: name, address, region, datacenter, tags, display_name, has_left."""
+        self.receive(number, self._next_record(number, fields))
+
+    def set_status(self, number: int, status: Status) -> None:
+        """Let another member refute or leave, or let this node suspect it or declare it failed.
+
+        Member 1 can only leave.
+        """
+        engine, id = self.node.engine, identity(number).id
+        if number == 1:
+            assert status is Status.LEFT, "a node never lists itself as suspect or failed"
+            run_now(self.node.leave(stay=True))
+        elif status in (Status.ALIVE, Status.LEFT):
+            self.change_member(number, has_left=status is Status.LEFT)
+        else:
+            if self._member_of(id).status not in (Status.ALIVE, Status.SUSPECT):
+                self.set_status(number, Status.ALIVE)
+            engine.suspicions.accuse(self._tick(), self._member_of(id), ())
+            if status is Status.FAILED:
+                engine.suspicions._declare_failed(self._now, id)
+            self.node.driver.perform(engine.context.drain())
+
+    def reap(self, number: int) -> None:
+        """Remove a failed or left member from the list."""
+        self.node.driver.perform(self.node.engine.force_leave(self._tick(), identity(number).id, prune=True))
+
+    # --- facts ----------------------------------------------------------------------------------
+
+    def add_remote(self, node: str, service: Service | None, *checks: Check) -> None:
+        """Let the member named `n<number>` publish a service and checks, or replace those with the same IDs."""
+        number = int(node.removeprefix("n"))
+        for check in checks:
+            self.publish(number, check_key(check.id), check.encode())
+        if service is not None:
+            self.publish(number, service_key(service.id), service.encode())
+
+    def remove_remote(self, node: str, *, service_id: str = "", check_id: str = "") -> None:
+        """Let a member withdraw a service or a check."""
+        self.publish(int(node.removeprefix("n")), service_key(service_id) if service_id else check_key(check_id), b"")
+
+    def set_coordinate(self, number: int, coordinate: Coordinate) -> None:
+        """Let another member publish its coordinate. This node stays at the origin."""
+        self.publish(number, COORDINATE_KEY, coordinate.encode())
+
+    def publish(self, number: int, key: bytes, value: bytes) -> None:
+        """Let another member publish any fact; an empty value deletes it."""
+        self._version += 1
+        self.receive(number, sign(number, encode_fact(identity(number).id, key, self._version, value)))
+
+    def receive(self, number: int, *statements: bytes) -> None:
+        """Deliver signed statements in one gossip packet from a member."""
+        packet = Packet((), tuple(Claim(decode_statement(raw)) for raw in statements))
+        self.node.driver.perform(self.node.engine.handle_packet(self._tick(), identity(number).id, packet))
+
+    # --- the node's own state -------------------------------------------------------------------
+
+    def add_token(self, *scopes: Scope, expires_in_s: float | None = None) -> str:
+        """Create a token and return its secret."""
+        return run_now(self.node.tokens.create("test", [scope.value for scope in scopes], expires_in_s))[0]
+
+    def forget_token(self, secret: str) -> None:
+        """Revoke a token."""
+        assert run_now(self.node.tokens.revoke(id_of(secret)))
+
+    def fill_disk(self, is_full: bool = True) -> None:
+        """Make every write to the database fail, or succeed again."""
+        self.store.is_full = is_full
+
+    def stall(self, seconds: float = 60.0) -> None:
+        """Let the engine's timers become overdue, which fails the liveness probe."""
+        self.node.driver.perform(self.node.engine.set_display_name(self._now, "stalled"))
+        self._now += seconds
+
+    # --- the outside world ----------------------------------------------------------------------
+
+    def _member_of(self, id: MemberId) -> Any:
+        member = self.node.membership.get(id)
+        assert member is not None, "no such member"
+        return member
+
+    def _tick(self, seconds: float = 0.25) -> float:
+        """Advance the engine's clock enough to stay within gossip rate limits, and discard the timers that fall due."""
+        self._now += seconds
+        while list(self.node.engine.context.timers.take_due(self._now)):
+            pass
+        return self._now
+
+    def _next_record(self, number: int, changes: Mapping[str, Any]) -> bytes:
+        assert number != 1, "configure member 1 with MemoryNode(...), or change it through the facade"
+        record = self._records[number]
+        assert changes.keys() <= record.keys(), "no such field"
+        record.update({"incarnation": record["incarnation"] + 1, **changes})
+        fields, author = dict(record), identity(number)
+        fields["tags"] = {**fields["tags"], "region": fields.pop("region"), "dc": fields.pop("datacenter")}
+        body = encode_record(
+            id=author.id,
+            public_key=author.public_key,
+            process=Process(CREATED_AT, number),
+            twin=0,
+            version=VERSION,
+            license_id=self.node.local.record.license_id,
+            **fields,
+        )
+        return sign(number, body)
+
+    async def _answer_dial(self, address: Address, begin: Any) -> Attempt:
+        await trio.lowlevel.checkpoint()
+        if self.node.caller.is_own_address(address):
+            return Attempt(is_self=True, reason=f"{address} is this node itself")
+        self.dialed.append(address)
+        if self.join_blocks:
+            await trio.sleep_forever()
+        number = address.port - BASE_PORT
+        if not 1 < number < 100 or address != member_address(number):
+            return Attempt(reason=f"{address}: connection refused")
+        id = identity(number).id
+        was_live = self.node.membership.is_live(id)
+        if self.node.is_leaving:
+            self.node.driver.perform(self.node.engine.join(self._now, address)[1])
+        if not was_live:
+            self.add_member(number)
+        return Attempt(peer=id, met=id, was_live=was_live)
+
+    def _end_leaves_at_once(self) -> None:
+        """Skip the five seconds for which a leave waits for acknowledgments."""
+        engine, begin = self.node.engine, self.node.engine.leave
+
+        def leave(now: float) -> list[Any]:
+            effects = begin(now)
+            engine.leave_sequence.handle_timer(self._tick(5.0))
+            return effects + engine.context.drain()
+
+        engine.leave = leave  # type: ignore[method-assign]
+
+
+async def _resolve(text: str, default_port: int) -> list[Address]:
+    """Resolve IP addresses only: no test may reach a name server."""
+    try:
+        host, port = split_host_port(text, default_port)
+        return [Address(str(ip_address(host)), port)]
+    except ValueError as error:
+        raise InvalidRequest(f"{text} cannot be resolved: {error}") from None
