@@ -53,10 +53,11 @@ from shoal.protocol.swim.effects import (
     ChangeKind,
     Cloned,
     DatagramsBlocked,
+    DuplicateFound,
     Effect,
     Expelled,
     FactDropped,
-    FactTaken,
+    FactMerged,
     ForgetContact,
     JoinEnded,
     KeyChangeReceived,
@@ -67,11 +68,10 @@ from shoal.protocol.swim.effects import (
     PersistReserve,
     Refuted,
     RevocationDropped,
-    RevocationTaken,
+    RevocationMerged,
     SteppedDown,
     Synced,
     Traced,
-    TwinFound,
 )
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.member import Member
@@ -417,7 +417,7 @@ class Node:
                 self._note_change(change)
             case Traced(about=id) | DatagramsBlocked(id=id):
                 self._log_about(effect, id)
-            case FactTaken() | FactDropped():
+            case FactMerged() | FactDropped():
                 self._note_fact(effect)
             case Synced(peer):
                 self.catalog_sync.handle_synced(peer)
@@ -436,11 +436,11 @@ class Node:
                 self.event_log.cut(time.time())
             case LeaveEnded():
                 self._leave_ended.set()
-            case RevocationTaken():
+            case RevocationMerged():
                 self._handle_revocation(effect)
             case Expelled() | SteppedDown():
                 self._handle_exclusion(effect)
-            case Refuted() | Cloned() | TwinFound():
+            case Refuted() | Cloned() | DuplicateFound():
                 self._handle_accusation(effect)
             case _:
                 pass
@@ -503,14 +503,14 @@ class Node:
         self.catalog_sync.handle_member_change()
         self.external.handle_change()
 
-    def _note_fact(self, effect: FactTaken | FactDropped) -> None:
+    def _note_fact(self, effect: FactMerged | FactDropped) -> None:
         if isinstance(effect, FactDropped):
             self.catalog.drop_fact(effect.fact)
         else:
             self.catalog.apply_fact(effect.owner, effect.fact)
         self.external.handle_fact(effect.fact)
 
-    def _handle_accusation(self, effect: Refuted | Cloned | TwinFound) -> None:
+    def _handle_accusation(self, effect: Refuted | Cloned | DuplicateFound) -> None:
         """End if another process with this identity goes on; else log that there is one."""
         if isinstance(effect, Refuted):
             self.address_watch.note_refuted()
@@ -528,7 +528,7 @@ class Node:
                 where,
             )
 
-    def _handle_revocation(self, effect: RevocationTaken) -> None:
+    def _handle_revocation(self, effect: RevocationMerged) -> None:
         revocation = effect.revocation
         self._changes += 1
         self._state.put(effect)

@@ -158,7 +158,7 @@ class _PeerQueries:
 
     def is_held_back(self, introduction: Record) -> bool:
         """Return whether another process may have the identity of an introduction."""
-        return self.engine.twins.is_held_back(introduction)
+        return self.engine.duplicates.is_held_back(introduction)
 
     def room(self, peer: MemberId, introduce: bool) -> int:
         """Return how many bytes of payload the next datagram to a peer can carry."""

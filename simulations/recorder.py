@@ -9,12 +9,12 @@ from shoal.protocol.swim.effects import (
     Cloned,
     DatagramsBlocked,
     Dial,
+    DuplicateFound,
     Expelled,
     JoinEnded,
-    RevocationTaken,
+    RevocationMerged,
     Send,
     SteppedDown,
-    TwinFound,
 )
 from shoal.simulations.faults import Fault
 from shoal.simulations.plan import Plan
@@ -75,7 +75,7 @@ class Recorder:
                 self._see_change(step, effect)
             elif isinstance(effect, Dial):
                 self.counts[f"dials_{effect.purpose.name.lower()}"] += 1
-            elif isinstance(effect, RevocationTaken):
+            elif isinstance(effect, RevocationMerged):
                 self.counts["words_out" if effect.revocation.revoked else "words_in"] += 1
             elif isinstance(effect, Expelled):
                 self.counts["expulsions"] += 1
@@ -83,7 +83,7 @@ class Recorder:
                 self.counts["found_blocked"] += 1
             elif isinstance(effect, SteppedDown):
                 self.counts["stepped_down"] += 1
-            elif isinstance(effect, Cloned | TwinFound):
+            elif isinstance(effect, Cloned | DuplicateFound):
                 self.counts["cloned" if isinstance(effect, Cloned) else "twins_found"] += 1
             elif isinstance(effect, JoinEnded) and effect.refusal is not None:
                 self.counts[f"refused_{effect.refusal.value}"] += 1

@@ -12,10 +12,11 @@ from shoal.protocol.swim.effects import (
     Cloned,
     DatagramsBlocked,
     Dial,
+    DuplicateFound,
     Effect,
     Expelled,
     FactDropped,
-    FactTaken,
+    FactMerged,
     ForgetContact,
     JoinEnded,
     KeyChangeReceived,
@@ -26,7 +27,7 @@ from shoal.protocol.swim.effects import (
     PersistReserve,
     Refuted,
     RevocationDropped,
-    RevocationTaken,
+    RevocationMerged,
     Send,
     StartRaised,
     SteppedDown,
@@ -35,7 +36,6 @@ from shoal.protocol.swim.effects import (
     StreamVerdict,
     Synced,
     Traced,
-    TwinFound,
 )
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.fact import Fact
@@ -65,7 +65,7 @@ OF_ITSELF: dict[type[Effect], str] = {
     LeaveEnded: "left",
     OthersDropped: "lists itself alone",
     Cloned: "cloned",
-    TwinFound: "twin found",
+    DuplicateFound: "twin found",
     Expelled: "expelled",
     SteppedDown: "stepped down",
     StartRaised: "start raised",
@@ -230,12 +230,18 @@ class Tracer:
                 case JoinEnded(peer=peer):
                     yield f"joined {self._name(peer)}" if peer else f"join failed: {effect.reason}"
                 case (
-                    LeaveEnded() | OthersDropped() | Cloned() | TwinFound() | Expelled() | SteppedDown() | StartRaised()
+                    LeaveEnded()
+                    | OthersDropped()
+                    | Cloned()
+                    | DuplicateFound()
+                    | Expelled()
+                    | SteppedDown()
+                    | StartRaised()
                 ):
                     yield OF_ITSELF[type(effect)]
-                case RevocationTaken(revocation, _):
+                case RevocationMerged(revocation, _):
                     yield f"{self._name(revocation.subject)} {'out' if revocation.revoked else 'in again'}"
-                case FactTaken(owner, fact):
+                case FactMerged(owner, fact):
                     what = f"published {fact.key.decode(errors='replace')}" if fact else "has no facts any more"
                     yield f"{self._name(owner)} {what}"
                 case DatagramsBlocked(id):

@@ -13,23 +13,17 @@ from shoal.benchmarks.micro.subjects.fact import sign as sign_fact
 from shoal.benchmarks.micro.subjects.sync import SyncSide, make_side
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.security.datagram import PAYLOAD_MAX
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.swim.effects import Effect
 from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_TOTAL_MAX
-from shoal.protocol.wire.codec import (
-    CLAIMS_MAX,
-    CLAIMS_SIZE_MAX,
-    PACKET_ITEM_MAX,
-    decode_packet,
-    decode_stream_message,
-    encode_packet,
-    encode_stream_message,
-    encoded_claim_size,
-)
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, encode_fact
 from shoal.protocol.wire.key_change import KeyChange, KeyStep, encode_key_change
 from shoal.protocol.wire.message import Claim, Message, Packet, StreamMessage, SyncClaims, SyncRoot
+from shoal.protocol.wire.packet import PACKET_ITEM_MAX, decode_packet, encode_packet
 from shoal.protocol.wire.statement import SIGNATURE_SIZE, Statement, decode_statement, encode_revocation
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
+from shoal.protocol.wire.sync import CLAIMS_MAX, CLAIMS_SIZE_MAX
 
 NO_DIGEST = bytes(16)
 ROOT = SyncRoot(NO_DIGEST, NO_DIGEST)

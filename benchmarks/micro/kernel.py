@@ -14,7 +14,7 @@ from typing import TypeVar
 from shoal.benchmarks.figure import Figure, figure
 from shoal.benchmarks.micro.material import Author, make_authors, make_keyring
 from shoal.benchmarks.micro.scale import Scale
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.keyring import Keyring
 
 SEED = 20_260
 

@@ -22,8 +22,8 @@ from shoal.protocol.swim.gossip.broadcast_queue import BroadcastQueue
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.merge import MemberState, merge
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.wire.codec import decode_packet, encode_packet
 from shoal.protocol.wire.message import Claim, Packet, Ping
+from shoal.protocol.wire.packet import decode_packet, encode_packet
 
 TEXT_SIZE = 200
 """Bytes: a record."""

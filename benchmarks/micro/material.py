@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from shoal.protocol.address import Address
 from shoal.protocol.security.identity import Identity, StatementSigner
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import (

@@ -6,12 +6,12 @@ import socket
 from shoal.benchmarks.micro.material import Author
 from shoal.protocol.address import Address
 from shoal.protocol.security.datagram import DatagramCipher
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.opened import Opened
 from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import decode_packet, encode_packet
 from shoal.protocol.wire.message import Ack, Packet, Ping
+from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import Record
 
 READ_SIZE = 2_048

@@ -14,8 +14,8 @@ from shoal.protocol.security.datagram import SEALED_OVERHEAD
 from shoal.protocol.swim.detector.suspicion import suspicion_shortest_s
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.streams import AGREED_SKIPS_MAX, sync_period_s
-from shoal.protocol.wire.codec import encode_packet
 from shoal.protocol.wire.message import Ack, Packet, Ping
+from shoal.protocol.wire.packet import encode_packet
 
 DATAGRAM_HEADERS_SIZE = 28
 """IPv4 and UDP."""

@@ -22,7 +22,7 @@ from shoal.benchmarks.scale.quantities import SETTINGS, Extent, Found, Founds
 from shoal.protocol.swim.effects import Changed, ChangeKind, Dial, Send, StreamSend
 from shoal.protocol.swim.sync.streams import sync_period_s
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import encode_stream_message
+from shoal.protocol.wire.stream import encode_stream_message
 from shoal.simulations.world import Latency, Node, Step, World
 from shoal.simulations.world.lazy_probes import LazyProbes
 from shoal.simulations.world.object_transport import ObjectTransport

@@ -8,12 +8,12 @@ from shoal.api.facade.peers import Departure, PeerView, RevocationView, Rotation
 from shoal.api.http.responses import Problem
 from shoal.node.agent.stored import stored
 from shoal.node.cluster.invitation import Invitation
-from shoal.node.cluster.key_rotation import RotationDone, RotationIncomplete
 from shoal.node.cluster.revoker import NotActive, NotKept
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
+from shoal.protocol.swim.keys.rotation import RotationDone, RotationIncomplete
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid, ulid_time_ms
 from shoal.protocol.wire.statement import Record, Revocation

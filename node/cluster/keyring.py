@@ -8,13 +8,13 @@ from typing import cast
 import trio
 
 from shoal.node.clock import unix_ms
-from shoal.node.cluster.key_rotation import ASK_PAUSE_S, RotationDone, Step, choose_batch, rotate
 from shoal.node.cluster.operator_key import OperatorKeyRequired
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.keys.rotation import ASK_PAUSE_S, RotationDone, Step, choose_batch, rotate
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KeyChange, KeyStep
 

@@ -111,7 +111,7 @@ class Revoker:
             if self._is_revoked(id) or self._membership.is_live(id):
                 return
             revocation = self._sign(id, revoked=True)
-            self._driver.perform(self._driver.engine.take_revocation(self._driver.now, revocation))
+            self._driver.perform(self._driver.engine.merge_revocation(self._driver.now, revocation))
             try:
                 await self._state.flush()
             except StoreError as error:
@@ -214,7 +214,7 @@ class Revoker:
     async def _store_and_spread(self, revocation: Revocation) -> Revocation:
         with trio.CancelScope(shield=True):
             await self._state.save_revocation(revocation)
-            self._driver.perform(self._driver.engine.take_revocation(self._driver.now, revocation))
+            self._driver.perform(self._driver.engine.merge_revocation(self._driver.now, revocation))
             await self._state.flush()  # if a newer one came meanwhile, the disk has that
         held = self._held(revocation.subject)
         if held is None:

@@ -31,7 +31,7 @@ from shoal.node.storage.schema import BUSY_TIMEOUT_S, connect, draft_of, publish
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, place_secret, read_secret
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
-from shoal.protocol.security.key_file import KEY_FILE_SIZE_MAX, parse_key_file
+from shoal.protocol.swim.keys.key_file import KEY_FILE_SIZE_MAX, parse_key_file
 
 BACKUP_SIZE_MAX = 1 << 30
 """Bytes of the database: a node with all that it may store has a tenth of it."""

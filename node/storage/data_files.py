@@ -24,8 +24,8 @@ from shoal.node.storage.new_files import KEY_FILE_NAME as KEY_FILE_NAME  # noqa:
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, place_secret, write_secret
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.identity import Identity
-from shoal.protocol.security.key_file import KEY_FILE_SIZE_MAX, encode_key_file, parse_key_file
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.key_file import KEY_FILE_SIZE_MAX, encode_key_file, parse_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 
 CHECK_INTERVAL_S = 30.0
 """How soon the log and /readyz report a lost file while nothing is written."""

@@ -3,9 +3,9 @@
 msgpack [1, cluster id, [since when it is used, key in use], [[when added, key] or [when retired, id of the key], ...]]
 """
 
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ULID_SIZE, ClusterId
-from shoal.protocol.wire.field import take_blob, take_bytes, take_int, take_tuple, unpack
+from shoal.protocol.wire.field import expect_blob, expect_bytes, expect_int, expect_tuple, unpack
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KEY_VERSION_MAX
 
 VERSION = 1
@@ -24,21 +24,21 @@ def read_keyring(blob: bytes) -> tuple[Keyring, bool]:
 
 
 def _convert(fields: object) -> Keyring:
-    _, cluster_id, in_use, rows = take_tuple(fields, "keyring", 4)
-    used, key_in_use = take_tuple(in_use, "key in use", 2)
-    take_bytes(key_in_use, "key in use", CLUSTER_KEY_SIZE)
+    _, cluster_id, in_use, rows = expect_tuple(fields, "keyring", 4)
+    used, key_in_use = expect_tuple(in_use, "key in use", 2)
+    expect_bytes(key_in_use, "key in use", CLUSTER_KEY_SIZE)
     added, retired = {key_in_use: 0}, []
     for row in rows if type(rows) is tuple else ():
-        stamp, key = take_tuple(row, "keyring entry", 2)
-        take_int(stamp, "stamp", KEY_VERSION_MAX)
-        if len(take_blob(key, "key", CLUSTER_KEY_SIZE)) == CLUSTER_KEY_SIZE:
+        stamp, key = expect_tuple(row, "keyring entry", 2)
+        expect_int(stamp, "stamp", KEY_VERSION_MAX)
+        if len(expect_blob(key, "key", CLUSTER_KEY_SIZE)) == CLUSTER_KEY_SIZE:
             added[key] = stamp
         else:
-            retired.append((stamp, take_bytes(key, "key id", KEY_ID_SIZE)))
+            retired.append((stamp, expect_bytes(key, "key id", KEY_ID_SIZE)))
     return Keyring.from_keys(
-        ClusterId(take_bytes(cluster_id, "cluster id", ULID_SIZE)),
+        ClusterId(expect_bytes(cluster_id, "cluster id", ULID_SIZE)),
         [(stamp, key) for key, stamp in added.items()],
         0,
-        take_int(used, "stamp", KEY_VERSION_MAX),
+        expect_int(used, "stamp", KEY_VERSION_MAX),
         retired=[key_id for _, key_id in sorted(retired)],
     )

@@ -10,8 +10,8 @@ from shoal.node.storage.file import write_new_file
 from shoal.node.storage.secret_file import read_secret
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.signing_key import SigningKey
-from shoal.protocol.security.key_file import encode_key_file
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.key_file import encode_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 
 
 def write_key_file(file: Path) -> None:

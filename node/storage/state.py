@@ -26,8 +26,6 @@ from shoal.node.storage.store import Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
-from shoal.protocol.security.key_file import KEY_FILE_SIZE_MAX, parse_key_file
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.swim.effects import (
     Contact,
     ForgetContact,
@@ -35,13 +33,15 @@ from shoal.protocol.swim.effects import (
     PersistPresence,
     PersistReserve,
     RevocationDropped,
-    RevocationTaken,
+    RevocationMerged,
 )
+from shoal.protocol.swim.keys.key_file import KEY_FILE_SIZE_MAX, parse_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.own_record import RESERVE_STEP
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.statement import Revocation
 
-PersistEffect = PersistReserve | PersistContact | ForgetContact | PersistPresence | RevocationTaken | RevocationDropped
+PersistEffect = PersistReserve | PersistContact | ForgetContact | PersistPresence | RevocationMerged | RevocationDropped
 
 T = TypeVar("T")
 
@@ -77,7 +77,7 @@ class State:
         self._write_failure = ""
         """Why the last write of the queue failed; empty if it succeeded."""
         self._contacts: dict[MemberId, tuple[Contact, float] | None] = {}
-        self._revocations: dict[MemberId, RevocationTaken | None] = {}
+        self._revocations: dict[MemberId, RevocationMerged | None] = {}
         self._forgotten_names: dict[MemberId, None] = {}
         self._reserve: int | None = None
         self._left: bool | None = None
@@ -113,7 +113,7 @@ class State:
                 self._contacts[contact.id] = (contact, time.time())
             case ForgetContact(id):
                 self._contacts[id] = None
-            case RevocationTaken(revocation):
+            case RevocationMerged(revocation):
                 self._revocations[revocation.subject] = effect
             case RevocationDropped(id):
                 self._revocations[id] = None
@@ -229,7 +229,7 @@ class State:
 
     async def save_revocation(self, revocation: Revocation) -> None:
         """Store a revocation before it is sent."""
-        await self.store.save_revocations([RevocationTaken(revocation)])
+        await self.store.save_revocations([RevocationMerged(revocation)])
 
     async def save_display_name(self, id: MemberId, name: str) -> None:
         """Store the display name that this node uses for a peer; an empty one is deleted.

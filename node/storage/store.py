@@ -16,7 +16,7 @@ from shoal.node.storage.database import Database, Statement
 from shoal.node.storage.error import StoreError, damage_sentence
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.effects import Contact, RevocationTaken
+from shoal.protocol.swim.effects import Contact, RevocationMerged
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
 from shoal.protocol.ulid import MemberId
 
@@ -194,7 +194,7 @@ class Store(Database):
         rows = self._read("SELECT id, member_s FROM revocations WHERE member_s IS NOT NULL")
         return {MemberId(id_): float(member_s) for id_, member_s in rows}
 
-    async def save_revocations(self, taken: Iterable[RevocationTaken], dropped: Iterable[MemberId] = ()) -> None:
+    async def save_revocations(self, taken: Iterable[RevocationMerged], dropped: Iterable[MemberId] = ()) -> None:
         """Store revocations, none in place of one with a larger version; delete those of other ids."""
         rows = ((one.revocation.subject, one.revocation.version, one.revocation.raw, one.member_s) for one in taken)
         await self._save(

@@ -5,7 +5,6 @@ from collections.abc import Callable
 
 import trio
 
-from shoal.node.cluster.key_intake import note_seal
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.purpose import Purpose
@@ -16,10 +15,11 @@ from shoal.protocol.security.handshake_failure import HandshakeFailed, Handshake
 from shoal.protocol.security.handshake_state import HandshakeState
 from shoal.protocol.security.hello import PeerHello
 from shoal.protocol.security.mute import MUTE_S
+from shoal.protocol.swim.keys.updater import tag_key_changes
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import decode_stream_message, encode_stream_message
 from shoal.protocol.wire.message import StreamMessage
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 
 READ_SIZE = 65_536
 RECEIVED_MAX = 64 * 1024 * 1024
@@ -283,7 +283,7 @@ class StreamConnection:
         except BadSignature as error:
             driver.cipher.mute(peer.id, driver.now + MUTE_S)
             raise ConnectionEnded(f"the peer sent a false statement: {error}") from None
-        driver.perform(note_seal(effects, self._machine.key_id))
+        driver.perform(tag_key_changes(effects, self._machine.key_id))
 
     async def _write(self, channel: Channel, timeout_s: float, all_of_it: trio.CancelScope) -> None:
         while True:

@@ -10,12 +10,10 @@ from collections.abc import Callable
 
 import trio
 
-from shoal.node.cluster.key_intake import KeyIntake, note_seal
 from shoal.node.transport.udp import DatagramSocket
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
 from shoal.protocol.security.datagram import DatagramCipher, sealing_key_id
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.mute import MUTE_S
 from shoal.protocol.security.opened import Dropped, DropReason
 from shoal.protocol.security.verifier import Verifier
@@ -30,8 +28,10 @@ from shoal.protocol.swim.effects import (
     StreamVerdict,
 )
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.keys.updater import KeyUpdater, tag_key_changes
 from shoal.protocol.ulid import MemberId, format_ulid
-from shoal.protocol.wire.codec import decode_packet, encode_packet
+from shoal.protocol.wire.packet import decode_packet, encode_packet
 
 LATE_S = 0.01
 """Longer than a loop's usual delay: only after such a pause can answers wait unread."""
@@ -59,7 +59,7 @@ class Driver:
         self.clock = trio.lowlevel.current_clock().current_time
         """The engine's clock, which is Trio's without its indirections: an idle node reads it some ten times a
         second."""
-        self.keys = KeyIntake(engine, keyring, verifier)
+        self.keys = KeyUpdater(engine, keyring, verifier.open_statement, verifier.operator_id)
         self._on_stream: Callable[[StreamEffect], None] = _ignore
         self._on_effect: Callable[[Effect], None] = _ignore
         self.on_members_changed: Callable[[list[MemberId] | None], None] = _ignore
@@ -152,7 +152,7 @@ class Driver:
             _log.warning("%s is muted for %d s: it sent a false statement: %s", sender, MUTE_S, error)
             return
         effects = self.engine.handle_introduced(now, opened.sender, packet, opened.introduction, opened.newest_key_id)
-        self.perform(note_seal(effects, sealing_key_id(datagram)) if packet.claims else effects)
+        self.perform(tag_key_changes(effects, sealing_key_id(datagram)) if packet.claims else effects)
 
     # --- time -----------------------------------------------------------------------------------
 

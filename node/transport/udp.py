@@ -20,7 +20,7 @@ from shoal.node.process.inherited import close_in_children
 from shoal.node.transport.resolver import bind_sentence, versions_heard
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.wire.codec import PACKET_SIZE_MAX
+from shoal.protocol.wire.packet import PACKET_SIZE_MAX
 from shoal.sockets import bound_address, socket_address
 
 BATCH_MAX = 64

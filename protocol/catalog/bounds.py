@@ -3,7 +3,7 @@
 from typing import Any
 
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.wire.field import take_tuple
+from shoal.protocol.wire.field import expect_tuple
 
 SERVICE_ID_LENGTH_MAX = 255
 SERVICE_ID_SIZE_MAX = 480
@@ -77,7 +77,7 @@ def read_pairs(
         raise MalformedMessage(f"{what} are not an array of at most {count_max}")
     pairs: list[tuple[str, str]] = []
     for pair in value:
-        key, text = take_tuple(pair, what, 2)
+        key, text = expect_tuple(pair, what, 2)
         read_text(key, f"key of {what}", key_length_max, 1)
         if pairs and key <= pairs[-1][0]:
             raise MalformedMessage(f"keys of {what} are not in order, each once")

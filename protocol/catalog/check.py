@@ -21,7 +21,7 @@ from shoal.protocol.catalog.bounds import (
 )
 from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.error import InvalidRequest, MalformedMessage
-from shoal.protocol.wire.field import FIELDS_MAX, pack, take_fields, take_int, unpack
+from shoal.protocol.wire.field import FIELDS_MAX, expect_fields, expect_int, pack, unpack
 
 NODE_MAINTENANCE_ID = "_node_maintenance"
 SERVICE_MAINTENANCE_PREFIX = "_service_maintenance:"
@@ -114,14 +114,14 @@ class Check:
         if (size := 1 + len(id.encode()) + len(data)) > FACT_SIZE_MAX:
             raise MalformedMessage(f"a check of {size} bytes with its notes and definition, at most {FACT_SIZE_MAX}")
         fields = unpack(data, FIELDS_MAX)
-        name, status, notes, output, service_id, kind = take_fields(fields, "check", _FIELD_COUNT)
+        name, status, notes, output, service_id, kind = expect_fields(fields, "check", _FIELD_COUNT)
         read_text(output, "output", OUTPUT_SIZE_MAX)
         if len(output.encode()) > OUTPUT_SIZE_MAX:
             raise MalformedMessage(f"output is not at most {OUTPUT_SIZE_MAX} bytes")
         return cls(
             id,
             read_text(name, "check name", CHECK_NAME_LENGTH_MAX, 1),
-            _STATUSES[take_int(status, "check status", len(_STATUSES) - 1)],
+            _STATUSES[expect_int(status, "check status", len(_STATUSES) - 1)],
             read_text(notes, "notes", NOTES_LENGTH_MAX),
             output,
             read_text(service_id, "service id", SERVICE_ID_LENGTH_MAX),
@@ -173,5 +173,5 @@ def _clip_notes(text: str) -> str:
 
 def _read_kind(number: Any) -> CheckKind:
     """Return the kind of a check; one that only later versions know is shown as none."""
-    number = take_int(number, "check kind", CHECK_KIND_MAX)
+    number = expect_int(number, "check kind", CHECK_KIND_MAX)
     return _KINDS[number] if number < len(_KINDS) else CheckKind.NONE

@@ -26,7 +26,7 @@ from shoal.protocol.catalog.bounds import (
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import ULID_SIZE, MemberId
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX
-from shoal.protocol.wire.field import FIELDS_MAX, U63_MAX, pack, take_blob, take_fields, take_int, unpack
+from shoal.protocol.wire.field import FIELDS_MAX, U63_MAX, expect_blob, expect_fields, expect_int, pack, unpack
 from shoal.protocol.wire.text import fold_name
 
 LETTER = b"x"
@@ -139,8 +139,8 @@ class ExternalEntry:
         Raises:
             MalformedMessage: any field of another type or beyond its bound.
         """
-        written_at, body = take_fields(unpack(data, FIELDS_MAX), "entry of an external node", 2)
-        return cls(take_int(written_at, "time of an entry", WRITTEN_MAX), take_blob(body, "entry", FACT_SIZE_MAX))
+        written_at, body = expect_fields(unpack(data, FIELDS_MAX), "entry of an external node", 2)
+        return cls(expect_int(written_at, "time of an entry", WRITTEN_MAX), expect_blob(body, "entry", FACT_SIZE_MAX))
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +169,7 @@ class ExternalNode:
         Raises:
             MalformedMessage: any field of another type or beyond its bound.
         """
-        fields = take_fields(unpack(data, max(META_MAX, FIELDS_MAX)), "external node", _FIELD_COUNT)
+        fields = expect_fields(unpack(data, max(META_MAX, FIELDS_MAX)), "external node", _FIELD_COUNT)
         name, address, uuid, datacenter, tagged_addresses, meta = fields
         return cls(
             read_text(name, "external node's name", EXTERNAL_NODE_NAME_LENGTH_MAX, 1),

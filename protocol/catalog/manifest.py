@@ -18,7 +18,7 @@ from hashlib import blake2b
 from typing import Final, NamedTuple, Self
 
 from shoal.protocol.catalog.check import PENDING_ID, Check, CheckStatus
-from shoal.protocol.wire.field import FIELDS_MAX, U63_MAX, pack, take_bytes, take_fields, take_int, unpack
+from shoal.protocol.wire.field import FIELDS_MAX, U63_MAX, expect_bytes, expect_fields, expect_int, pack, unpack
 
 NODE_MANIFEST_KEY: Final = b"n"
 NODE_SCOPE: Final = ""
@@ -51,11 +51,11 @@ class Manifest:
         Raises:
             MalformedMessage: a field has another type or is out of range.
         """
-        digest, status, node_stamp = take_fields(unpack(data, FIELDS_MAX), "manifest", 3)
+        digest, status, node_stamp = expect_fields(unpack(data, FIELDS_MAX), "manifest", 3)
         return cls(
-            decode_token(take_bytes(digest, "digest of checks", TOKEN_SIZE)),
-            _STATUSES[take_int(status, "status of checks", len(_STATUSES) - 1)],
-            take_int(node_stamp, "stamp of a manifest", U63_MAX),
+            decode_token(expect_bytes(digest, "digest of checks", TOKEN_SIZE)),
+            _STATUSES[expect_int(status, "status of checks", len(_STATUSES) - 1)],
+            expect_int(node_stamp, "stamp of a manifest", U63_MAX),
         )
 
 

@@ -23,7 +23,7 @@ from shoal.protocol.catalog.bounds import (
     read_text,
 )
 from shoal.protocol.error import InvalidRequest, MalformedMessage
-from shoal.protocol.wire.field import FIELDS_MAX, pack, take_bool, take_fields, take_int, unpack
+from shoal.protocol.wire.field import FIELDS_MAX, expect_bool, expect_fields, expect_int, pack, unpack
 
 _ARRAY_MAX = max(TAGS_MAX, META_MAX, FIELDS_MAX)
 _FIELD_COUNT = 8
@@ -69,18 +69,18 @@ class Service:
         read_id(id, "service id", SERVICE_ID_LENGTH_MAX, SERVICE_ID_SIZE_MAX)
         if (size := 1 + len(id.encode()) + len(data)) > FACT_SIZE_MAX:
             raise MalformedMessage(f"a service of {size} bytes with its tags and meta, at most {FACT_SIZE_MAX}")
-        fields = take_fields(unpack(data, _ARRAY_MAX), "service", _FIELD_COUNT)
+        fields = expect_fields(unpack(data, _ARRAY_MAX), "service", _FIELD_COUNT)
         name, tags, address, port, meta, enable_tag_override, weights, tagged_addresses = fields
-        passing, warning = take_fields(weights, "weights", 2)
+        passing, warning = expect_fields(weights, "weights", 2)
         return cls(
             id,
             read_text(name, "service name", SERVICE_NAME_LENGTH_MAX, 1),
             _read_tags(tags),
             read_text(address, "address", ADDRESS_LENGTH_MAX),
-            take_int(port, "port", PORT_MAX),
+            expect_int(port, "port", PORT_MAX),
             read_pairs(meta, "meta", META_MAX, META_KEY_LENGTH_MAX, META_VALUE_LENGTH_MAX),
-            take_bool(enable_tag_override, "enable_tag_override"),
-            (take_int(passing, "weight", WEIGHT_MAX), take_int(warning, "weight", WEIGHT_MAX)),
+            expect_bool(enable_tag_override, "enable_tag_override"),
+            (expect_int(passing, "weight", WEIGHT_MAX), expect_int(warning, "weight", WEIGHT_MAX)),
             _read_tagged_addresses(tagged_addresses),
         )
 
@@ -116,10 +116,10 @@ def _read_tagged_addresses(value: Any) -> tuple[tuple[str, str, int], ...]:
         raise MalformedMessage(f"tagged addresses are not an array of at most {TAGGED_ADDRESSES_MAX}")
     found: list[tuple[str, str, int]] = []
     for item in value:
-        name, address, port = take_fields(item, "tagged address", 3)
+        name, address, port = expect_fields(item, "tagged address", 3)
         read_text(name, "tagged address's name", TAGGED_ADDRESS_NAME_LENGTH_MAX, 1)
         if found and name <= found[-1][0]:
             raise MalformedMessage("tagged addresses are not in order of names, each once")
         read_text(address, "tagged address", ADDRESS_LENGTH_MAX)
-        found.append((name, address, take_int(port, "tagged address's port", PORT_MAX)))
+        found.append((name, address, expect_int(port, "tagged address's port", PORT_MAX)))
     return tuple(found)

@@ -5,8 +5,7 @@ Read in this order:
     aead       the one cipher under every seal
     identity   Ed25519 key, the id that commits to it, signing of statements
     verifier   which statements are genuine, and the memory of those that were
-    keyring    the cluster's keys as a state that merges; key_file writes them as text,
-               held_key has one of them, and succession which ones a rotation ends
+    key_source the cluster keys, as this package reads them
     replay     window over a sender's counter
     session    keys and window for one peer
     opened     what a datagram that came held, or why it was dropped

@@ -25,16 +25,16 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
 from shoal.protocol.security.aead import NONCE_SIZE, TAG_SIZE, open_sealed, seal
 from shoal.protocol.security.identity import Entropy, Identity
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.security.key_source import KeySource
 from shoal.protocol.security.mute import Muted
 from shoal.protocol.security.opened import DROPPED, Dropped, DropReason, Opened
 from shoal.protocol.security.session import PeerSession
 from shoal.protocol.security.verifier import LookupKey, Verifier
 from shoal.protocol.ulid import ULID_SIZE, MemberId
-from shoal.protocol.wire.codec import encode_packet
 from shoal.protocol.wire.field import U64_MAX
 from shoal.protocol.wire.key_change import KEY_ID_SIZE
 from shoal.protocol.wire.message import Packet
+from shoal.protocol.wire.packet import encode_packet
 from shoal.protocol.wire.statement import Record
 
 DATAGRAM_SIZE_MAX = 1_400
@@ -108,7 +108,7 @@ class DatagramCipher:
     def __init__(
         self,
         identity: Identity,
-        keyring: Keyring,
+        keyring: KeySource,
         verifier: Verifier,
         start_incarnation: int,
         entropy: Entropy,

@@ -63,7 +63,7 @@ from shoal.protocol.security.hello import (
     read_refusal,
 )
 from shoal.protocol.security.identity import Entropy, Identity, commits, exchange_key, is_signed
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.security.key_source import KeySource
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.framing import LENGTH_SIZE, FrameBuffer, encode_frame
 from shoal.protocol.wire.statement import SIGNATURE_SIZE
@@ -91,7 +91,7 @@ class _Side(ABC):
     """0 initiator, 1 responder: which label and which session key is ours."""
 
     def __init__(
-        self, identity: Identity, keyring: Keyring, hello: OwnHello, entropy: Entropy, state: HandshakeState
+        self, identity: Identity, keyring: KeySource, hello: OwnHello, entropy: Entropy, state: HandshakeState
     ) -> None:
         self._identity = identity
         self._keyring = keyring
@@ -262,7 +262,7 @@ class _Side(ABC):
 
     def _open_channel(self) -> None:
         if self.state is HandshakeState.ESTABLISHED and self._sealer is not None and self._opener is not None:
-            self.channel = Channel(self._sealer, self._opener, self._buffer.take_rest())
+            self.channel = Channel(self._sealer, self._opener, self._buffer.pop_remainder())
 
 
 class Initiator(_Side):
@@ -274,7 +274,7 @@ class Initiator(_Side):
     def __init__(
         self,
         identity: Identity,
-        keyring: Keyring,
+        keyring: KeySource,
         hello: OwnHello,
         entropy: Entropy,
         expected_id: MemberId | None = None,
@@ -344,7 +344,7 @@ class Responder(_Side):
     _table = RESPONDER_TABLE
     _role = 1
 
-    def __init__(self, identity: Identity, keyring: Keyring, hello: OwnHello, entropy: Entropy) -> None:
+    def __init__(self, identity: Identity, keyring: KeySource, hello: OwnHello, entropy: Entropy) -> None:
         """Wait for a hello."""
         super().__init__(identity, keyring, hello, entropy, HandshakeState.HELLO_AWAITED)
 

@@ -25,22 +25,22 @@ from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import IN_CLEAR, Refusal
 from shoal.protocol.security.aead import KEY_SIZE, NONCE_SIZE, TAG_SIZE, open_sealed, seal
 from shoal.protocol.security.identity import Entropy, Identity
-from shoal.protocol.security.keyring import KEY_COUNT_MAX
 from shoal.protocol.ulid import ULID_SIZE, ClusterId, MemberId
 from shoal.protocol.version import PROTOCOL
 from shoal.protocol.wire.field import (
     FIELDS_MAX,
+    INCARNATION_MAX,
     U64_MAX,
+    expect_bytes,
+    expect_fields,
+    expect_host,
+    expect_int,
+    expect_text,
     pack,
-    take_bytes,
-    take_fields,
-    take_host,
-    take_int,
-    take_text,
     unpack,
 )
-from shoal.protocol.wire.key_change import KEY_ID_SIZE
-from shoal.protocol.wire.statement import INCARNATION_MAX, LICENSE_ID_LENGTH_MAX, PUBLIC_KEY_SIZE, Process, check_name
+from shoal.protocol.wire.key_change import KEY_COUNT_MAX, KEY_ID_SIZE
+from shoal.protocol.wire.statement import LICENSE_ID_LENGTH_MAX, PUBLIC_KEY_SIZE, Process, check_name
 
 MAGIC = b"SHOAL"
 TYPE_INITIATOR = 1
@@ -211,19 +211,19 @@ def _hello_key(cluster_key: bytes) -> bytes:
 
 
 def _read_content(value: Any, kind: int, key_id: bytes, version: int) -> PeerHello:
-    id, public_key, name, license_id, cluster_id, host, port, purpose, begun, start = take_fields(value, "hello", 10)
+    id, public_key, name, license_id, cluster_id, host, port, purpose, begun, start = expect_fields(value, "hello", 10)
     if type(name) is not str:
         raise MalformedMessage("name is not text")
     least = 1 if kind == TYPE_INITIATOR else 0
-    number = take_int(purpose, "purpose", max(Purpose) if least else 0, least)
+    number = expect_int(purpose, "purpose", max(Purpose) if least else 0, least)
     return PeerHello(
-        id=MemberId(take_bytes(id, "member id", ULID_SIZE)),
-        public_key=take_bytes(public_key, "public key", PUBLIC_KEY_SIZE),
+        id=MemberId(expect_bytes(id, "member id", ULID_SIZE)),
+        public_key=expect_bytes(public_key, "public key", PUBLIC_KEY_SIZE),
         name=check_name(name),
-        license_id=take_text(license_id, "license id", LICENSE_ID_LENGTH_MAX),
-        cluster_id=ClusterId(take_bytes(cluster_id, "cluster id", ULID_SIZE)),
-        address=Address(take_host(host), take_int(port, "port", PORT_MAX, 1)),
-        process=Process(take_int(begun, "first incarnation", INCARNATION_MAX), take_int(start, "start", U64_MAX)),
+        license_id=expect_text(license_id, "license id", LICENSE_ID_LENGTH_MAX),
+        cluster_id=ClusterId(expect_bytes(cluster_id, "cluster id", ULID_SIZE)),
+        address=Address(expect_host(host), expect_int(port, "port", PORT_MAX, 1)),
+        process=Process(expect_int(begun, "first incarnation", INCARNATION_MAX), expect_int(start, "start", U64_MAX)),
         purpose=Purpose(number) if number else None,
         version=version,
         key_id=key_id,

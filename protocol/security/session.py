@@ -7,7 +7,7 @@ from nacl.exceptions import CryptoError
 
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.security.identity import Identity, exchange_key
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.security.key_source import KeySource
 from shoal.protocol.security.replay import ReplayWindow
 from shoal.protocol.ulid import ClusterId, MemberId
 
@@ -62,7 +62,7 @@ class PeerSession:
         "window",
     )
 
-    def __init__(self, identity: Identity, keyring: Keyring, peer_id: MemberId, public_key: bytes) -> None:
+    def __init__(self, identity: Identity, keyring: KeySource, peer_id: MemberId, public_key: bytes) -> None:
         """Share a secret with the peer.
 
         Raises:

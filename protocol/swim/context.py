@@ -172,7 +172,7 @@ class Context:
 
     # --- evidence and changes -------------------------------------------------------------------
 
-    def note(self, now: float, member: Member, event: str, **details: object) -> Evidence:
+    def record_evidence(self, now: float, member: Member, event: str, **details: object) -> Evidence:
         """Write a piece of evidence into a member's log."""
         member = self.membership.writable(member.id)
         stalled = now - self.stalled_at <= self.settings.probe_interval_s
@@ -193,7 +193,7 @@ class Context:
         self, now: float, kind: ChangeKind, member: Member, *, status: Status | None = None, **details: object
     ) -> None:
         """Log a change as evidence and publish it; `status` where it is not the member's own."""
-        evidence = self.note(now, member, kind.value, **details)
+        evidence = self.record_evidence(now, member, kind.value, **details)
         self.emit(
             Changed(
                 Change(

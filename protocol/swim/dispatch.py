@@ -9,7 +9,7 @@ from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.key_sharing import KeySharing
+from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.seat_conflict import SeatConflict
 from shoal.protocol.swim.sync.streams import Streams
@@ -98,7 +98,7 @@ class Dispatcher:
             case ShowKeys():
                 self._keys.answer(now, sender)
             case KeysShown():
-                if self._keys.note_shown(now, sender, message.key_ids):
+                if self._keys.record_shown(now, sender, message.key_ids):
                     self._streams.consider_hash(now, sender, message.view_hash)
             case NoSeat():
                 self._seat_conflict.handle_no_seat(now, sender, message.winner)
@@ -132,12 +132,12 @@ class Dispatcher:
             revocation = context.membership.revocations.get(context.own_id)
             if revocation is not None and revocation.revoked:  # its issuer may have died before anybody else had it
                 left.append(Claim(revocation))
-            self._gossip.send(now, sender, (ack,), self._updates.take_answers() + left, piggyback=False)
+            self._gossip.send(now, sender, (ack,), self._updates.pop_replies() + left, piggyback=False)
             return
         if member is None and (forgotten := context.membership.forgotten(sender)) is not None:
-            self._gossip.send(now, sender, (ack, Forgotten(sender, forgotten[0])), self._updates.take_answers())
+            self._gossip.send(now, sender, (ack, Forgotten(sender, forgotten[0])), self._updates.pop_replies())
             return
-        claims = self._updates.take_answers()
+        claims = self._updates.pop_replies()
         if member is not None and member.status is not Status.ALIVE:
             if member.record.has_left:
                 claims.append(Claim(member.record, member.age_s(now)))

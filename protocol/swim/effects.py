@@ -136,7 +136,7 @@ class ForgetContact:
 
 
 @dataclass(frozen=True, slots=True)
-class RevocationTaken:
+class RevocationMerged:
     """Store a revocation, or a reinstatement; drop what is held of a revoked peer."""
 
     revocation: Revocation
@@ -152,7 +152,7 @@ class RevocationDropped:
 
 
 @light_value
-class FactTaken:
+class FactMerged:
     """Store or publish a member's new fact; without `fact`, the member is gone with all its facts."""
 
     owner: MemberId
@@ -239,7 +239,7 @@ class KeyChangeReceived:
     sender: MemberId
     change: KeyChange
     sealed_with: bytes | None = None
-    """Id of the cluster key that its message was sealed with: the shell sets it (`key_intake.note_seal`)."""
+    """Id of the cluster key that its message was sealed with: the shell sets it (`key_intake.tag_key_changes`)."""
     beside: tuple[KeyChange, ...] = ()
     """All changes of that message that add a key."""
 
@@ -278,7 +278,7 @@ class Refuted:
 
 
 @dataclass(frozen=True, slots=True)
-class TwinFound:
+class DuplicateFound:
     """Another process with this node's identity wants to come in, or is in; this one goes on."""
 
     address: Address
@@ -303,13 +303,13 @@ Effect = (
     | OthersDropped
     | LeaveEnded
     | StartRaised
-    | RevocationTaken
+    | RevocationMerged
     | RevocationDropped
-    | FactTaken
+    | FactMerged
     | FactDropped
     | Expelled
     | SteppedDown
     | Cloned
-    | TwinFound
+    | DuplicateFound
     | Refuted
 )

@@ -22,13 +22,14 @@ from shoal.protocol.swim.detector.relayed_ack import RelayedAckCheck
 from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.dispatch import Dispatcher, with_one_question
+from shoal.protocol.swim.duplicate_identity import DuplicateCheck
 from shoal.protocol.swim.effects import ChangeKind, Contact, Effect, PersistPresence, StreamClose
 from shoal.protocol.swim.facts.coordinate_tracker import CoordinateTracker
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.facts.vivaldi import Coordinate
-from shoal.protocol.swim.gossip.gossiper import Gossiper, Room, fixed_room
-from shoal.protocol.swim.key_repair import KeyRepair
-from shoal.protocol.swim.key_sharing import KeySharing
+from shoal.protocol.swim.gossip.gossiper import Gossiper, Room, default_capacity
+from shoal.protocol.swim.keys.repair import KeyRepair
+from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.leave import LeaveSequence
 from shoal.protocol.swim.member_events import MemberEvent, Reactions
 from shoal.protocol.swim.members.address_proof import Credit
@@ -43,7 +44,6 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate, JoinCheck
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.timers import Timer
-from shoal.protocol.swim.twin import TwinCheck
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
@@ -74,7 +74,7 @@ class Engine:
             InvalidRequest: the profile does not make a record, or the settings do not admit the members of the view.
         """
         self.context = context = Context(profile.id, settings, rng, self._publish, shared_view)
-        self.gossip = gossip = Gossiper(context, room or fixed_room, credit)
+        self.gossip = gossip = Gossiper(context, room or default_capacity, credit)
         self.local = local = OwnRecord(context, gossip, profile, incarnation, sign)
         self.pinger = pinger = Pinger(context, gossip)
         self.facts = facts = FactPublisher(context, gossip, local, sign, self._push_fact)
@@ -93,8 +93,8 @@ class Engine:
         )  # fmt: skip
         self.reconnector = Reconnector(context, gossip, pinger, streams)
         self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions)
-        self.twins = TwinCheck(context, pinger)
-        self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.twins, updates, keys)
+        self.duplicates = DuplicateCheck(context, pinger)
+        self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.duplicates, updates, keys)
         self.seat_conflict = SeatConflict(context, gossip, local, streams, self.leave_sequence)
         self.dispatcher = Dispatcher(
             context, gossip, local, prober, corroborator, pinger, streams, updates, self.seat_conflict, check, keys
@@ -121,7 +121,7 @@ class Engine:
             MemberEvent.UNREACHABLE: (self.reconnector.handle_failed,),
             MemberEvent.LEFT: (self.reconnector.forget,),
             MemberEvent.REVOKED: (self.streams.close_with, self.reconnector.forget),
-            MemberEvent.REMOVED: (self.updates.forget_traces,),
+            MemberEvent.REMOVED: (self.updates.forget_peer_state,),
             MemberEvent.LONG_LIVED: (self.reconnector.handle_long_lived,),
             MemberEvent.SEATS_CHANGED: (self.seat_conflict.settle,),
             MemberEvent.SELF_REVOKED: (self.leave_sequence.handle_revoked,),
@@ -144,7 +144,7 @@ class Engine:
             Timer.CHECK: self.suspicions.handle_check_timer,
             Timer.REFUTATION: self.local.handle_timer,
             Timer.WATERMARK: self.facts.handle_timer,
-            Timer.TWIN: self.streams.id_refusal.handle_timer,
+            Timer.ID_IN_USE: self.streams.id_refusal.handle_timer,
             Timer.LEAVE: self.leave_sequence.handle_timer,
         }
 
@@ -278,19 +278,19 @@ class Engine:
         return self.context.drain()
 
     def sign_revocation(self, id: MemberId, unix_ms: int, *, revoked: bool) -> bytes:
-        """Return this node's signed revocation of an id, or its reinstatement; `take_revocation` puts it into effect.
+        """Return this node's signed revocation of an id, or its reinstatement; `merge_revocation` puts it into effect.
 
         Raises:
             InvalidRequest: the id is this node's own, or nothing can follow what is held.
         """
         return self.local.sign_revocation(id, self.membership.revocations.next_version(id, unix_ms), revoked=revoked)
 
-    def take_revocation(self, now: float, revocation: Revocation) -> list[Effect]:
+    def merge_revocation(self, now: float, revocation: Revocation) -> list[Effect]:
         """Merge and broadcast a verified revocation, this node's own or one signed with the operator's key."""
         self._observe(now)
-        self.keys.note_own_revocation(now, revocation)
+        self.keys.record_own_revocation(now, revocation)
         self.updates.accept(now, self.context.own_id, Claim(revocation))
-        self.updates.take_answers()
+        self.updates.pop_replies()
         return self.context.drain()
 
     def put_fact(
@@ -384,7 +384,7 @@ class Engine:
             self.updates.accept_gossip(now, sender, packet.claims)
         for message in with_one_question(packet.messages) if len(packet.messages) > 1 else packet.messages:
             self.dispatcher.handle(now, sender, message)
-        if answers := self.updates.take_answers():
+        if answers := self.updates.pop_replies():
             self.gossip.send(now, sender, (), answers, piggyback=False)
         return context.drain()
 
@@ -403,7 +403,7 @@ class Engine:
         `newest_key_id` is the newest cluster key that the sender holds, as its datagram names it; empty if unknown.
         """
         if introduction is not None:
-            if self.twins.is_held_back(introduction):
+            if self.duplicates.is_held_back(introduction):
                 self._observe(now)
                 self.join_check.hold_back(now, introduction, packet.messages)
                 return self.context.drain()
@@ -423,7 +423,7 @@ class Engine:
     def handle_stream_proposed(self, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> list[Effect]:
         """Judge a peer whose signature is good; a StreamVerdict follows, at once or after a ping."""
         self._observe(now)
-        if dialled and self.twins.take_proposed(now, stream, candidate.process):
+        if dialled and self.duplicates.handle_proposed(now, stream, candidate.process):
             return self.context.drain()
         if dialled:
             self.streams.record_peer(stream, candidate.id)
@@ -438,7 +438,7 @@ class Engine:
         It is what the peer was judged for: a stream opened to sync cannot join past the check of names.
         """
         self._observe(now)
-        if self.twins.handle_stream_opened(stream):
+        if self.duplicates.handle_stream_opened(stream):
             self.context.emit(StreamClose(stream))
         else:
             self.streams.handle_opened(now, stream, peer, purpose)
@@ -454,7 +454,7 @@ class Engine:
         try:
             self.streams.handle_message(now, stream, message)
         finally:
-            self.updates.take_answers()
+            self.updates.pop_replies()
         self._end_join(now)
         return self.context.drain()
 
@@ -470,7 +470,7 @@ class Engine:
     ) -> list[Effect]:
         """Note that a stream could not be opened, or broke off; `own_echo`: it led back to us."""
         self._observe(now)
-        self.twins.handle_stream_failed(now, stream, refused=False)
+        self.duplicates.handle_stream_failed(now, stream, refused=False)
         self.streams.handle_closed(now, stream, refusal, reason, own_echo=own_echo)
         self._end_join(now)
         return self.context.drain()
@@ -481,7 +481,7 @@ class Engine:
         As `handle_stream_closed`, and more: a process that is paused refuses nothing, so this one is not there.
         """
         self._observe(now)
-        self.twins.handle_stream_failed(now, stream, refused=True)
+        self.duplicates.handle_stream_failed(now, stream, refused=True)
         self.streams.handle_port_refused(now, stream, reason)
         self._end_join(now)
         return self.context.drain()
@@ -501,6 +501,6 @@ class Engine:
         """Serve the deadlines that are due, as many as one turn may: `next_deadline` shows whether more are."""
         context = self.context
         self._observe(now)
-        for timer, about in context.timers.take_due(now):
+        for timer, about in context.timers.drain_due(now):
             self._timers[timer](now, *(() if about is None else (about,)))
         return context.drain()

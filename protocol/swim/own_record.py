@@ -13,17 +13,16 @@ from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.swim.context import Context, Sign
-from shoal.protocol.swim.effects import Cloned, PersistReserve, Refuted, Send, StartRaised, TwinFound
+from shoal.protocol.swim.effects import Cloned, DuplicateFound, PersistReserve, Refuted, Send, StartRaised
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.members.membership import MergeOutcome
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.version import PROTOCOL, ProtocolRange
-from shoal.protocol.wire.field import pack
+from shoal.protocol.wire.field import INCARNATION_MAX, pack
 from shoal.protocol.wire.key_change import KeyStep, encode_key_change
 from shoal.protocol.wire.message import Claim, Forgotten, Packet, Ping
 from shoal.protocol.wire.statement import (
-    INCARNATION_MAX,
     OTHER_STATEMENTS,
     RECORD_SIZE_MAX,
     SIGNATURE_SIZE,
@@ -56,7 +55,7 @@ RECORD_GROWTH_MAX = 27
 kept for them, so that every refutation fits."""
 PROOF_PAUSE = 10
 """Probe intervals between two records that prove on request that this node lives: honest members ask after thirty."""
-TWINS_BURST = 4
+DUPLICATES_BURST = 4
 """Twins reported by others that are answered with a new record at once, before one per probe interval: reports prove
 nothing."""
 PROOFS_WANTED = 16
@@ -111,7 +110,7 @@ class OwnRecord:
         self._begun = incarnation
         self._twin = 0
         """The start of the last other process of this identity; that process reads here that it has to end."""
-        self._twins = Budget(context.settings.probe_interval_s, TWINS_BURST)
+        self._twins = Budget(context.settings.probe_interval_s, DUPLICATES_BURST)
         self._proofs = Budget(PROOF_PAUSE * context.settings.probe_interval_s, 1)
         self._refutation_pause_s = context.settings.probe_interval_s * REFUTATION_PAUSE
         self._refutations = Budget(self._refutation_pause_s, REFUTATIONS_BURST)
@@ -295,7 +294,7 @@ class OwnRecord:
         self._context.emit(StartRaised(record.incarnation + 1))
         self._publish(now, profile, record.incarnation + 1, has_left=self.has_left)
         if is_twin:
-            self._context.emit(TwinFound(record.address))
+            self._context.emit(DuplicateFound(record.address))
         return True
 
     def answer_twin(self, now: float, twin: Process, address: Address) -> bool:
@@ -306,7 +305,7 @@ class OwnRecord:
         if twin.start == self.profile.start or self.has_left:
             return False
         if twin.start != self._twin and self._twins.take(now):
-            self._context.emit(TwinFound(address))
+            self._context.emit(DuplicateFound(address))
             if twin < self.process:
                 self._twin = twin.start
                 self._publish(now, self.profile, self.incarnation + 1, has_left=False)

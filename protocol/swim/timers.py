@@ -35,7 +35,7 @@ class Timer(IntEnum):
     """A refutation that came too soon after others is made."""
     WATERMARK = auto()
     """Facts that this node published before it compacted them are dropped."""
-    TWIN = auto()
+    ID_IN_USE = auto()
     """This node was refused because another process has its identity, and nobody else has taken it in since."""
     LEAVE = auto()
     """The leave is sent again, or has taken long enough."""
@@ -117,7 +117,7 @@ class TimerQueue:
             self._sweep()
         return key, at
 
-    def take_due(self, now: float) -> Iterator[TimerKey]:
+    def drain_due(self, now: float) -> Iterator[TimerKey]:
         """Yield and remove the keys that are due, the earliest first. Those beyond `DUE_AT_ONCE` stay due."""
         for _ in range(DUE_AT_ONCE):
             due = self.pop_due(now)

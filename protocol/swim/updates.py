@@ -10,10 +10,10 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
-from shoal.protocol.swim.effects import ChangeKind, KeyChangeReceived, RevocationDropped, RevocationTaken
+from shoal.protocol.swim.effects import ChangeKind, KeyChangeReceived, RevocationDropped, RevocationMerged
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.key_sharing import KeySharing
+from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import NEVER, Member
 from shoal.protocol.swim.members.membership import MergeOutcome, MergeResult
@@ -87,7 +87,7 @@ class UpdateHandler:
         """Whether a message of several claims is under way, and has brought members: who has a seat is judged behind
         it, for it may go on with who has left."""
 
-    def take_answers(self) -> list[Claim]:
+    def pop_replies(self) -> list[Claim]:
         """Hand over the claims with which the last sender is to be corrected."""
         if not self._answers:
             return []
@@ -182,7 +182,7 @@ class UpdateHandler:
             case MergeOutcome.NEWS if member is not None:
                 self._handle_news(now, member, applied, claim)
             case MergeOutcome.KNOWN if member is not None:
-                self._gossip.note_heard(statement)
+                self._gossip.record_heard(statement)
                 if isinstance(statement, Accusation) and applied.status_before is not None:
                     self._suspicions.handle_accused(now, member, claim, applied.status_before)
                 self._arm_reap(now, member)
@@ -202,7 +202,7 @@ class UpdateHandler:
     def _accept_other(self, now: float, sender: MemberId, statement: Revocation | Fact | KeyChange) -> None:
         """Merge what is about nobody's membership."""
         if isinstance(statement, Revocation):
-            self._take_revocation(now, sender, statement)
+            self._merge_revocation(now, sender, statement)
         elif isinstance(statement, Fact):
             better = self._facts.merge(now, statement)
             if better is not None and self._may_correct(now, sender, fact_id(statement.owner, statement.key)):
@@ -252,7 +252,7 @@ class UpdateHandler:
             by = statement.issuer
         if self._local.answer_claim(now, claim):
             self._context.membership.admission.record_heal(now)  # its accuser was cut off from this node, or is lying
-            self._context.note(now, self._own_member(), "refuted", by=by)
+            self._context.record_evidence(now, self._own_member(), "refuted", by=by)
             self._context.trace("refute", by, incarnation=self._local.incarnation)
             self._answers.append(Claim(self._local.record))
         elif statement.raw != self._local.record.raw and self._may_correct(now, sender, self._context.own_id):
@@ -278,7 +278,7 @@ class UpdateHandler:
         if id == self._context.own_id:
             if self._local.answer_forgotten(now, Forgotten(id, incarnation)):
                 self._context.membership.admission.record_heal(now)
-                self._context.note(
+                self._context.record_evidence(
                     now, self._own_member(), "refuted", note="had been reaped, pruned or accused elsewhere"
                 )
                 self._answers.append(Claim(self._local.record))
@@ -300,7 +300,7 @@ class UpdateHandler:
                 self._suspicions.handle_accused(now, member, claim, before)
         elif isinstance(statement, Eviction):
             self._gossip.broadcast(now, claim)
-            self._context.note(now, member, "evicted", by=statement.issuer)
+            self._context.record_evidence(now, member, "evicted", by=statement.issuer)
             if before is Status.FAILED:
                 self._context.change(now, ChangeKind.LEAVE, member, by=statement.issuer)
             self._prune_if_asked(now, member)
@@ -353,7 +353,7 @@ class UpdateHandler:
             return True
         return self._revocations.take(now)
 
-    def _take_revocation(self, now: float, sender: MemberId, revocation: Revocation) -> None:
+    def _merge_revocation(self, now: float, sender: MemberId, revocation: Revocation) -> None:
         context, subject = self._context, revocation.subject
         held = context.membership.revocations.get(subject)
         is_news = context.membership.revocations.merge(revocation, context.member_s(now, subject))
@@ -365,11 +365,11 @@ class UpdateHandler:
                 context.counters.corrections += 1
                 self._answers.append(Claim(held))
             return
-        context.emit(RevocationTaken(revocation, context.membership.revocations.member_s(subject)))
+        context.emit(RevocationMerged(revocation, context.membership.revocations.member_s(subject)))
         if self._passes_on:
             self._gossip.broadcast(now, Claim(revocation))
         if revocation.revoked:
-            self._keys.note_revocation(revocation)
+            self._keys.record_revocation(revocation)
             if subject == context.own_id:
                 context.publish(now, MemberEvent.SELF_REVOKED, subject)
             else:
@@ -440,7 +440,7 @@ class UpdateHandler:
         self._context.membership.forget(member, gone_at)
         self._context.publish(now, MemberEvent.REMOVED, member.id)
 
-    def forget_traces(self, now: float, id: MemberId) -> None:
+    def forget_peer_state(self, now: float, id: MemberId) -> None:
         """Drop what was measured of a member that is off the list, and what it showed."""
         del now
         self._context.times.forget(id)

@@ -10,7 +10,7 @@ from typing import Any
 
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import ULID_SIZE, MemberId
-from shoal.protocol.wire.field import U63_MAX, pack, take_blob, take_bytes, take_fields, take_int
+from shoal.protocol.wire.field import U63_MAX, expect_blob, expect_fields, expect_id, expect_int, pack
 
 KIND_FACT = 5
 FACT_SIZE_MAX = 4_096
@@ -59,15 +59,15 @@ def read_fact(raw: bytes, body: Any) -> Fact:
     Raises:
         MalformedMessage: any field of another type or beyond its bound.
     """
-    owner, key, version, value = take_fields(body, "fact", _FIELD_COUNT)
+    owner, key, version, value = expect_fields(body, "fact", _FIELD_COUNT)
     metadata = body[_FIELD_COUNT] if len(body) > _FIELD_COUNT else b""
     if key == WATERMARK_KEY and value:
         raise MalformedMessage("a watermark with a value")
     return Fact(
         raw,
-        MemberId(take_bytes(owner, "member id", ULID_SIZE)),
-        take_blob(key, "key", FACT_KEY_SIZE_MAX),
-        take_int(version, "version", FACT_VERSION_MAX),
-        take_blob(value, "value", FACT_SIZE_MAX),
+        expect_id(owner),
+        expect_blob(key, "key", FACT_KEY_SIZE_MAX),
+        expect_int(version, "version", FACT_VERSION_MAX),
+        expect_blob(value, "value", FACT_SIZE_MAX),
         metadata if type(metadata) is bytes else b"",
     )

@@ -10,12 +10,15 @@ from typing import Any
 import msgpack
 
 from shoal.protocol.error import MalformedMessage
+from shoal.protocol.ulid import ULID_SIZE, MemberId
 from shoal.protocol.wire.text import find_refused
 
 U32_MAX = (1 << 32) - 1
 U63_MAX = (1 << 63) - 1
 """Largest counter or incarnation: fits SQLite's signed integer."""
 U64_MAX = (1 << 64) - 1
+INCARNATION_MAX = U63_MAX - 1
+"""One below the largest value, so that the next incarnation can always be encoded."""
 
 ARRAY_MAX = 4_096
 """Longest array in one message: a sync frame of 64 KiB holds at most some 3,000 ids."""
@@ -62,14 +65,14 @@ def unpack(data: bytes, array_max: int = ARRAY_MAX) -> Any:
         raise MalformedMessage(f"not one bounded msgpack value: {error}") from None
 
 
-def take_tuple(value: Any, what: str, size: int) -> tuple[Any, ...]:
+def expect_tuple(value: Any, what: str, size: int) -> tuple[Any, ...]:
     """Accept an array of exactly `size` items."""
     if type(value) is not tuple or len(value) != size:
         raise MalformedMessage(f"{what} is not an array of {size}")
     return value
 
 
-def take_fields(value: Any, what: str, count: int) -> tuple[Any, ...]:
+def expect_fields(value: Any, what: str, count: int) -> tuple[Any, ...]:
     """Accept an array of at least `count` items, and return the first ones: later versions add fields at the end."""
     if type(value) is not tuple or len(value) < count:
         raise MalformedMessage(f"{what} is not an array of {count} fields")
@@ -87,39 +90,49 @@ def _check_added(fields: tuple[Any, ...], what: str, depth: int) -> None:
             raise MalformedMessage(f"{what} has an added field of another type, or nested too deeply")
 
 
-def take_int(value: Any, what: str, largest: int, smallest: int = 0) -> int:
+def expect_int(value: Any, what: str, largest: int, smallest: int = 0) -> int:
     """Accept a whole number within bounds; a bool is none."""
     if type(value) is not int or not smallest <= value <= largest:
         raise MalformedMessage(f"{what} is not a whole number of {smallest} to {largest}")
     return value
 
 
-def take_bool(value: Any, what: str) -> bool:
+def expect_bool(value: Any, what: str) -> bool:
     """Accept true or false and nothing that resembles them."""
     if type(value) is not bool:
         raise MalformedMessage(f"{what} is not true or false")
     return value
 
 
-def take_bytes(value: Any, what: str, size: int) -> bytes:
+def expect_bytes(value: Any, what: str, size: int) -> bytes:
     """Accept exactly `size` bytes."""
     if type(value) is not bytes or len(value) != size:
         raise MalformedMessage(f"{what} is not {size} bytes")
     return value
 
 
-def take_blob(value: Any, what: str, size_max: int) -> bytes:
+def expect_blob(value: Any, what: str, size_max: int) -> bytes:
     """Accept at most `size_max` bytes."""
     if type(value) is not bytes or len(value) > size_max:
         raise MalformedMessage(f"{what} is not at most {size_max} bytes")
     return value
 
 
+def expect_id(value: Any) -> MemberId:
+    """Accept a member ID."""
+    return MemberId(expect_bytes(value, "member id", ULID_SIZE))
+
+
+def expect_incarnation(value: Any) -> int:
+    """Accept an incarnation number."""
+    return expect_int(value, "incarnation", INCARNATION_MAX)
+
+
 MAPPED = bytes(10) + b"\xff\xff"
 """How an IPv4 address begins that is written as one of IPv6."""
 
 
-def take_host(value: Any) -> str:
+def expect_host(value: Any) -> str:
     """Accept the 4 or 16 bytes of an address at which one machine can be reached from others.
 
     An address has one form, for members differ by it: IPv4 has 4 bytes. Datagrams to a multicast address would
@@ -139,7 +152,7 @@ def take_host(value: Any) -> str:
     return str(ip_address(value))
 
 
-def take_text(value: Any, what: str, length_max: int) -> str:
+def expect_text(value: Any, what: str, length_max: int) -> str:
     """Accept text of at most `length_max` characters, none of them one that `protocol.wire.text` refuses."""
     if type(value) is not str or len(value) > length_max:
         raise MalformedMessage(f"{what} is not text of at most {length_max} characters")

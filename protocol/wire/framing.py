@@ -67,7 +67,7 @@ class FrameBuffer:
         del held[:end]
         return frame
 
-    def take_rest(self) -> bytes:
+    def pop_remainder(self) -> bytes:
         """Remove and return the bytes that belong to no complete frame yet."""
         rest = bytes(self._bytes)
         self._bytes.clear()

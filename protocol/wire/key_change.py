@@ -1,6 +1,6 @@
 """Changes of the cluster's keys: a signed statement that adds a key, puts one in use, or retires one.
 
-The statement that adds a key carries the key. It is sent to members alone, one by one (`protocol.swim.key_sharing`);
+The statement that adds a key carries the key. It is sent to members alone, one by one (`protocol.swim.keys.sharing`);
 the other two name the key by its id, and spread by gossip.
 """
 
@@ -11,13 +11,24 @@ from hashlib import blake2b
 from typing import Any
 
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.ulid import ULID_SIZE, MemberId
-from shoal.protocol.wire.field import U63_MAX, pack, take_blob, take_bool, take_bytes, take_fields, take_int
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.field import (
+    U63_MAX,
+    expect_blob,
+    expect_bool,
+    expect_bytes,
+    expect_fields,
+    expect_id,
+    expect_int,
+    pack,
+)
 
 KIND_KEY_CHANGE = 6
 CLUSTER_KEY_SIZE = 32
 KEY_ID_SIZE = 4
 KEY_VERSION_MAX = U63_MAX
+KEY_COUNT_MAX = 8
+"""Keys held at a time: a rotation needs two; the rest is for rotations that overlap."""
 
 SHUT_OUT_MAX = 48
 """Ids that one key names as shut out: its statement has room for so many, and somebody revoked has seldom more."""
@@ -92,20 +103,20 @@ def read_key_change(raw: bytes, body: Any) -> KeyChange:
     Raises:
         MalformedMessage: any field of another type or beyond its bound.
     """
-    issuer, issuer_key, step, version, rotates, key, tails = take_fields(body, "key change", 7)
-    known = KeyStep(take_int(step, "step", max(KeyStep), min(KeyStep)))
+    issuer, issuer_key, step, version, rotates, key, tails = expect_fields(body, "key change", 7)
+    known = KeyStep(expect_int(step, "step", max(KeyStep), min(KeyStep)))
     adds = known is KeyStep.ADD
-    take_bytes(key, "key" if adds else "key id", CLUSTER_KEY_SIZE if adds else KEY_ID_SIZE)
-    take_blob(tails, "ids that are shut out", SHUT_OUT_MAX * _TAIL_SIZE)
+    expect_bytes(key, "key" if adds else "key id", CLUSTER_KEY_SIZE if adds else KEY_ID_SIZE)
+    expect_blob(tails, "ids that are shut out", SHUT_OUT_MAX * _TAIL_SIZE)
     if len(tails) % _TAIL_SIZE or (tails and not (adds and rotates)):
         raise MalformedMessage("a key change that shuts out no whole ids, or adds no key of a rotation")
     return KeyChange(
         raw,
-        MemberId(take_bytes(issuer, "member id", ULID_SIZE)),
-        take_bytes(issuer_key, "public key", _ISSUER_KEY_SIZE),
+        expect_id(issuer),
+        expect_bytes(issuer_key, "public key", _ISSUER_KEY_SIZE),
         known,
-        take_int(version, "version", KEY_VERSION_MAX, 1),
-        take_bool(rotates, "rotates"),
+        expect_int(version, "version", KEY_VERSION_MAX, 1),
+        expect_bool(rotates, "rotates"),
         key if adds else b"",
         derive_key_id(key) if adds else key,
         tuple(tails[at : at + _TAIL_SIZE] for at in range(0, len(tails), _TAIL_SIZE)),

@@ -252,16 +252,5 @@ class SyncEnd:
     """The sync is done; both sides close."""
 
 
-StreamMessage = (
-    StreamPing
-    | StreamPong
-    | Join
-    | JoinAnswer
-    | SyncRoot
-    | SyncBuckets
-    | SyncSummaries
-    | SyncClaims
-    | SyncEnd
-    | KeyringOffer
-    | Unknown
-)
+SyncMessage = SyncRoot | SyncBuckets | SyncSummaries | SyncClaims | SyncEnd | KeyringOffer
+StreamMessage = StreamPing | StreamPong | Join | JoinAnswer | SyncMessage | Unknown

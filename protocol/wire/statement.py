@@ -17,20 +17,22 @@ from typing import Final, NamedTuple
 
 from shoal.protocol.address import PORT_MAX, Address
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.ulid import ULID_SIZE, MemberId
+from shoal.protocol.ulid import MemberId
 from shoal.protocol.version import ProtocolRange
 from shoal.protocol.wire.fact import FACT_SIZE_MAX, KIND_FACT, Fact, read_fact
 from shoal.protocol.wire.field import (
-    U63_MAX,
+    INCARNATION_MAX,
     U64_MAX,
+    expect_bool,
+    expect_bytes,
+    expect_fields,
+    expect_host,
+    expect_id,
+    expect_incarnation,
+    expect_int,
+    expect_text,
+    expect_tuple,
     pack,
-    take_bool,
-    take_bytes,
-    take_fields,
-    take_host,
-    take_int,
-    take_text,
-    take_tuple,
     unpack,
 )
 from shoal.protocol.wire.key_change import KIND_KEY_CHANGE, KeyChange, read_key_change
@@ -48,8 +50,6 @@ RECORD_SIZE_MAX = 640
 CLAIM_SIZE_MAX = FACT_SIZE_MAX
 """No statement is larger than a fact may be."""
 
-INCARNATION_MAX = U63_MAX - 1
-"""One below the largest, so that "held + 1" always encodes."""
 VERSION_MAX = INCARNATION_MAX
 """Of a revocation; for the same reason."""
 NAME_LENGTH_MAX = 64
@@ -243,11 +243,13 @@ def decode_statement(raw: bytes) -> Statement:
     if kind == KIND_RECORD:
         return _read_record(raw, body)
     if kind == KIND_ACCUSATION:
-        accuser, subject, incarnation = take_fields(body, "accusation", 3)
-        return Accusation(raw, _id(accuser), _id(subject), _incarnation(incarnation))
+        accuser, subject, incarnation = expect_fields(body, "accusation", 3)
+        return Accusation(raw, expect_id(accuser), expect_id(subject), expect_incarnation(incarnation))
     if kind == KIND_EVICTION:
-        issuer, subject, incarnation, prune = take_fields(body, "eviction", 4)
-        return Eviction(raw, _id(issuer), _id(subject), _incarnation(incarnation), take_bool(prune, "prune"))
+        issuer, subject, incarnation, prune = expect_fields(body, "eviction", 4)
+        return Eviction(
+            raw, expect_id(issuer), expect_id(subject), expect_incarnation(incarnation), expect_bool(prune, "prune")
+        )
     if kind == KIND_REVOCATION:
         return _read_revocation(raw, body)
     if kind == KIND_FACT:
@@ -282,8 +284,8 @@ def check_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]
         raise MalformedMessage(f"{len(tags)} tags, at most {TAG_COUNT_MAX}")
     previous = ""
     for key, value in tags:
-        take_text(key, "tag key", TAG_KEY_LENGTH_MAX)
-        take_text(value, f"value of tag {key!r}", TAG_VALUE_LENGTH_MAX)
+        expect_text(key, "tag key", TAG_KEY_LENGTH_MAX)
+        expect_text(value, f"value of tag {key!r}", TAG_VALUE_LENGTH_MAX)
         if key <= previous:
             raise MalformedMessage("tag keys are empty, repeated or out of order")
         previous = key
@@ -296,64 +298,56 @@ def check_display_name(name: str, what: str = "display name") -> str:
     Raises:
         MalformedMessage: longer, or with control characters.
     """
-    take_text(name, what, DISPLAY_NAME_LENGTH_MAX)
+    expect_text(name, what, DISPLAY_NAME_LENGTH_MAX)
     if len(name.encode()) > DISPLAY_NAME_SIZE_MAX:
         raise MalformedMessage(f"{what} of over {DISPLAY_NAME_SIZE_MAX} bytes")
     return name
 
 
 def _read_revocation(raw: bytes, body: object) -> Revocation:
-    issuer, issuer_key, subject, version, revoked = take_fields(body, "revocation", 5)
+    issuer, issuer_key, subject, version, revoked = expect_fields(body, "revocation", 5)
     if issuer == subject:
         raise MalformedMessage("a revocation by its own subject")
     return Revocation(
         raw,
-        _id(issuer),
-        take_bytes(issuer_key, "public key", PUBLIC_KEY_SIZE),
-        _id(subject),
-        take_int(version, "version", VERSION_MAX),
-        take_bool(revoked, "revoked"),
+        expect_id(issuer),
+        expect_bytes(issuer_key, "public key", PUBLIC_KEY_SIZE),
+        expect_id(subject),
+        expect_int(version, "version", VERSION_MAX),
+        expect_bool(revoked, "revoked"),
     )
-
-
-def _id(value: object) -> MemberId:
-    return MemberId(take_bytes(value, "member id", ULID_SIZE))
-
-
-def _incarnation(value: object) -> int:
-    return take_int(value, "incarnation", INCARNATION_MAX)
 
 
 def _read_record(raw: bytes, body: object) -> Record:
     (
         id_, public_key, name, host, port, incarnation, has_left, risen, start, twin,
         protocol_range, version, license_id, display_name, flat_tags,
-    ) = take_fields(body, "record", 15)  # fmt: skip
+    ) = expect_fields(body, "record", 15)  # fmt: skip
     if type(name) is not str:
         raise MalformedMessage("name is not text")
     if type(flat_tags) is not tuple or len(flat_tags) % 2:
         raise MalformedMessage("tags are not pairs")
-    lowest, highest, current = take_tuple(protocol_range, "protocol range", 3)
-    incarnation = _incarnation(incarnation)
+    lowest, highest, current = expect_tuple(protocol_range, "protocol range", 3)
+    incarnation = expect_incarnation(incarnation)
     return Record(
         raw=raw,
-        id=_id(id_),
-        public_key=take_bytes(public_key, "public key", PUBLIC_KEY_SIZE),
+        id=expect_id(id_),
+        public_key=expect_bytes(public_key, "public key", PUBLIC_KEY_SIZE),
         name=check_name(name),
-        address=Address(take_host(host), take_int(port, "port", PORT_MAX, 1)),
+        address=Address(expect_host(host), expect_int(port, "port", PORT_MAX, 1)),
         incarnation=incarnation,
-        has_left=take_bool(has_left, "has_left"),
-        begun=incarnation - take_int(risen, "rise since the start", incarnation),
-        start=take_int(start, "start", U64_MAX),
-        twin=take_int(twin, "twin", U64_MAX),
+        has_left=expect_bool(has_left, "has_left"),
+        begun=incarnation - expect_int(risen, "rise since the start", incarnation),
+        start=expect_int(start, "start", U64_MAX),
+        twin=expect_int(twin, "twin", U64_MAX),
         protocol_range=ProtocolRange(
-            take_int(lowest, "lowest version", 255),
-            take_int(highest, "highest version", 255),
-            take_int(current, "current version", 255),
+            expect_int(lowest, "lowest version", 255),
+            expect_int(highest, "highest version", 255),
+            expect_int(current, "current version", 255),
         ),
-        version=intern(take_text(version, "version", VERSION_LENGTH_MAX)),
-        license_id=take_text(license_id, "license id", LICENSE_ID_LENGTH_MAX),
-        display_name=check_display_name(take_text(display_name, "display name", 256)),
+        version=intern(expect_text(version, "version", VERSION_LENGTH_MAX)),
+        license_id=expect_text(license_id, "license id", LICENSE_ID_LENGTH_MAX),
+        display_name=check_display_name(expect_text(display_name, "display name", 256)),
         tags=check_tags(
             tuple((_tag_text(k), _tag_text(v)) for k, v in zip(flat_tags[::2], flat_tags[1::2], strict=True))
         ),

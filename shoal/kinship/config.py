@@ -16,11 +16,11 @@ from shoal.node.config.config import Config as ShoalConfig
 from shoal.node.config.config import default_name
 from shoal.node.config.parse import ConfigError as ShoalConfigError
 from shoal.node.storage.file import write_new_file
-from shoal.protocol.security.key_file import encode_key_file
-from shoal.protocol.security.keyring import KEY_COUNT_MAX, Keyring
+from shoal.protocol.swim.keys.key_file import encode_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import ULID_SIZE, ClusterId
-from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, derive_key_id
+from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_COUNT_MAX, derive_key_id
 
 UNSET: Any = object()
 """The default of a setting that depends on the preset."""

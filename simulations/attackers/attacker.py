@@ -6,7 +6,7 @@ from random import Random
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.effects import Dial, Effect, StreamClose, StreamSend
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import encoded_claim_size
+from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.message import Claim, Message, Packet, StreamMessage
 from shoal.protocol.wire.statement import Record
 from shoal.simulations.attackers.malicious_engine import MaliciousEngine

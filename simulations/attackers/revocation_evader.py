@@ -7,7 +7,7 @@ from shoal.protocol.swim.effects import Effect
 from shoal.protocol.swim.gossip.gossiper import MESSAGE_SIZE_MAX
 from shoal.protocol.swim.sync.listing import END, START
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import BUCKET_COUNT, encoded_claim_size
+from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.message import (
     Claim,
     Join,
@@ -21,6 +21,7 @@ from shoal.protocol.wire.message import (
     Topic,
 )
 from shoal.protocol.wire.statement import Revocation
+from shoal.protocol.wire.sync import BUCKET_COUNT
 from shoal.simulations.attackers.attacker import Attacker
 from shoal.simulations.world import Node
 

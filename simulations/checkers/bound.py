@@ -9,8 +9,8 @@ from shoal.protocol.swim.detector.evidence import EVIDENCE_MAX
 from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_EACH_MAX, RELAYS_MAX
 from shoal.protocol.swim.detector.relayed_ack import ROUNDS as RELAYED_ACK_ROUNDS
 from shoal.protocol.swim.detector.suspicion_table import CHECKS_MAX
-from shoal.protocol.swim.facts.beside import BESIDE_SIZE_MAX, BESIDE_TOTAL_MAX
 from shoal.protocol.swim.facts.coordinate_tracker import PEERS_MAX
+from shoal.protocol.swim.facts.overflow import OVERFLOW_SIZE_MAX, OVERFLOW_TOTAL_MAX
 from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FACTS_TOTAL_SIZE_MAX
 from shoal.protocol.swim.gossip.broadcast_queue import BROADCASTS_MAX
 from shoal.protocol.swim.gossip.gossiper import FACT_BROADCASTS_MAX, FORMER_KEYS_MAX
@@ -69,8 +69,8 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "FACTS_SIZE_MAX", max((held.size for held in owned.values()), default=0), FACTS_SIZE_MAX
     yield "FACTS_TOTAL_MAX", len(membership.facts), FACTS_TOTAL_MAX
     yield "FACTS_TOTAL_SIZE_MAX", sum(held.size for held in owned.values()), FACTS_TOTAL_SIZE_MAX
-    yield "BESIDE_TOTAL_MAX", membership.facts.beside.size, BESIDE_TOTAL_MAX
-    yield "BESIDE_SIZE_MAX", membership.facts.beside.largest_size(), BESIDE_SIZE_MAX
+    yield "OVERFLOW_TOTAL_MAX", membership.facts.overflow.size, OVERFLOW_TOTAL_MAX
+    yield "OVERFLOW_SIZE_MAX", membership.facts.overflow.largest_size(), OVERFLOW_SIZE_MAX
     yield "the list (owners of facts)", len(owned), len(membership)
     yield "PINGS_MAX", len(pinger._outstanding), PINGS_MAX
     yield "RELAYS_MAX", max(pinger._relay_count, sum(pinger._relays.values())), RELAYS_MAX

@@ -2,7 +2,7 @@
 
 from hashlib import blake2b
 
-from shoal.protocol.swim.effects import FactTaken, OthersDropped
+from shoal.protocol.swim.effects import FactMerged, OthersDropped
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import WATERMARK_KEY, Fact
 from shoal.simulations.checkers.checker import Checker, Report
@@ -26,7 +26,7 @@ class FactsGenuine(Checker):
         """Store what owners publish, and compare it with what others merge."""
         own = step.node.id
         for effect in step.effects:
-            if type(effect) is not FactTaken or effect.fact is None:
+            if type(effect) is not FactMerged or effect.fact is None:
                 continue
             said = self._said.setdefault(effect.owner, set())
             if effect.owner == own and _is_saying(step, effect.fact):
@@ -61,7 +61,7 @@ class FactsGrow(Checker):
                 taken = self.merged(step.node)
                 for owner in [owner for owner in taken if owner != step.node.id]:
                     del taken[owner]
-            elif type(effect) is FactTaken:
+            elif type(effect) is FactMerged:
                 taken = self.merged(step.node)
                 if effect.fact is None:
                     taken.pop(effect.owner, None)

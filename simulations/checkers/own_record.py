@@ -1,7 +1,7 @@
 """A node's own record: incarnations grow, a running node is alive, and what is published is on disk first."""
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import PersistPresence, PersistReserve, RevocationTaken, Send, StreamSend
+from shoal.protocol.swim.effects import PersistPresence, PersistReserve, RevocationMerged, Send, StreamSend
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Record, Revocation
 from shoal.simulations.checkers.checker import Checker, Report
@@ -88,7 +88,7 @@ class PersistedFirst(Checker):
         stored = step.node.disk.revocations
         taken: dict[MemberId, bytes] = {}
         for effect in step.effects:
-            if type(effect) is RevocationTaken:
+            if type(effect) is RevocationMerged:
                 taken[effect.revocation.subject] = effect.revocation.raw
             elif isinstance(effect, Send | StreamSend):
                 for claim in effect.packet.claims if isinstance(effect, Send) else claims_of(effect.message):

@@ -1,6 +1,6 @@
 """Statements are their authors': nobody else signs them, and no incarnation has two records."""
 
-from shoal.protocol.swim.effects import FactTaken, RevocationTaken
+from shoal.protocol.swim.effects import FactMerged, RevocationMerged
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Record, Statement, statement_author
 from shoal.simulations.checkers.checker import Checker, Report
@@ -85,9 +85,9 @@ class Genuine(Checker):
 
     def see_step(self, step: Step, touched: tuple[MemberId, ...]) -> None:
         for effect in step.effects:
-            if type(effect) is RevocationTaken:
+            if type(effect) is RevocationMerged:
                 self._check_signed(step, effect.revocation)
-            elif type(effect) is FactTaken and effect.fact is not None:
+            elif type(effect) is FactMerged and effect.fact is not None:
                 self._check_signed(step, effect.fact)
 
     def _check_signed(self, step: Step, statement: Statement) -> None:

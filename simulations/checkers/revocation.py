@@ -1,6 +1,6 @@
 """Revocations: a revoked id stays off the list until it is reinstated, and newer ones replace older ones."""
 
-from shoal.protocol.swim.effects import RevocationTaken
+from shoal.protocol.swim.effects import RevocationMerged
 from shoal.protocol.swim.members.revocations import REVOCATIONS_MAX, revocation_rank
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Revocation
@@ -32,7 +32,7 @@ class RevocationChecker(Checker):
         if step.kind == "start":
             self.merged(step.node)
         for effect in step.effects:
-            if type(effect) is RevocationTaken:
+            if type(effect) is RevocationMerged:
                 self.see_revocation(step, effect.revocation, self.merged(step.node))
 
     def see_revocation(self, step: Step, revocation: Revocation, taken: Taken) -> None:

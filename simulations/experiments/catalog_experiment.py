@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from shoal.protocol.swim.effects import Dial, Send, StreamSend
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.wire.codec import encode_stream_message
+from shoal.protocol.wire.stream import encode_stream_message
 from shoal.simulations.experiments.lifeguard_experiment import packet_size
 from shoal.simulations.world import Latency, Node, Step, World
 from shoal.simulations.world.object_transport import ObjectTransport

@@ -7,7 +7,7 @@ from typing import Literal
 from shoal.protocol.security.datagram import SEALED_OVERHEAD
 from shoal.protocol.swim.effects import Changed, ChangeKind, Send
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.wire.codec import encoded_claim_size
+from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.message import Packet
 from shoal.simulations.world import Latency, Node, Step, World
 from shoal.simulations.world.object_transport import ObjectTransport

@@ -2,9 +2,9 @@
 
 from typing import TYPE_CHECKING, ClassVar
 
-from shoal.node.cluster.key_rotation import FOLLOW_LONGEST_S
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.key_sharing import CLOSED_S
+from shoal.protocol.swim.keys.rotation import FOLLOW_LONGEST_S
+from shoal.protocol.swim.keys.sharing import CLOSED_S
 from shoal.simulations.faults.process import NodeFault
 from shoal.simulations.world import World
 from shoal.simulations.world.node import Node

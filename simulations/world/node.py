@@ -6,9 +6,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from shoal.protocol.address import Address
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.swim.effects import Change, Contact, Effect, Expelled, JoinEnded, SteppedDown
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.own_record import Profile
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId

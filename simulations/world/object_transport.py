@@ -1,8 +1,8 @@
 """Datagrams between engines, as objects: what arrives is what was sent, once its signatures are found good."""
 
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.effects import KeyChangeReceived, Send
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId, compose_ulid
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.statement import Record, Revocation
@@ -133,7 +133,7 @@ class ObjectTransport:
         del node
         return None
 
-    def note_revocation(self, node: Node, revocation: Revocation) -> None:
+    def record_revocation(self, node: Node, revocation: Revocation) -> None:
         """Ignore it: as objects nothing is sealed."""
 
     def merge_key_change(self, node: Node, effect: KeyChangeReceived) -> None:

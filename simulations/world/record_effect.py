@@ -7,10 +7,11 @@ from shoal.protocol.swim.effects import (
     Cloned,
     DatagramsBlocked,
     Dial,
+    DuplicateFound,
     Effect,
     Expelled,
     FactDropped,
-    FactTaken,
+    FactMerged,
     ForgetContact,
     JoinEnded,
     KeyChangeReceived,
@@ -21,7 +22,7 @@ from shoal.protocol.swim.effects import (
     PersistReserve,
     Refuted,
     RevocationDropped,
-    RevocationTaken,
+    RevocationMerged,
     Send,
     StartRaised,
     SteppedDown,
@@ -30,7 +31,6 @@ from shoal.protocol.swim.effects import (
     StreamVerdict,
     Synced,
     Traced,
-    TwinFound,
 )
 from shoal.simulations.world.node import Disk, Node
 
@@ -58,13 +58,13 @@ def record_effect(node: Node, effect: Effect) -> None:
             node.leave_ended = True
         case Cloned():
             node.cloned = True
-        case RevocationTaken() | RevocationDropped():
+        case RevocationMerged() | RevocationDropped():
             _store_revocation(node.disk, effect)
-        case TwinFound():
+        case DuplicateFound():
             node.twins_found += 1
         case Expelled() | SteppedDown():
             node.refusals.append(effect)
-        case FactTaken() | FactDropped() | OthersDropped() | Synced() | Traced() | DatagramsBlocked() | Refuted():
+        case FactMerged() | FactDropped() | OthersDropped() | Synced() | Traced() | DatagramsBlocked() | Refuted():
             pass  # the list shows the first four; the next are for logs; here addresses change by a fault alone
         case Send() | Dial() | StreamVerdict() | StreamSend() | StreamClose() | KeyChangeReceived() | StartRaised():
             raise TypeError(f"{type(effect).__name__} is the transport's")
@@ -72,7 +72,7 @@ def record_effect(node: Node, effect: Effect) -> None:
             assert_never(effect)
 
 
-def _store_revocation(disk: Disk, effect: RevocationTaken | RevocationDropped) -> None:
+def _store_revocation(disk: Disk, effect: RevocationMerged | RevocationDropped) -> None:
     if isinstance(effect, RevocationDropped):
         disk.revocations.pop(effect.id, None)
         disk.former_members.pop(effect.id, None)

@@ -2,11 +2,11 @@
 
 from functools import lru_cache
 
-from shoal.node.cluster.key_intake import KeyIntake
 from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.identity import Entropy, Identity, is_signed
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.keys.updater import KeyUpdater
 from shoal.protocol.ulid import MemberId
 from shoal.simulations.world.node import Node
 
@@ -33,9 +33,9 @@ class Guard:
         self.identity, self.keyring = identity, keyring
         lookup_key = node.engine.public_key
         self.verifier = Verifier(keyring.cluster_id, lookup_key, check=_is_signed)
-        self.keys = KeyIntake(node.engine, keyring, self.verifier)
+        self.keys = KeyUpdater(node.engine, keyring, self.verifier.open_statement, self.verifier.operator_id)
         is_revoked = node.engine.membership.revocations.is_revoked
-        held_back = node.engine.twins.is_held_back
+        held_back = node.engine.duplicates.is_held_back
         self.cipher = DatagramCipher(
             identity, keyring, self.verifier, start_incarnation, entropy, lookup_key, is_revoked, held_back
         )

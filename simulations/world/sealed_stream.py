@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from shoal.node.cluster.key_intake import note_seal
 from shoal.node.transport.connection import LINGER_S, RECEIVED_MAX, UNDECIDED
 from shoal.node.transport.stream_places import StreamPlaces
 from shoal.node.transport.tcp import DIALLED_MAX, STREAM_LONGEST_S
@@ -23,8 +22,9 @@ from shoal.protocol.security.identity import Entropy
 from shoal.protocol.security.mute import MUTE_S
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.keys.updater import tag_key_changes
 from shoal.protocol.swim.sync.join_check import Candidate
-from shoal.protocol.wire.codec import decode_stream_message, encode_stream_message
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from shoal.simulations.world.node import Node
 from shoal.simulations.world.sealed_end import END, RESET, StreamEnd
 from shoal.simulations.world.sealed_guard import Guard
@@ -325,7 +325,7 @@ class SealedStreams:
             self._end(end, f"the peer sent a false statement: {error}")
             return
         if end.machine is not None:
-            effects = note_seal(effects, end.machine.key_id)
+            effects = tag_key_changes(effects, end.machine.key_id)
         world.perform(node, "stream", effects, claims_of(message), message)
 
     # --- ending ---------------------------------------------------------------------------------

@@ -8,21 +8,21 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
 
-from shoal.node.cluster.key_intake import note_seal
 from shoal.protocol.address import Address
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
 from shoal.protocol.security.datagram import sealing_key_id
 from shoal.protocol.security.identity import Identity, StatementSigner
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.mute import MUTE_S
 from shoal.protocol.security.opened import Dropped, DropReason
 from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.effects import KeyChangeReceived, Send
 from shoal.protocol.swim.gossip.gossiper import Room
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.keys.updater import tag_key_changes
 from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import decode_packet, encode_packet
 from shoal.protocol.wire.message import Claim, Packet
+from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import Record, Revocation
 from shoal.simulations.world.later_version import add_message, is_later
 from shoal.simulations.world.node import Node
@@ -113,7 +113,7 @@ class SealedTransport:
         """Merge a change that a member sent."""
         self.keys.merge(node, effect)
 
-    def note_revocation(self, node: Node, revocation: Revocation) -> None:
+    def record_revocation(self, node: Node, revocation: Revocation) -> None:
         """Drop the cluster keys that one brought who was revoked."""
         if revocation.revoked:
             self._guards[node.index].keys.drop_keys_of(node.now(self._world.now), revocation.subject)
@@ -204,4 +204,4 @@ class SealedTransport:
             return
         claims = packet.claims if introduction is None else (Claim(introduction), *packet.claims)
         effects = target.engine.handle_introduced(now, sender, packet, introduction, opened.newest_key_id)
-        world.perform(target, "packet", note_seal(effects, sealing_key_id(datagram)), claims, packet)
+        world.perform(target, "packet", tag_key_changes(effects, sealing_key_id(datagram)), claims, packet)

@@ -6,11 +6,11 @@ message through codec, sealing and opening, as the node does.
 
 from typing import Protocol
 
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.detector.probe import SettleProbe
 from shoal.protocol.swim.effects import Dial, KeyChangeReceived, Send, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.swim.gossip.gossiper import Room
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Packet
@@ -77,7 +77,7 @@ class Transport(Identities, Protocol):
     def merge_key_change(self, node: Node, effect: KeyChangeReceived) -> None:
         """Merge a change of the cluster's keys that a member sent."""
 
-    def note_revocation(self, node: Node, revocation: Revocation) -> None:
+    def record_revocation(self, node: Node, revocation: Revocation) -> None:
         """Drop the cluster keys that one brought who was revoked."""
 
     def open_streams(self, node: Node) -> int:

@@ -15,7 +15,7 @@ from shoal.protocol.swim.effects import (
     Dial,
     Effect,
     KeyChangeReceived,
-    RevocationTaken,
+    RevocationMerged,
     Send,
     StartRaised,
     StreamClose,
@@ -217,7 +217,7 @@ class World:
         """
         revocation = decode_statement(node.engine.sign_revocation(id, self.unix_ms(node), revoked=revoked))
         if isinstance(revocation, Revocation):
-            self.perform(node, "revoke", node.engine.take_revocation(node.now(self.now), revocation))
+            self.perform(node, "revoke", node.engine.merge_revocation(node.now(self.now), revocation))
 
     def unix_ms(self, node: Node) -> int:
         """Return the time by a machine's wall clock."""
@@ -465,9 +465,9 @@ class World:
                 transport.raise_start(node, incarnation)
             case _:
                 record_effect(node, effect)
-                if type(effect) is RevocationTaken:
+                if type(effect) is RevocationMerged:
                     self.revocations.add(effect.revocation)
-                    transport.note_revocation(node, effect.revocation)
+                    transport.record_revocation(node, effect.revocation)
                 elif type(effect) is Cloned:  # the agent ends
                     self.after(0.0, lambda: self.crash(node) if node.running else None)
 

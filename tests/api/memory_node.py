@@ -41,10 +41,10 @@ from shoal.protocol.catalog.key import check_key, service_key
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.identity import Identity, StatementSigner
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.fact import encode_fact
 from shoal.protocol.wire.message import Claim, Packet
@@ -355,7 +355,7 @@ class MemoryNode(AgentView):
     def _tick(self, seconds: float = 0.25) -> float:
         """Advance the engine's clock enough to stay within gossip rate limits, and discard the timers that fall due."""
         self._now += seconds
-        while list(self.node.engine.context.timers.take_due(self._now)):
+        while list(self.node.engine.context.timers.drain_due(self._now)):
             pass
         return self._now
 

@@ -9,8 +9,8 @@ import pytest
 
 from shoal.node.storage.file import write_new_file
 from shoal.node.storage.key_file import write_key_file
-from shoal.protocol.security.key_file import encode_key_file, parse_key_file
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.key_file import encode_key_file, parse_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ClusterId
 from shoal.simulations.processes.port_block import free_address
 from tests.end_to_end.agent_process import AgentProcess, hold_for, wait_until

@@ -16,8 +16,8 @@ from shoal.node.client.response import Response
 from shoal.node.storage.file import write_new_file
 from shoal.node.storage.key_file import write_key_file
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.security.key_file import encode_key_file, parse_key_file
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.key_file import encode_key_file, parse_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ClusterId
 from tests.end_to_end import strange_server as strange
 from tests.end_to_end.agent_process import AgentProcess, wait_until

@@ -18,8 +18,8 @@ from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME
 from shoal.node.storage.store import Store
 from shoal.protocol.security.identity import Identity
-from shoal.protocol.security.key_file import parse_key_file
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.key_file import parse_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.wire.key_change import derive_key_id
 from tests.api.test_access import ARGUMENTS, CONSUL_ROUTES, ROUTES, concrete
 from tests.end_to_end.agent_process import AgentProcess, wait_until

@@ -4,7 +4,7 @@ from shoal.api.facade.service_health import TagsByService
 from shoal.node.services.catalog import Catalog
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.service import Service
-from shoal.protocol.swim.effects import Changed, Effect, FactDropped, FactTaken, OthersDropped, PersistPresence
+from shoal.protocol.swim.effects import Changed, Effect, FactDropped, FactMerged, OthersDropped, PersistPresence
 from shoal.protocol.ulid import MemberId
 from tests.work import finish
 
@@ -13,7 +13,7 @@ def feed(catalog: Catalog, effect: Effect) -> None:
     """Call the method of the catalog for an effect; others change nothing."""
     if isinstance(effect, Changed):
         catalog.handle_change(effect.change)
-    elif isinstance(effect, FactTaken):
+    elif isinstance(effect, FactMerged):
         catalog.apply_fact(effect.owner, effect.fact)
     elif isinstance(effect, FactDropped):
         catalog.drop_fact(effect.fact)

@@ -13,10 +13,10 @@ from shoal.node.transport.udp import DatagramSocket, Traffic
 from shoal.protocol.address import Address
 from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.identity import Identity, StatementSigner
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.effects import Effect
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.own_record import Profile
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId

@@ -146,8 +146,8 @@ def test_catalog_shows_what_the_engine_holds(monkeypatch: pytest.MonkeyPatch, se
     monkeypatch.setattr(store, "FACTS_MAX", rng.choice((5, 50)))
     monkeypatch.setattr(store, "FACTS_TOTAL_SIZE_MAX", rng.choice((300, 2_000, 100_000)))
     monkeypatch.setattr(store, "OLD_MIN_S", rng.choice((0.0, 5.0)))
-    monkeypatch.setattr(beside, "BESIDE_SIZE_MAX", 700)
-    monkeypatch.setattr(beside, "BESIDE_TOTAL_MAX", 1_500)
+    monkeypatch.setattr(beside, "OVERFLOW_SIZE_MAX", 700)
+    monkeypatch.setattr(beside, "OVERFLOW_TOTAL_MAX", 1_500)
     node = FedNode(Settings.lan(reap_after_s=60.0))
     for _ in range(80):
         node.receive(*(one for _ in range(rng.randint(1, 3)) for one in _statements(rng, node, versions)))

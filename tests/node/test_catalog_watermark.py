@@ -9,7 +9,7 @@ from shoal.node.services.removal_queue import GONE_AT_ONCE, GONE_PER_FACT
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.key import service_key
 from shoal.protocol.catalog.service import Service
-from shoal.protocol.swim.effects import Changed, FactDropped, FactTaken
+from shoal.protocol.swim.effects import Changed, FactDropped, FactMerged
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts import store as facts_module
 from shoal.protocol.swim.settings import Settings
@@ -36,7 +36,7 @@ def catalog(engine: Engine) -> Catalog:
 def receive(engine: Engine, catalog: Catalog, statement: Statement) -> None:
     """Pass a statement to the engine, and its effects to the catalog."""
     for effect in deliver_claim(engine, 0.0, statement):
-        if isinstance(effect, FactTaken):
+        if isinstance(effect, FactMerged):
             catalog.apply_fact(effect.owner, effect.fact)
         elif isinstance(effect, FactDropped):
             catalog.drop_fact(effect.fact)

@@ -9,9 +9,9 @@ import pytest
 import trio
 
 from shoal import Config, open_node
-from shoal.node.cluster.key_rotation import RotationDone
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.keys.rotation import RotationDone
 
 pytestmark = pytest.mark.end_to_end
 

@@ -41,16 +41,17 @@ def judge_letters() -> dict[str, object]:
 def read_wire(golden: Mapping[str, Mapping[str, str]]) -> dict[str, object]:
     """Return the golden bytes after decoding and encoding, and which letters at the edges a tag may have."""
     from shoal.protocol.error import MalformedMessage
-    from shoal.protocol.wire.codec import decode_packet, decode_stream_message, encode_packet, encode_stream_message
-    from shoal.protocol.wire.field import take_text
+    from shoal.protocol.wire.field import expect_text
+    from shoal.protocol.wire.packet import decode_packet, encode_packet
     from shoal.protocol.wire.statement import decode_statement
+    from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 
     def again(raw: bytes) -> bytes:
         return decode_statement(bytes(64) + raw).raw[64:]
 
     def takes(letter: str) -> bool:
         try:
-            return take_text(letter, "a tag", 1) == letter
+            return expect_text(letter, "a tag", 1) == letter
         except MalformedMessage:
             return False
 

@@ -5,7 +5,7 @@ from statistics import median
 import pytest
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import FactTaken, Send
+from shoal.protocol.swim.effects import FactMerged, Send
 from shoal.protocol.swim.facts import publisher as publisher_module
 from shoal.protocol.swim.facts import store as facts_module
 from shoal.protocol.swim.settings import Settings
@@ -166,7 +166,9 @@ def test_facts_of_a_pruned_and_of_a_revoked_member_go_at_once() -> None:
 
     class Gone:
         def see_step(self, step: Step) -> None:
-            gone.extend((step.node.index, e.owner) for e in step.effects if isinstance(e, FactTaken) and e.fact is None)
+            gone.extend(
+                (step.node.index, e.owner) for e in step.effects if isinstance(e, FactMerged) and e.fact is None
+            )
 
         def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
             pass
@@ -232,7 +234,7 @@ def test_held_facts_never_vanish_at_an_observer(monkeypatch: pytest.MonkeyPatch,
     class Blinks:
         def see_step(self, step: Step) -> None:
             for effect in step.effects:
-                if isinstance(effect, FactTaken) and effect.fact is not None and effect.fact.key == WATERMARK_KEY:
+                if isinstance(effect, FactMerged) and effect.fact is not None and effect.fact.key == WATERMARK_KEY:
                     lost = set(owner.disk.facts) - set(stands(step.node, owner)) - {b"fresh"}
                     blinks.extend(f"{step.at:.3f}: {key!r} is gone at {step.node.name}" for key in sorted(lost))
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from shoal.node.cluster.key_rotation import RotationDone
 from shoal.protocol.swim.facts import store as facts
+from shoal.protocol.swim.keys.rotation import RotationDone
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_VERSION_MAX, KeyStep, derive_key_id
 from shoal.protocol.wire.message import Claim, KeysShown, Packet, Ping
@@ -116,7 +116,7 @@ def test_member_that_was_reinstated_since_gets_the_key_of_a_later_rotation() -> 
     world.revoke(nodes[0], nodes[3].id)
     world.run(5.0)
     word = own_signer(world, nodes[1]).revoke(nodes[3].id, world.unix_ms(nodes[1]), revoked=False)
-    world.perform_request(nodes[1], nodes[1].engine.take_revocation(nodes[1].now(world.now), word))
+    world.perform_request(nodes[1], nodes[1].engine.merge_revocation(nodes[1].now(world.now), word))
     world.run(5.0)
     world.join(nodes[3], nodes[1])
     assert world.run_until(lambda: all_alive(nodes), 60.0) is not None

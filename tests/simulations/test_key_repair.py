@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.protocol.swim.effects import Send
-from shoal.protocol.swim.key_repair import BACKOFF_LONGEST_S
+from shoal.protocol.swim.keys.repair import BACKOFF_LONGEST_S
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.key_change import KeyChange
 from shoal.protocol.wire.message import KeysShown, Packet, ShowKeys
@@ -143,7 +143,7 @@ def test_member_that_rejects_a_key_is_retried_with_backoff(monkeypatch):
 
 def test_missing_key_is_noticed_without_a_sample(monkeypatch):
     """In a large cluster the sample may be used up; datagrams still reveal the missing key."""
-    monkeypatch.setattr("shoal.protocol.swim.key_repair.SAMPLE_MAX", 0)
+    monkeypatch.setattr("shoal.protocol.swim.keys.repair.SAMPLE_MAX", 0)
     world, transport, nodes = cluster(3, Settings.lan())
     with monkeypatch.context() as patch:
         patch.setattr(nodes[0].engine.keys, "lacking", lambda _: [nodes[1].id] * (not agree(transport, nodes[:2])))

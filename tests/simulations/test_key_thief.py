@@ -4,9 +4,9 @@ from collections.abc import Iterable
 
 import pytest
 
-from shoal.node.cluster.key_rotation import RotationDone
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.swim.key_sharing import CLOSED_S, KeySharing
+from shoal.protocol.swim.keys.rotation import RotationDone
+from shoal.protocol.swim.keys.sharing import CLOSED_S, KeySharing
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KeyStep
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.simulations.attackers.signer import Signer, made_up_signer

@@ -7,8 +7,8 @@ import pytest
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.members.address_proof import AddressProofs
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.wire.codec import encode_packet
 from shoal.protocol.wire.message import Claim, Message, Packet, Ping, PingReq
+from shoal.protocol.wire.packet import encode_packet
 from shoal.simulations.attackers.signer import Signer, made_up_signer
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.network import Latency

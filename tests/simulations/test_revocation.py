@@ -459,7 +459,7 @@ def test_flood_under_many_names_brings_nobody_back(
         signer = made_up_signer(world, insider, number)
         made_up = made_up_signer(world, insider, 1_000 + number)
         word = signer.revoke(made_up.id, 4_000_000_000_000 + number, revoked=True)
-        world.perform_request(insider, insider.engine.take_revocation(insider.now(world.now), word))
+        world.perform_request(insider, insider.engine.merge_revocation(insider.now(world.now), word))
         world.run(0.05)
     world.run(20.0)
     for node in others:

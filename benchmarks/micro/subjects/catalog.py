@@ -14,11 +14,11 @@ from shoal.node.services.catalog import Catalog
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.key import check_key, service_key
 from shoal.protocol.catalog.service import Service
-from shoal.protocol.swim.effects import Changed, FactTaken
-from shoal.protocol.wire.codec import CLAIMS_MAX
+from shoal.protocol.swim.effects import Changed, FactMerged
 from shoal.protocol.wire.fact import encode_fact
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import SIGNATURE_SIZE, Statement, decode_statement
+from shoal.protocol.wire.sync import CLAIMS_MAX
 
 FRAME_MS_MAX = 100.0
 """A tenth of the probe interval at lan."""
@@ -44,7 +44,7 @@ class StatementReceiver:
             for effect in self._engine.context.drain():
                 if isinstance(effect, Changed):
                     self._catalog.handle_change(effect.change)
-                elif isinstance(effect, FactTaken):
+                elif isinstance(effect, FactMerged):
                     self._catalog.apply_fact(effect.owner, effect.fact)
             samples.append((thread_time() - began) * 1e3)
         note = f"{len(statements):,} statements, {sum(samples):,.0f} ms in all"

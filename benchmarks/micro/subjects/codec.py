@@ -7,12 +7,6 @@ from shoal.benchmarks.figure import Figure
 from shoal.benchmarks.micro.material import INCARNATION, make_authors, make_keyring
 from shoal.benchmarks.micro.scale import Scale, time_call
 from shoal.protocol.swim.sync.listing import END, START
-from shoal.protocol.wire.codec import (
-    decode_packet,
-    decode_stream_message,
-    encode_packet,
-    encode_stream_message,
-)
 from shoal.protocol.wire.message import (
     Ack,
     Packet,
@@ -24,7 +18,9 @@ from shoal.protocol.wire.message import (
     SyncSummaries,
     Topic,
 )
+from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import decode_statement
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 
 SUMMARY_COUNT = 500
 CLAIM_COUNT = 60

@@ -10,8 +10,8 @@ from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.opened import Opened
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.effects import Send
-from shoal.protocol.wire.codec import decode_packet, encode_packet
 from shoal.protocol.wire.message import Packet, Ping
+from shoal.protocol.wire.packet import decode_packet, encode_packet
 
 MEMBER_COUNT = 20
 FIRST_NUMBER = 3_000_000_000

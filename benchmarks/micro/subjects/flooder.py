@@ -15,7 +15,7 @@ from pathlib import Path
 from shoal.benchmarks.micro.material import make_author
 from shoal.benchmarks.micro.peer import PlayedMember, bound_socket
 from shoal.node.process import parent_death
-from shoal.protocol.security.key_file import parse_key_file
+from shoal.protocol.swim.keys.key_file import parse_key_file
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.statement import Record, decode_statement
 

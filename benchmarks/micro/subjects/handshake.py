@@ -11,7 +11,7 @@ from shoal.protocol.purpose import Purpose
 from shoal.protocol.security.channel import Channel
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.hello import OwnHello
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.wire.statement import Process
 
 

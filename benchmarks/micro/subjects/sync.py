@@ -14,14 +14,14 @@ from shoal.benchmarks.micro.roster import make_engine, receive_claims
 from shoal.benchmarks.micro.scale import Scale
 from shoal.benchmarks.micro.subjects.handshake import Shaken, shake_hands
 from shoal.benchmarks.progress import Progress
-from shoal.node.cluster.key_intake import KeyIntake
 from shoal.protocol.security.channel import Channel
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.verifier import REMEMBERED_MAX, Verifier
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.keys.updater import KeyUpdater
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
-from shoal.protocol.wire.codec import decode_stream_message, encode_stream_message
 from shoal.protocol.wire.message import StreamMessage
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 
 EQUAL_SIZE_MAX = 4 * 1024
 """Bytes that a sync between equal views of 1,000 members may move."""
@@ -97,7 +97,7 @@ def make_side(keyring: Keyring, author: Author) -> SyncSide:
     """Return an author's node, with an empty list."""
     engine = make_engine(author)
     verifier = Verifier(keyring.cluster_id, engine.public_key)
-    KeyIntake(engine, keyring, verifier).update_engine(0.0)
+    KeyUpdater(engine, keyring, verifier.open_statement, verifier.operator_id).update_engine(0.0)
     return SyncSide(author, engine, verifier)
 
 
@@ -120,7 +120,7 @@ def sync_sides(keyring: Keyring, one: SyncSide, other: SyncSide) -> Cost:
             exchanges[receiver].receive(0.0, received)
             for side in (one, other):
                 side.engine.context.drain()
-                side.engine.updates.take_answers()
+                side.engine.updates.pop_replies()
         speaks = receiver
     cost.size_bytes += len(shaken.initiator.close()) + len(shaken.responder.close())
     cost.cpu_s = thread_time() - began

@@ -18,7 +18,6 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, position_of
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import KEY_CHANGES_MAX, SUMMARIES_MAX
 from shoal.protocol.wire.message import (
     Claim,
     Forgotten,
@@ -31,6 +30,7 @@ from shoal.protocol.wire.message import (
     TwinPing,
 )
 from shoal.protocol.wire.statement import Process
+from shoal.protocol.wire.sync import KEY_CHANGES_MAX, SUMMARIES_MAX
 
 TURN_SHARE = 0.1
 """Of a probe interval: what a turn may take, so that no answer comes late for it."""

@@ -82,7 +82,7 @@ class RelayedAckCheck:
             self.end(id)
         elif check.round_count == ROUNDS:
             self.end(id)
-            context.note(now, member, "hearsay", by=check.relay)
+            context.record_evidence(now, member, "hearsay", by=check.relay)
             self._accuse(now, member, check.probe.paths())
         else:
             self._ask(now, check)

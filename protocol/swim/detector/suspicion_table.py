@@ -60,7 +60,7 @@ class SuspicionTable:
         """Sign that a member did not answer us, and act on it as on anybody's accusation."""
         context = self._context
         member = context.membership.writable(member.id)
-        context.note(now, member, "probe-failed", by=context.own_id, paths=paths)
+        context.record_evidence(now, member, "probe-failed", by=context.own_id, paths=paths)
         self._paths[member.id] = paths
         body = encode_accusation(context.own_id, member.id, member.record.incarnation)
         accusation = Accusation(self._sign(body) + body, context.own_id, member.id, member.record.incarnation)
@@ -76,7 +76,7 @@ class SuspicionTable:
 
     def handle_corroborated(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
         """Handle that a suspect did not answer this node's corroboration."""
-        self._context.note(
+        self._context.record_evidence(
             now, self._context.membership.writable(id), "corroborated", by=self._context.own_id, paths=paths
         )
         self._paths.setdefault(id, paths)
@@ -125,7 +125,7 @@ class SuspicionTable:
             if not had_time and accusation.accuser != context.own_id:
                 context.publish(now, MemberEvent.SUSPECTED, member.id)
         else:
-            context.note(now, member, "confirmed", by=accusation.accuser, confirmations=confirmations)
+            context.record_evidence(now, member, "confirmed", by=accusation.accuser, confirmations=confirmations)
 
     def _own_paths(self, accusation: Accusation) -> tuple[PathTried, ...]:
         return self._paths.get(accusation.subject, ()) if accusation.accuser == self._context.own_id else ()

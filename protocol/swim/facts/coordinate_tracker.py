@@ -80,7 +80,7 @@ class CoordinateTracker:
             except InvalidRequest:  # the program that embeds this node publishes as much as it may
                 return
             self._published_count += 1
-            self._vivaldi.note_published()
+            self._vivaldi.mark_published()
 
     def _of(self, peer: MemberId) -> Coordinate | None:
         """Return a peer's coordinates: the origin, if it never published any; None if they make no sense."""

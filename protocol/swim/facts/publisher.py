@@ -6,7 +6,7 @@ from itertools import chain
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.context import Context, Sign
-from shoal.protocol.swim.effects import FactDropped, FactTaken
+from shoal.protocol.swim.effects import FactDropped, FactMerged
 from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FactOutcome
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.own_record import OwnRecord
@@ -184,7 +184,7 @@ class FactPublisher:
         self._spread(now, fact)
 
     def _spread(self, now: float, fact: Fact) -> None:
-        self._context.emit(FactTaken(fact.owner, fact))
+        self._context.emit(FactMerged(fact.owner, fact))
         self._gossip.broadcast_fact(now, fact)
         self._push(now, fact)
 
@@ -228,7 +228,7 @@ class FactPublisher:
         others again. Watermarks that end nothing cost, too: one message looks at as many facts as all may have.
         """
         facts = self._context.membership.facts
-        held, beside = facts.of(watermark.owner), facts.beside.of(watermark.owner)
+        held, beside = facts.of(watermark.owner), facts.overflow.of(watermark.owner)
         self._looked_at += len(held) + len(beside)
         if self._looked_at > FACTS_TOTAL_MAX:
             return False
@@ -283,5 +283,5 @@ class FactPublisher:
     def drop(self, owner: MemberId) -> None:
         """Publish that a member is gone with all its facts."""
         facts = self._context.membership.facts
-        if facts.of(owner) or facts.beside.of(owner):
-            self._context.emit(FactTaken(owner, None))
+        if facts.of(owner) or facts.overflow.of(owner):
+            self._context.emit(FactMerged(owner, None))

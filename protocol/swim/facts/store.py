@@ -15,7 +15,7 @@ from enum import Enum, auto
 from hashlib import blake2b
 from heapq import heapify, heappop, heappush
 
-from shoal.protocol.swim.facts.beside import FactsBeside, KnownS
+from shoal.protocol.swim.facts.overflow import KnownS, OverflowStore
 from shoal.protocol.swim.members.view_hash import BUCKET_COUNT, DIGEST_SIZE, NO_FINGERPRINT, ViewHash
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, FactId, fact_id
@@ -90,7 +90,7 @@ class Facts:
         self._heaviest: list[tuple[int, MemberId]] | None = None
         """A heap of the other owners, some out of date: less their weight, and who it is. Kept once it is needed."""
         self._dropped: list[Fact] = []
-        self.beside = FactsBeside()
+        self.overflow = OverflowStore()
 
     def __len__(self) -> int:
         return self._count
@@ -108,7 +108,7 @@ class Facts:
         """Return an owner's fact under a key, also one that is kept beside the others."""
         owned = self._owned.get(owner)
         held = None if owned is None else owned.facts.get(key)
-        return self.beside.get(owner, key) if held is None else held
+        return self.overflow.get(owner, key) if held is None else held
 
     def find(self, id: FactId) -> Fact | None:
         """Find a fact by its id."""
@@ -145,13 +145,13 @@ class Facts:
             old = [old for old in owned.facts.values() if old.version <= fact.version and old is not fact]
             self._take_away_all(owned, old)
             self._dropped += old
-            self._dropped += self.beside.end(fact.owner, fact.version)
+            self._dropped += self.overflow.end(fact.owner, fact.version)
             self._note_weight(fact.owner)
             self._cut_all(known_s)
             return FactOutcome.NEWS
         if _rank(fact) <= owned.floor:
             return FactOutcome.REFUSED
-        beside = self.beside.get(fact.owner, fact.key)
+        beside = self.overflow.get(fact.owner, fact.key)
         is_known = beside is not None and beside.raw == fact.raw  # and maybe there is room for it now
         self._owned[fact.owner] = owned
         self._put(owned, fact)
@@ -196,7 +196,7 @@ class Facts:
             if self._drop_smallest(owned) == NOTHING_RANK:
                 return
             if known_s(owner) >= OLD_MIN_S:
-                self._dropped += self.beside.keep(self._dropped.pop(), known_s)
+                self._dropped += self.overflow.keep(self._dropped.pop(), known_s)
             self._note_weight(owner)
 
     def _note_weight(self, owner: MemberId) -> None:
@@ -226,7 +226,7 @@ class Facts:
 
     def drop(self, owner: MemberId) -> None:
         """Forget an owner with all its facts."""
-        self.beside.drop(owner)
+        self.overflow.drop(owner)
         owned = self._owned.pop(owner, None)
         if owned is not None:
             self._unlist(owned.facts.values(), owned.weight)
@@ -245,7 +245,7 @@ class Facts:
         id = fact_id(fact.owner, fact.key)
         mark = blake2b(fact.raw, digest_size=DIGEST_SIZE, person=_MARK_PERSON).digest()
         owned.facts[fact.key] = fact
-        self.beside.forget(fact.owner, fact.key)
+        self.overflow.forget(fact.owner, fact.key)
         owned.size += len(fact.raw)
         if owned.smallest is not None and fact.key != WATERMARK_KEY:
             heappush(owned.smallest, (_rank(fact), fact.key))

@@ -28,7 +28,7 @@ from random import Random
 
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.detector.peer_times import PeerTimes
-from shoal.protocol.wire.field import pack, take_tuple, unpack
+from shoal.protocol.wire.field import expect_tuple, pack, unpack
 
 DIMENSIONS = 8
 """Serf's; Ledlie et al. saw no gain beyond seven."""
@@ -85,7 +85,7 @@ class Coordinate:
         """
         if len(raw) != COORDINATE_SIZE:
             raise MalformedMessage(f"a coordinate of {len(raw)} bytes, not {COORDINATE_SIZE}")
-        fields = take_tuple(unpack(raw, FIELDS), "coordinate", FIELDS)
+        fields = expect_tuple(unpack(raw, FIELDS), "coordinate", FIELDS)
         if any(type(field) is not float for field in fields):
             raise MalformedMessage("a coordinate with a field that is no double")
         coordinate = cls(fields[:DIMENSIONS], *fields[DIMENSIONS:])
@@ -175,7 +175,7 @@ class Vivaldi:
         usual_s = sum(rtt_s for _, rtt_s in self._window) / max(1, len(self._window))
         return self._own.shift_s(self._published) > max(PUBLISH_MIN_S, PUBLISH_SHARE * usual_s)
 
-    def note_published(self) -> None:
+    def mark_published(self) -> None:
         """Note that the present coordinates were published."""
         self._published = self._own
 

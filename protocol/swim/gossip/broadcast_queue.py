@@ -9,7 +9,7 @@ from itertools import chain
 from math import ceil, log10
 
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import encoded_claim_size
+from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.fact import Fact, fact_id
 from shoal.protocol.wire.key_change import KeyChange
 from shoal.protocol.wire.message import Claim
@@ -75,7 +75,7 @@ class BroadcastQueue:
             self.drop(claim.statement.id)
         self._put(_key_of(claim.statement), claim, encoded_claim_size(claim))
 
-    def note_heard(self, statement: Statement, limit: int) -> None:
+    def record_heard(self, statement: Statement, limit: int) -> None:
         """Count a claim that came back from another member as sent: that member sends it, too.
 
         At least `RETRANSMITS_MIN` times it is sent in any case.

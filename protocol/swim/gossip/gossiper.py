@@ -16,7 +16,7 @@ from shoal.protocol.swim.gossip.broadcast_queue import RETRANSMITS_MIN, Broadcas
 from shoal.protocol.swim.members.address_proof import AddressProofs, Credit
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import encode_packet, encoded_claim_size
+from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.message import (
     Ack,
@@ -30,6 +30,7 @@ from shoal.protocol.wire.message import (
     ShowKeys,
     TwinPing,
 )
+from shoal.protocol.wire.packet import encode_packet
 from shoal.protocol.wire.statement import Statement
 
 MESSAGE_SIZE_MAX = 48
@@ -52,16 +53,16 @@ FORMER_KEYS_MAX = 512
 Room = Callable[[MemberId, bool], int]
 """Returns how many bytes of payload one datagram to a peer can carry; with True, as an introduction."""
 
-INTRODUCTION_ROOM = 400
+INTRODUCTION_SIZE = 400
 """What an introduction takes of it: the record, and a second seal."""
-PAYLOAD_ROOM = 1_300
+PAYLOAD_CAPACITY = 1_300
 """Payload bytes of one datagram where the shell does not know: 1,400 less header, nonce, tag and prefix."""
 
 
-def fixed_room(peer: MemberId, introduce: bool) -> int:
+def default_capacity(peer: MemberId, introduce: bool) -> int:
     """Return the room that is left beside a record of usual size."""
     del peer
-    return PAYLOAD_ROOM - (INTRODUCTION_ROOM if introduce else 0)
+    return PAYLOAD_CAPACITY - (INTRODUCTION_SIZE if introduce else 0)
 
 
 class Gossiper:
@@ -227,11 +228,11 @@ class Gossiper:
             self.queue.add(claim)
         self.arm(now)
 
-    def note_heard(self, statement: Statement) -> None:
+    def record_heard(self, statement: Statement) -> None:
         """Note that another member sends a claim that this node holds already."""
         if self.has_broadcasts:
             limit = retransmit_limit(self._context.settings.retransmit_mult, self._context.membership.live_count)
-            self.queue.note_heard(statement, limit)
+            self.queue.record_heard(statement, limit)
 
     def broadcast_fact(self, now: float, fact: Fact) -> None:
         """Queue a fact behind what is broadcast about members, if it fits a datagram."""

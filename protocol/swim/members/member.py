@@ -7,7 +7,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import EvidenceLog
 from shoal.protocol.swim.members.merge import MemberState
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import AGE_S_MAX
+from shoal.protocol.wire.claim import AGE_S_MAX
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Record
 

@@ -10,11 +10,11 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Pinger, ignore_answer
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
+from shoal.protocol.swim.duplicate_identity import ASKS, DuplicateCheck, Holder
 from shoal.protocol.swim.effects import StreamVerdict
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.key_sharing import KeySharing
+from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.twin import ASKS, Holder, TwinCheck
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Message
@@ -47,7 +47,7 @@ class JoinCheck:
         gossip: Gossiper,
         pinger: Pinger,
         suspicion_table: SuspicionTable,
-        twins: TwinCheck,
+        twins: DuplicateCheck,
         updates: UpdateHandler,
         keys: KeySharing,
     ) -> None:
@@ -147,7 +147,7 @@ class JoinCheck:
 
     def _let_in(self, now: float, introduction: Record) -> None:
         self._updates.accept(now, introduction.id, Claim(introduction))
-        self._updates.take_answers()
+        self._updates.pop_replies()
         wait_s = self._context.settings.probe_timeout_s
         self._pinger.ask(now, introduction.id, wait_s, ignore_answer, introduce=True)  # it waits for an answer
 
@@ -195,7 +195,7 @@ class JoinCheck:
         """Accuse the former holder, and see that it is left, not failed, if it does not refute."""
         context = self._context
         holder = context.membership.writable(holder.id)
-        context.note(now, holder, "superseded", by=context.own_id, note=why)
+        context.record_evidence(now, holder, "superseded", by=context.own_id, note=why)
         self._suspicion_table.accuse(now, holder, ())
         eviction: Claim = self._suspicion_table.evict(now, holder, prune=False)
         context.membership.apply(now, eviction)

@@ -7,15 +7,15 @@ listing lies behind one place, and goes as far as another.
 from collections.abc import Iterable, Iterator, Sequence
 
 from shoal.protocol.swim.context import Context
-from shoal.protocol.wire.codec import PLACE_SIZE
 from shoal.protocol.wire.message import Claim, Summary, SyncKey, Topic
+from shoal.protocol.wire.sync import POSITION_SIZE
 
 TOPICS = (Topic.REVOCATION, Topic.MEMBER, Topic.FACT, Topic.WATERMARK)
 """The order of a listing: a revocation before the record it excludes, a record before its facts, and a watermark
 after the facts that were written anew for it."""
 START = b""
-END = b"\xff" * PLACE_SIZE
-MEMBERS_END = bytes((TOPICS.index(Topic.MEMBER),)) + b"\xff" * (PLACE_SIZE - 1)
+END = b"\xff" * POSITION_SIZE
+MEMBERS_END = bytes((TOPICS.index(Topic.MEMBER),)) + b"\xff" * (POSITION_SIZE - 1)
 """Behind the last member, and before all facts."""
 
 

@@ -25,17 +25,11 @@ from typing import Protocol
 
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.key_sharing import KeySharing
+from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.members.member import bounded_age_s
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, iterate_summaries, position_of
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import (
-    CLAIMS_MAX,
-    CLAIMS_SIZE_MAX,
-    STREAM_MESSAGE_SIZE_MAX,
-    SUMMARIES_MAX,
-    encoded_claim_size,
-)
+from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.message import (
     Claim,
@@ -51,6 +45,8 @@ from shoal.protocol.wire.message import (
     Topic,
 )
 from shoal.protocol.wire.statement import OTHER_STATEMENTS, Record, Revocation, statement_subject
+from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX
+from shoal.protocol.wire.sync import CLAIMS_MAX, CLAIMS_SIZE_MAX, SUMMARIES_MAX
 
 Gone = tuple[MemberId, int, int]
 """Id, incarnation and age (s) of one that was reaped or pruned."""

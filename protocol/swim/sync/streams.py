@@ -12,17 +12,17 @@ from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
+from shoal.protocol.swim.duplicate_identity import IdRefusal
 from shoal.protocol.swim.effects import Dial, JoinEnded, StreamClose, StreamSend, Synced
 from shoal.protocol.swim.gossip.fact_push import FactPush
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.key_sharing import KeySharing
+from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
 from shoal.protocol.swim.sync.stream_state import FIRST_MESSAGES, JOINS, Expecting, StreamState, is_own_join
 from shoal.protocol.swim.sync.sync_limiter import Pair, SyncLimiter
 from shoal.protocol.swim.timers import Timer
-from shoal.protocol.swim.twin import IdRefusal
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import (

@@ -13,10 +13,10 @@ from shoal.protocol.security.channel import Channel
 from shoal.protocol.security.handshake_failure import HandshakeRefused
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END
 from shoal.protocol.swim.sync.streams import PEER_STREAMS_MAX
-from shoal.protocol.wire.codec import encode_stream_message
 from shoal.protocol.wire.fact import encode_fact
 from shoal.protocol.wire.key_change import KeyStep, encode_key_change
 from shoal.protocol.wire.message import Claim, StreamMessage, SyncRoot, SyncSummaries
+from shoal.protocol.wire.stream import encode_stream_message
 from shoal.simulations.processes.agent_process import AgentProcess
 from tests.end_to_end.attack.insider import Insider
 

@@ -18,12 +18,12 @@ from shoal.protocol.security.handshake import Initiator
 from shoal.protocol.security.handshake_state import HandshakeState
 from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.security.identity import Identity, StatementSigner
-from shoal.protocol.security.key_file import parse_key_file
 from shoal.protocol.security.opened import Opened
 from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.swim.keys.key_file import parse_key_file
 from shoal.protocol.ulid import MemberId, parse_ulid
-from shoal.protocol.wire.codec import decode_packet, encode_packet
 from shoal.protocol.wire.message import Ack, Claim, Message, Packet, Ping
+from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import (
     Accusation,
     Eviction,

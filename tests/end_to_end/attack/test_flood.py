@@ -13,9 +13,9 @@ import pytest
 from shoal.node.transport.connection import QUIET_MIN_S
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.security.datagram import NEWCOMERS_BURST, NEWCOMERS_PER_SECOND
-from shoal.protocol.wire.codec import encode_stream_message
 from shoal.protocol.wire.framing import FRAME_SIZE_MAX
 from shoal.protocol.wire.message import Claim, Join, Ping, StreamPing, StreamPong, SyncRoot
+from shoal.protocol.wire.stream import encode_stream_message
 from tests.end_to_end.agent_process import AgentProcess, wait_until
 from tests.end_to_end.attack.insider import Insider, read_to_end
 from tests.end_to_end.cluster import Cluster

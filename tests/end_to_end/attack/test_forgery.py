@@ -12,8 +12,8 @@ import pytest
 from shoal.node.storage.key_file import write_key_file
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.security.handshake_failure import HandshakeRefused
-from shoal.protocol.security.key_file import encode_key_file
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.key_file import encode_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ClusterId, MemberId, parse_ulid
 from shoal.protocol.wire.message import Claim, Ping
 from shoal.protocol.wire.statement import decode_statement

@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from shoal.node.cli import main
-from shoal.node.cluster import key_rotation
 from shoal.node.transport import connection
 from shoal.node.transport.stream_places import StreamPlaces
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys import rotation as key_rotation
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.simulations.processes.cluster import Cluster
 

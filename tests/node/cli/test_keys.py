@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from shoal.protocol.security.key_file import parse_key_file
+from shoal.protocol.swim.keys.key_file import parse_key_file
 from tests.node.cli.conftest import Run
 from tests.node.cli.fake_agent import FakeAgent
 

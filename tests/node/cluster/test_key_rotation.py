@@ -7,7 +7,10 @@ import pytest
 import trio
 
 from shoal import Config, open_node
-from shoal.node.cluster.key_rotation import (
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.license.operator_signature import operator_id
+from shoal.protocol.license.signing_key import SigningKey, format_public_key
+from shoal.protocol.swim.keys.rotation import (
     ASK_BATCH,
     ASK_PAUSE_S,
     FOLLOW_LONGEST_S,
@@ -17,10 +20,7 @@ from shoal.node.cluster.key_rotation import (
     choose_batch,
     rotate,
 )
-from shoal.protocol.error import InvalidRequest
-from shoal.protocol.license.operator_signature import operator_id
-from shoal.protocol.license.signing_key import SigningKey, format_public_key
-from shoal.protocol.swim.key_sharing import CLOSED_S
+from shoal.protocol.swim.keys.sharing import CLOSED_S
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange, KeyStep
 from shoal.protocol.wire.message import Claim, Packet
@@ -124,7 +124,7 @@ async def test_rotation_leaves_out_members_that_joined_after_a_revocation() -> N
     a, mallory, again = rotating.a, NodeHarness("mallory", 3), NodeHarness("again", 4, rotating.a.keyring)
     a.meet(mallory)
     revocation = a.verifier.open_statement(a.engine.sign_revocation(mallory.identity.id, START_MS, revoked=True))
-    a.driver.perform(a.engine.take_revocation(rotating.now, revocation))  # type: ignore[arg-type]
+    a.driver.perform(a.engine.merge_revocation(rotating.now, revocation))  # type: ignore[arg-type]
     rotating.now += 1.0
     a.engine.handle_packet(rotating.now, again.identity.id, _introduction(again))
     rotating.now += 1.0

@@ -26,7 +26,7 @@ from shoal.protocol.license.operator_signature import operator_id, sign_as_opera
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.security.verifier import REVOCATION_AHEAD_MAX_MS
-from shoal.protocol.swim.effects import RevocationTaken
+from shoal.protocol.swim.effects import RevocationMerged
 from shoal.protocol.swim.members import revocations as revocations_module
 from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
 
@@ -212,7 +212,7 @@ async def test_full_disk_in_an_invitation_leaves_the_peer_revoked(node: Node, mo
     save = Store.save_revocations
 
     async def save_unless_revoked(
-        store: Store, taken: Iterable[RevocationTaken], dropped: Iterable[MemberId] = ()
+        store: Store, taken: Iterable[RevocationMerged], dropped: Iterable[MemberId] = ()
     ) -> None:
         taken = list(taken)
         if any(one.revocation.revoked for one in taken):

@@ -17,7 +17,7 @@ from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, ext
 from shoal.protocol.catalog.key import service_key
 from shoal.protocol.catalog.manifest import worst
 from shoal.protocol.catalog.service import Service
-from shoal.protocol.swim.effects import FactTaken
+from shoal.protocol.swim.effects import FactMerged
 from shoal.protocol.swim.facts import publisher
 from shoal.protocol.wire.fact import WATERMARK_KEY
 from tests.effort import examples
@@ -66,7 +66,7 @@ class Owner(FedNode):
     def perform(self, effects):
         """Collect the member's own facts."""
         super().perform(effects)
-        self.outbox += [one.fact for one in effects if isinstance(one, FactTaken) and one.owner == self.id]
+        self.outbox += [one.fact for one in effects if isinstance(one, FactMerged) and one.owner == self.id]
 
     def take(self):
         """Return the facts published since the last call."""

@@ -18,7 +18,7 @@ from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
 from shoal.node.storage.key_file import write_key_file
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME
 from shoal.node.storage.state import State, open_state
-from shoal.protocol.security.key_file import parse_key_file
+from shoal.protocol.swim.keys.key_file import parse_key_file
 
 
 async def _started(directory: Path, **settings: Any) -> State:

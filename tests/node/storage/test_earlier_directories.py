@@ -16,7 +16,7 @@ from shoal.node.storage.error import StoreError
 from shoal.node.storage.schema import MIGRATIONS
 from shoal.node.storage.state import open_state
 from shoal.protocol.catalog.check import CheckStatus
-from shoal.protocol.security.key_file import parse_key_file
+from shoal.protocol.swim.keys.key_file import parse_key_file
 from tests.node.catalog_feed import external_names
 
 EARLIER = Path(__file__).with_name("earlier")

@@ -16,8 +16,8 @@ from shoal.node.storage.state import State, open_state
 from shoal.node.storage.store import Store
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.security.key_file import parse_key_file
 from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, PersistPresence, PersistReserve
+from shoal.protocol.swim.keys.key_file import parse_key_file
 from shoal.protocol.swim.own_record import RESERVE_STEP
 from shoal.protocol.ulid import MemberId
 from tests.node.token_fixture import refuse_commit

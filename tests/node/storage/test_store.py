@@ -19,7 +19,7 @@ from shoal.node.storage.error import StoreError
 from shoal.node.storage.store import ADDRESSES_MAX, OwnState, Store, StoredToken
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.effects import Contact, RevocationTaken
+from shoal.protocol.swim.effects import Contact, RevocationMerged
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Revocation
 
@@ -115,10 +115,10 @@ async def test_store_keeps_the_newest_revocation_of_an_id(store: Store) -> None:
         version: Revocation(raw=raw, issuer=_id(1), issuer_key=b"k" * 32, subject=_id(2), version=version, revoked=True)
         for version, raw in ((5, b"five"), (6, b"six"))
     }
-    await store.save_revocations([RevocationTaken(revocations[6])])
-    await store.save_revocations([RevocationTaken(revocations[5])])
+    await store.save_revocations([RevocationMerged(revocations[6])])
+    await store.save_revocations([RevocationMerged(revocations[5])])
     assert store.load_revocations() == [b"six"]
-    await store.save_revocations([RevocationTaken(replace(revocations[6], raw=b"other six"))])
+    await store.save_revocations([RevocationMerged(replace(revocations[6], raw=b"other six"))])
     assert store.load_revocations() == [b"other six"]
 
 
@@ -128,8 +128,8 @@ async def test_store_keeps_for_how_long_the_subject_was_a_member(store: Store) -
         Revocation(raw=raw, issuer=_id(1), issuer_key=b"k" * 32, subject=_id(2), version=version, revoked=True)
         for version, raw in ((5, b"five"), (6, b"six"))
     )
-    await store.save_revocations([RevocationTaken(older, 90.5)])
-    await store.save_revocations([RevocationTaken(newer)])
+    await store.save_revocations([RevocationMerged(older, 90.5)])
+    await store.save_revocations([RevocationMerged(newer)])
     assert (store.load_revocations(), store.load_former_members()) == ([b"six"], {_id(2): 90.5})
     await store.save_revocations([], [_id(2), _id(3)])
     assert (store.load_revocations(), store.load_former_members()) == ([], {})

@@ -17,8 +17,8 @@ from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.handshake_state import HandshakeState
 from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.swim.effects import JoinEnded, StreamClose, StreamSend, StreamVerdict
-from shoal.protocol.wire.codec import encode_stream_message
 from shoal.protocol.wire.message import Claim, Join, StreamPing, StreamPong
+from shoal.protocol.wire.stream import encode_stream_message
 from tests.node.node_harness import NodeHarness
 
 Stream = trio.StapledStream[trio.testing.MemorySendStream, trio.testing.MemoryReceiveStream]

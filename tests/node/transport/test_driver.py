@@ -21,9 +21,9 @@ from shoal.protocol.swim.effects import (
     StreamClose,
 )
 from shoal.protocol.swim.timers import Timer
-from shoal.protocol.wire.codec import encode_packet
 from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import Ack, Claim, Packet, Ping, Unknown
+from shoal.protocol.wire.packet import encode_packet
 from shoal.protocol.wire.statement import decode_statement
 from tests.node.node_harness import START_MS, NodeHarness
 

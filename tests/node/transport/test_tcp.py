@@ -20,9 +20,9 @@ from shoal.protocol.security.handshake_failure import HandshakeRefused
 from shoal.protocol.security.handshake_state import HandshakeState
 from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.swim.effects import Contact, Dial, JoinEnded, StreamClose, StreamSend, StreamVerdict
-from shoal.protocol.wire.codec import encode_stream_message
 from shoal.protocol.wire.message import StreamPing
 from shoal.protocol.wire.statement import Revocation
+from shoal.protocol.wire.stream import encode_stream_message
 from shoal.simulations.processes.port_block import free_port
 from tests.node.node_harness import START_MS, NodeHarness
 
@@ -133,7 +133,7 @@ async def test_refusal_as_revoked_is_an_error_unless_it_comes_with_an_invitation
     newcomer = await _newcomer(nursery, served)
     here, id = served.parts, newcomer.parts.identity.id
     revocation = here.verifier.open_statement(here.engine.sign_revocation(id, START_MS, revoked=True))
-    here.driver.perform(here.engine.take_revocation(here.driver.now, cast(Revocation, revocation)))
+    here.driver.perform(here.engine.merge_revocation(here.driver.now, cast(Revocation, revocation)))
     assert (await served.join(newcomer.address, invites=True)).refusal is Refusal.REVOKED
     with trio.fail_after(DONE_WITHIN_S):
         while not newcomer.server.handshakes["revoked"]:

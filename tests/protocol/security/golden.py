@@ -12,9 +12,9 @@ from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.security.identity import Identity, StatementSigner
-from shoal.protocol.security.key_file import encode_key_file
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.swim.keys.key_file import encode_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.wire.framing import LENGTH_SIZE, FrameBuffer
 from shoal.protocol.wire.key_change import KeyStep, derive_key_id, encode_key_change
 from shoal.protocol.wire.statement import Process, encode_accusation, encode_record

@@ -8,8 +8,8 @@ from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.security.identity import Entropy, Identity, StatementSigner
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ClusterId, MemberId
 from shoal.protocol.wire.key_change import KeyChange, KeyStep, derive_key_id, encode_key_change
 from shoal.protocol.wire.statement import Process, Record, decode_statement, encode_record

@@ -14,8 +14,8 @@ from shoal.protocol.security.datagram import (
     VERSION_BYTE,
 )
 from shoal.protocol.security.identity import StatementSigner
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.security.opened import Dropped, DropReason, Opened
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.wire.statement import SIGNATURE_SIZE, encode_accusation
 from tests.protocol.security.sample import NOW_MS, Node, make_keyring, make_pair
 from tests.protocol.security.test_datagram import opened, reason

@@ -14,7 +14,7 @@ from shoal.protocol.security.channel import FrameType
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.handshake_failure import HandshakeRefused, SelfConnection, WrongPeer
 from shoal.protocol.security.handshake_state import HandshakeState
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.wire.field import pack
 from shoal.protocol.wire.framing import encode_frame
 from shoal.protocol.wire.statement import Process

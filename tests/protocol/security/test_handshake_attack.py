@@ -25,10 +25,11 @@ from shoal.protocol.security.hello import (
     read_refusal,
 )
 from shoal.protocol.security.identity import Identity, derive_member_id
-from shoal.protocol.security.keyring import KEY_COUNT_MAX, Keyring
-from shoal.protocol.wire.field import U64_MAX
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.wire.field import INCARNATION_MAX, U64_MAX
 from shoal.protocol.wire.framing import FrameBuffer, encode_frame
-from shoal.protocol.wire.statement import INCARNATION_MAX, Process
+from shoal.protocol.wire.key_change import KEY_COUNT_MAX
+from shoal.protocol.wire.statement import Process
 from tests.protocol.security.sample import (
     NOW_MS,
     add_key,

@@ -13,8 +13,8 @@ from shoal.protocol.security.channel import FrameOpener, FrameType
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.hello import TYPE_INITIATOR, TYPE_RESPONDER, choose_key, open_hello, read_clear
 from shoal.protocol.security.identity import Identity, exchange_key
-from shoal.protocol.security.key_file import encode_key_file, parse_key_file
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.key_file import encode_key_file, parse_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.wire.framing import FrameBuffer
 from tests.protocol.security.sample import make_initiator, make_responder
 

@@ -10,7 +10,6 @@ from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.security.identity import Identity, StatementSigner, derive_member_id
 from shoal.protocol.security.verifier import REVOCATION_AHEAD_MAX_MS, Verifier
 from shoal.protocol.ulid import ClusterId, MemberId
-from shoal.protocol.wire.codec import decode_stream_message, encode_stream_message
 from shoal.protocol.wire.field import pack
 from shoal.protocol.wire.message import Claim, SyncClaims
 from shoal.protocol.wire.statement import (
@@ -23,6 +22,7 @@ from shoal.protocol.wire.statement import (
     encode_eviction,
     encode_revocation,
 )
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from tests.protocol.security.sample import NOW_MS, make_identity, make_record
 
 CLUSTER = ClusterId(b"c" * 16)

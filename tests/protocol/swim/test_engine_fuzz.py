@@ -14,7 +14,7 @@ from shoal.protocol.swim.members.view_hash import NO_FINGERPRINT, ViewHash, entr
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, position_of
-from shoal.protocol.wire.codec import PACKET_SIZE_MAX, decode_packet, encode_packet
+from shoal.protocol.wire.field import INCARNATION_MAX
 from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import (
     Ack,
@@ -43,7 +43,8 @@ from shoal.protocol.wire.message import (
     Topic,
     TwinPing,
 )
-from shoal.protocol.wire.statement import INCARNATION_MAX, Process, Revocation, Statement, decode_statement
+from shoal.protocol.wire.packet import PACKET_SIZE_MAX, decode_packet, encode_packet
+from shoal.protocol.wire.statement import Process, Revocation, Statement, decode_statement
 from tests.effort import examples
 from tests.protocol.swim.bench import FIRST, ME, make_engine
 from tests.protocol.wire.sample import Author, author, open_any
@@ -143,7 +144,7 @@ def operate(engine: Engine, now: float, step: tuple[object, ...]) -> list[Effect
         case ("revoke", Author() as subject, bool(revoked)) if subject.id != ME.id:
             statement = decode_statement(engine.sign_revocation(subject.id, int(now), revoked=revoked))
             assert isinstance(statement, Revocation)
-            return engine.take_revocation(now, statement)
+            return engine.merge_revocation(now, statement)
         case ("invite",):
             return engine.invite(now, PEOPLE[1].record().address)[1]
         case ("terms",):

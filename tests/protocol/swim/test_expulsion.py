@@ -10,7 +10,7 @@ from shoal.protocol.swim.effects import (
     Expelled,
     LeaveEnded,
     PersistPresence,
-    RevocationTaken,
+    RevocationMerged,
     Send,
 )
 from shoal.protocol.swim.engine import Engine
@@ -48,7 +48,7 @@ def test_expelled_node_falls_silent() -> None:
     """A revoked node stores the revocation and that it left, publishes Expelled, and sends nothing more."""
     engine, effects = expelled()
     assert only(Expelled, effects) == [Expelled(OWN_REVOCATION)]
-    assert effects.index(only(RevocationTaken, effects)[0]) < effects.index(Expelled(OWN_REVOCATION))
+    assert effects.index(only(RevocationMerged, effects)[0]) < effects.index(Expelled(OWN_REVOCATION))
     assert PersistPresence(left=True) in effects
     assert only(LeaveEnded, effects) == []
     assert engine.own_member.status is Status.LEFT

@@ -4,17 +4,19 @@ from collections.abc import Sequence
 
 import pytest
 
-from shoal.protocol.swim.effects import Effect, FactTaken, Send
+from shoal.protocol.swim.effects import Effect, FactMerged, Send
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts import publisher
 from shoal.protocol.swim.facts.publisher import FACTS_BURST, SYNCED_PERIOD, WATERMARKS_BURST
 from shoal.protocol.swim.gossip.gossiper import FACT_BROADCAST_SIZE_MAX, FACT_BROADCASTS_MAX
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import decode_stream_message, encode_packet, encode_stream_message, encoded_claim_size
+from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.message import Claim, Packet, StreamMessage
+from shoal.protocol.wire.packet import encode_packet
 from shoal.protocol.wire.statement import statement_digest
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from tests.effort import long_cases
 from tests.protocol.swim.bench import (
     ME,
@@ -46,7 +48,7 @@ def quiet_engine() -> Engine:
 
 def published(effects: list[Effect]) -> list[Fact | None]:
     """Return the facts that the effects publish."""
-    return [effect.fact for effect in only(FactTaken, effects)]
+    return [effect.fact for effect in only(FactMerged, effects)]
 
 
 def held(engine: Engine, who: Author = SUBJECT) -> set[bytes]:
@@ -274,7 +276,7 @@ def sync(initiator: Engine, responder: Engine) -> int:
     assert here.is_done
     assert there.is_done
     for engine in (initiator, responder):
-        engine.updates.take_answers()
+        engine.updates.pop_replies()
         engine.context.drain()
     return size
 

@@ -7,9 +7,10 @@ from shoal.protocol.swim.effects import ChangeKind, Effect
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.sync.listing import MEMBERS_END, START
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
-from shoal.protocol.wire.codec import CLAIMS_SIZE_MAX, encoded_claim_size
+from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.message import Claim, Packet, SyncClaims, SyncRoot, SyncSummaries
 from shoal.protocol.wire.statement import Record, Statement
+from shoal.protocol.wire.sync import CLAIMS_SIZE_MAX
 from tests.protocol.swim.bench import ACCUSER, ME, PEER, SUBJECT, advance, deliver_claim, kinds, started, status
 from tests.protocol.wire.sample import author
 

@@ -11,7 +11,7 @@ TABLE = {
     "UNREACHABLE": "Reconnector.handle_failed",
     "LEFT": "Reconnector.forget",
     "REVOKED": "Streams.close_with, Reconnector.forget",
-    "REMOVED": "UpdateHandler.forget_traces",
+    "REMOVED": "UpdateHandler.forget_peer_state",
     "LONG_LIVED": "Reconnector.handle_long_lived",
     "SEATS_CHANGED": "SeatConflict.settle",
     "SELF_REVOKED": "LeaveSequence.handle_revoked",

@@ -4,11 +4,12 @@ import pytest
 
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import Cloned, LeaveEnded, PersistPresence, PersistReserve, TwinFound
+from shoal.protocol.swim.effects import Cloned, DuplicateFound, LeaveEnded, PersistPresence, PersistReserve
 from shoal.protocol.swim.own_record import REFUTATIONS_BURST, RESERVE_STEP, first_incarnation
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.wire.field import INCARNATION_MAX
 from shoal.protocol.wire.message import Claim, Forgotten
-from shoal.protocol.wire.statement import INCARNATION_MAX, RECORD_SIZE_MAX, Accusation
+from shoal.protocol.wire.statement import RECORD_SIZE_MAX, Accusation
 from tests.protocol.swim.bench import (
     ACCUSER,
     FIRST,
@@ -117,8 +118,8 @@ def test_local_record_with_this_start_as_twin_shows_another_process(begun: int, 
     engine = started(ME, None, PEER.record(FIRST))
     twin = ME.record(FIRST + 100, begun=begun, start=2, twin=1)
     effects = deliver_claim(engine, 0.0, twin)
-    assert only(TwinFound if goes_on else Cloned, effects)
-    assert only(Cloned if goes_on else TwinFound, effects) == []
+    assert only(DuplicateFound if goes_on else Cloned, effects)
+    assert only(Cloned if goes_on else DuplicateFound, effects) == []
     assert engine.local.incarnation == (FIRST + 101 if goes_on else FIRST)
 
 

@@ -46,7 +46,7 @@ def test_traces_of_a_member_go_with_its_row(remove: Callable[[Engine], None]) ->
     engine.streams.consider_hash(1.0, SUBJECT.id, engine.membership.hash.hint)
     engine.gossip.proofs.prove(SUBJECT.id, SUBJECT.record(FIRST).address)
     engine.keys.send_to(1.0, SUBJECT.id)
-    engine.keys.note_shown(1.0, SUBJECT.id, [b"keys"])
+    engine.keys.record_shown(1.0, SUBJECT.id, [b"keys"])
     assert traces(engine, SUBJECT.id) == [True] * 3
     remove(engine)
     assert engine.membership.get(SUBJECT.id) is None

@@ -13,7 +13,7 @@ from shoal.protocol.swim.effects import (
     Effect,
     ForgetContact,
     JoinEnded,
-    RevocationTaken,
+    RevocationMerged,
     Send,
     StreamClose,
     StreamSend,
@@ -64,7 +64,7 @@ LEAVE, REAP, JOIN = ChangeKind.LEAVE, ChangeKind.REAP, ChangeKind.JOIN
 
 def stored(effects: list[Effect]) -> list[Revocation]:
     """Return the revocations that are to be stored."""
-    return [effect.revocation for effect in only(RevocationTaken, effects)]
+    return [effect.revocation for effect in only(RevocationMerged, effects)]
 
 
 def in_state(state: str) -> Engine:
@@ -165,7 +165,7 @@ def test_revocation_in_each_state_keeps_the_newest(state: str, decision: str) ->
     assert stored(effects) == ([held] if news else [])
     assert status(engine) is (None if held.revoked else on_list)
     root = engine.membership.hash.digest
-    assert only(RevocationTaken, deliver_claim(engine, NOW, DECISIONS[decision])) == []
+    assert only(RevocationMerged, deliver_claim(engine, NOW, DECISIONS[decision])) == []
     assert engine.membership.hash.digest == root
 
 
@@ -318,7 +318,7 @@ def test_revoked_member_gets_the_revocation_from_its_issuer() -> None:
     assert isinstance(decision, Revocation)
     assert (decision.issuer, decision.issuer_key, decision.version) == (ME.id, ME.key, 1_000)
     assert status(engine) is Status.ALIVE
-    effects = engine.take_revocation(NOW, decision)
+    effects = engine.merge_revocation(NOW, decision)
     assert statements_to(effects, ABOUT) == [decision]
     assert engine.public_key(ABOUT) == SUBJECT.key
     assert status(engine) is None
@@ -329,7 +329,7 @@ def test_revoked_contact_that_was_reaped_gets_the_revocation() -> None:
     engine = in_state("reaped")
     decision = decode_statement(engine.sign_revocation(ABOUT, 1_000, revoked=True))
     assert isinstance(decision, Revocation)
-    effects = engine.take_revocation(NOW, decision)
+    effects = engine.merge_revocation(NOW, decision)
     assert statements_to(effects, ABOUT) == [decision]
     assert engine.public_key(ABOUT) == SUBJECT.key
 
@@ -344,7 +344,7 @@ def test_revoked_former_member_is_stored_with_its_time_of_membership() -> None:
         *deliver_claim(engine, NOW, REVOKED),
         *deliver_claim(engine, NOW, PEER.revoke(ABOUT, REVOKED.version + 1)),
     ]
-    assert [effect.member_s for effect in only(RevocationTaken, effects)] == [NOW / 2, NOW / 2]
+    assert [effect.member_s for effect in only(RevocationMerged, effects)] == [NOW / 2, NOW / 2]
 
 
 def test_revocation_is_broadcast_by_every_receiver() -> None:
@@ -383,7 +383,7 @@ def test_revocation_signed_here_has_a_version_above_the_held_one() -> None:
     decision = decode_statement(engine.sign_revocation(ABOUT, 3, revoked=False))
     assert isinstance(decision, Revocation)
     assert decision.version == REVOKED.version + 1
-    engine.take_revocation(NOW, decision)
+    engine.merge_revocation(NOW, decision)
     assert not engine.membership.revocations.is_revoked(ABOUT)
 
 
@@ -397,7 +397,7 @@ def revocations_of_many(count: int, version: int = 1) -> list[Revocation]:
 
 def accepted_count(engine: Engine, now: float, revocations: list[Revocation]) -> int:
     """Deliver revocations by gossip; return how many are accepted."""
-    return sum(len(only(RevocationTaken, deliver_claim(engine, now, decision))) for decision in revocations)
+    return sum(len(only(RevocationMerged, deliver_claim(engine, now, decision))) for decision in revocations)
 
 
 def test_revocations_by_gossip_have_a_budget() -> None:
@@ -421,5 +421,5 @@ def test_revocations_of_a_sync_are_all_taken_and_passed_on_within_the_budget() -
     engine = in_state("alive")
     decisions = revocations_of_many(REVOCATIONS_BURST + 50)
     engine.updates.accept_all(NOW, PEER.id, [Claim(decision) for decision in decisions])
-    assert len(only(RevocationTaken, engine.context.drain())) == len(decisions)
+    assert len(only(RevocationMerged, engine.context.drain())) == len(decisions)
     assert len(engine.gossip.queue) < REVOCATIONS_BURST + 10  # and some records

@@ -10,15 +10,8 @@ from hypothesis import strategies as st
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.gossip.gossiper import MESSAGE_SIZE_MAX
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire import codec
-from shoal.protocol.wire.codec import (
-    decode_packet,
-    decode_stream_message,
-    encode_message,
-    encode_packet,
-    encode_stream_message,
-    encoded_claim_size,
-)
+from shoal.protocol.wire import kinds
+from shoal.protocol.wire.claim import AGE_S_MAX, encoded_claim_size
 from shoal.protocol.wire.field import pack
 from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import (
@@ -50,7 +43,10 @@ from shoal.protocol.wire.message import (
     TwinPing,
     Unknown,
 )
+from shoal.protocol.wire.packet import PACKET_ITEM_MAX, decode_packet, encode_message, encode_packet
 from shoal.protocol.wire.statement import Process
+from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX, decode_stream_message, encode_stream_message
+from shoal.protocol.wire.sync import CLAIMS_SIZE_MAX, KEY_CHANGES_MAX, SUMMARIES_MAX, WANTED_MAX
 from tests.protocol.wire.sample import (
     addresses,
     ages,
@@ -78,7 +74,7 @@ key_changes = st.one_of(
     st.builds(lambda who, key: who.add_key(key), authors, st.binary(min_size=32, max_size=32)),
     st.builds(lambda who, key: who.change_key(KeyStep.RETIRE, key), authors, st.binary(min_size=4, max_size=4)),
 )
-keyrings = st.builds(KeyringOffer, st.lists(key_changes, max_size=codec.KEY_CHANGES_MAX).map(tuple))
+keyrings = st.builds(KeyringOffer, st.lists(key_changes, max_size=KEY_CHANGES_MAX).map(tuple))
 FIELDS: dict[type[Message], tuple[st.SearchStrategy[Any], ...]] = {
     Ping: (numbers,),
     Ack: (numbers, hashes),
@@ -208,29 +204,29 @@ def test_codec_decoders_raise_only_malformed_on_any_tree(items: list[Any], kind:
 PACKET_WRONGS: dict[str, Any] = {
     "not an array": 1,
     "a map": {},
-    "too many items": [[1, 1]] * (codec.PACKET_ITEM_MAX + 1),
+    "too many items": [[1, 1]] * (PACKET_ITEM_MAX + 1),
     "an empty item": [[]],
-    "twin ping with fields missing": [[codec.TWIN_PING, 1]],
+    "twin ping with fields missing": [[kinds.TWIN_PING, 1]],
     "kind above 255": [[256, 1]],
     "kind 0": [[0, 1]],
-    "a stream's kind": [[codec.STREAM_PING, 1]],
-    "no-seat with a number": [[codec.NO_SEAT, 1]],
-    "negative number": [[codec.PING, -1]],
-    "number of 33 bits": [[codec.PING, 1 << 32]],
-    "bool as number": [[codec.PING, True]],
-    "float as number": [[codec.PING, 1.0]],
-    "one field less": [[codec.NACK]],
+    "a stream's kind": [[kinds.STREAM_PING, 1]],
+    "no-seat with a number": [[kinds.NO_SEAT, 1]],
+    "negative number": [[kinds.PING, -1]],
+    "number of 33 bits": [[kinds.PING, 1 << 32]],
+    "bool as number": [[kinds.PING, True]],
+    "float as number": [[kinds.PING, 1.0]],
+    "one field less": [[kinds.NACK]],
     "bool as kind": [[True, 1]],
-    "id of 15 bytes": [[codec.PING_REQ, 1, bytes(15), 1]],
-    "budget beyond ten minutes": [[codec.PING_REQ, 1, bytes(16), 600_001]],
-    "incarnation beyond the largest": [[codec.FORGOTTEN, bytes(16), (1 << 63) - 1]],
-    "keys shown beyond their bound": [[codec.KEYS_SHOWN, bytes(36), 1]],
-    "keys shown with a part of an id": [[codec.KEYS_SHOWN, bytes(5), 1]],
+    "id of 15 bytes": [[kinds.PING_REQ, 1, bytes(15), 1]],
+    "budget beyond ten minutes": [[kinds.PING_REQ, 1, bytes(16), 600_001]],
+    "incarnation beyond the largest": [[kinds.FORGOTTEN, bytes(16), (1 << 63) - 1]],
+    "keys shown beyond their bound": [[kinds.KEYS_SHOWN, bytes(36), 1]],
+    "keys shown with a part of an id": [[kinds.KEYS_SHOWN, bytes(5), 1]],
     "claim of 641 bytes": [bytes(641)],
     "claim as text": ["x" * 100],
     "nil claim": [None],
     "claim with an age below 0": [[A.record().raw, -1]],
-    "claim of over a hundred years": [[A.record().raw, codec.AGE_S_MAX + 1]],
+    "claim of over a hundred years": [[A.record().raw, AGE_S_MAX + 1]],
 }
 
 
@@ -245,37 +241,37 @@ STREAM_WRONGS: dict[str, Any] = {
     "not an array": 1,
     "empty": [],
     "kind above 255": [256],
-    "a packet's kind": [codec.PING, 1],
-    "a map in an added field": [codec.STREAM_PING, 1, {}],
-    "an added field of 18 arrays": [codec.STREAM_PING, 1, DEEP],
-    "join without a record's bytes": [codec.JOIN, None],
-    "reach not a bool": [codec.JOIN_ANSWER, A.record().raw, 1],
-    "view digest of 8 bytes": [codec.SYNC_ROOT, bytes(8), MARK],
-    "keyring digest of 8 bytes": [codec.SYNC_ROOT, MARK, bytes(8)],
-    "4,095 bytes of digests": [codec.SYNC_BUCKETS, bytes(4_095)],
-    "257 buckets": [codec.SYNC_SUMMARIES, bytes(257), b"", b"", []],
-    "place of 19 bytes": [codec.SYNC_SUMMARIES, b"", bytes(19), b"", []],
-    "mark of 8 bytes": [codec.SYNC_SUMMARIES, b"", b"", b"", [[1, bytes(16), 1, bytes(8)]]],
-    "summary of three fields": [codec.SYNC_SUMMARIES, b"", b"", b"", [[bytes(16), 1, 1]]],
-    "summary of an unknown topic": [codec.SYNC_SUMMARIES, b"", b"", b"", [[4, bytes(16), 1, MARK]]],
-    "summary of a topic that is a bool": [codec.SYNC_SUMMARIES, b"", b"", b"", [[True, bytes(16), 1, MARK]]],
+    "a packet's kind": [kinds.PING, 1],
+    "a map in an added field": [kinds.STREAM_PING, 1, {}],
+    "an added field of 18 arrays": [kinds.STREAM_PING, 1, DEEP],
+    "join without a record's bytes": [kinds.JOIN, None],
+    "reach not a bool": [kinds.JOIN_ANSWER, A.record().raw, 1],
+    "view digest of 8 bytes": [kinds.SYNC_ROOT, bytes(8), MARK],
+    "keyring digest of 8 bytes": [kinds.SYNC_ROOT, MARK, bytes(8)],
+    "4,095 bytes of digests": [kinds.SYNC_BUCKETS, bytes(4_095)],
+    "257 buckets": [kinds.SYNC_SUMMARIES, bytes(257), b"", b"", []],
+    "place of 19 bytes": [kinds.SYNC_SUMMARIES, b"", bytes(19), b"", []],
+    "mark of 8 bytes": [kinds.SYNC_SUMMARIES, b"", b"", b"", [[1, bytes(16), 1, bytes(8)]]],
+    "summary of three fields": [kinds.SYNC_SUMMARIES, b"", b"", b"", [[bytes(16), 1, 1]]],
+    "summary of an unknown topic": [kinds.SYNC_SUMMARIES, b"", b"", b"", [[4, bytes(16), 1, MARK]]],
+    "summary of a topic that is a bool": [kinds.SYNC_SUMMARIES, b"", b"", b"", [[True, bytes(16), 1, MARK]]],
     "summary of a version beyond the largest": [
-        codec.SYNC_SUMMARIES,
+        kinds.SYNC_SUMMARIES,
         b"",
         b"",
         b"",
         [[1, bytes(16), (1 << 63) - 1, MARK]],
     ],
-    "1,201 summaries": [codec.SYNC_SUMMARIES, b"", b"", b"", [[0, bytes(16), 1, MARK]] * 1_201],
-    "513 claims": [codec.SYNC_CLAIMS, [A.accuse(B.id).raw] * 513, [], [], True],
-    "1,201 wanted": [codec.SYNC_CLAIMS, [], [[0, bytes(16)]] * 1_201, [], True],
-    "wanted without a topic": [codec.SYNC_CLAIMS, [], [bytes(16)], [], True],
-    "wanted of an unknown topic": [codec.SYNC_CLAIMS, [], [[4, bytes(16)]], [], True],
-    "wanted of a topic below 0": [codec.SYNC_CLAIMS, [], [[-1, bytes(16)]], [], True],
-    "wanted of 15 bytes": [codec.SYNC_CLAIMS, [], [[1, bytes(15)]], [], True],
-    "1,201 forgotten": [codec.SYNC_CLAIMS, [], [], [[bytes(16), 1, 1]] * 1_201, True],
-    "forgotten of over a hundred years": [codec.SYNC_CLAIMS, [], [], [[bytes(16), 1, codec.AGE_S_MAX + 1]], True],
-    "last not a bool": [codec.SYNC_CLAIMS, [], [], [], 1],
+    "1,201 summaries": [kinds.SYNC_SUMMARIES, b"", b"", b"", [[0, bytes(16), 1, MARK]] * 1_201],
+    "513 claims": [kinds.SYNC_CLAIMS, [A.accuse(B.id).raw] * 513, [], [], True],
+    "1,201 wanted": [kinds.SYNC_CLAIMS, [], [[0, bytes(16)]] * 1_201, [], True],
+    "wanted without a topic": [kinds.SYNC_CLAIMS, [], [bytes(16)], [], True],
+    "wanted of an unknown topic": [kinds.SYNC_CLAIMS, [], [[4, bytes(16)]], [], True],
+    "wanted of a topic below 0": [kinds.SYNC_CLAIMS, [], [[-1, bytes(16)]], [], True],
+    "wanted of 15 bytes": [kinds.SYNC_CLAIMS, [], [[1, bytes(15)]], [], True],
+    "1,201 forgotten": [kinds.SYNC_CLAIMS, [], [], [[bytes(16), 1, 1]] * 1_201, True],
+    "forgotten of over a hundred years": [kinds.SYNC_CLAIMS, [], [], [[bytes(16), 1, AGE_S_MAX + 1]], True],
+    "last not a bool": [kinds.SYNC_CLAIMS, [], [], [], 1],
 }
 
 
@@ -324,19 +320,19 @@ def test_codec_largest_listing_fits_a_frame() -> None:
     id = MemberId(b"\xff" * 16)
     line = Summary(Topic.REVOCATION, id, (1 << 63) - 2, b"\xff" * 16)
     for message in (
-        SyncSummaries(bytes(256), bytes(18), bytes(18), (line,) * codec.SUMMARIES_MAX),
-        SyncClaims((), ((Topic.REVOCATION, id),) * codec.WANTED_MAX, (), True),
-        SyncClaims((), (), ((id, (1 << 63) - 2, codec.AGE_S_MAX),) * codec.WANTED_MAX, True),
+        SyncSummaries(bytes(256), bytes(18), bytes(18), (line,) * SUMMARIES_MAX),
+        SyncClaims((), ((Topic.REVOCATION, id),) * WANTED_MAX, (), True),
+        SyncClaims((), (), ((id, (1 << 63) - 2, AGE_S_MAX),) * WANTED_MAX, True),
     ):
         data = encode_stream_message(message)
-        assert len(data) <= codec.STREAM_MESSAGE_SIZE_MAX
+        assert len(data) <= STREAM_MESSAGE_SIZE_MAX
         assert decode_stream_message(data, open_any) == message
 
 
 def test_codec_claims_beyond_their_size_are_refused() -> None:
     """Claims beyond CLAIMS_SIZE_MAX in one message raise MalformedMessage: they are verified without a pause."""
     claim = Claim(A.record())
-    count = codec.CLAIMS_SIZE_MAX // len(claim.statement.raw)
+    count = CLAIMS_SIZE_MAX // len(claim.statement.raw)
     fits = SyncClaims((claim,) * count, (), (), True)
     assert decode_stream_message(encode_stream_message(fits), open_any) == fits
     with pytest.raises(MalformedMessage, match="16000 bytes"):

@@ -8,7 +8,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.wire.codec import decode_packet, decode_stream_message, encode_packet, encode_stream_message
 from shoal.protocol.wire.fact import (
     FACT_KEY_SIZE_MAX,
     FACT_SIZE_MAX,
@@ -20,7 +19,9 @@ from shoal.protocol.wire.fact import (
 )
 from shoal.protocol.wire.field import pack
 from shoal.protocol.wire.message import Claim, Packet, SyncClaims
+from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import decode_statement, statement_author, statement_subject
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from tests.protocol.wire.fact_sample import facts, sign_fact
 from tests.protocol.wire.sample import ages, author, open_any
 

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.wire.codec import decode_packet
-from shoal.protocol.wire.field import ARRAY_MAX, pack, take_bool, take_int, take_text, unpack
+from shoal.protocol.wire.field import ARRAY_MAX, expect_bool, expect_int, expect_text, pack, unpack
+from shoal.protocol.wire.packet import decode_packet
 from shoal.protocol.wire.statement import decode_statement
 
 values = st.recursive(
@@ -77,13 +77,13 @@ def test_field_pack_leaves_nothing_after_an_error(wrong: object) -> None:
 def test_field_distinguishes_bools_and_numbers() -> None:
     """A bool is refused for a number, and a number for a bool."""
     with pytest.raises(MalformedMessage):
-        take_int(True, "x", 5)
+        expect_int(True, "x", 5)
     with pytest.raises(MalformedMessage):
-        take_bool(1, "x")
+        expect_bool(1, "x")
 
 
 @pytest.mark.parametrize("text", ["a\x00", "a\nb", "\u202e", "\ud800", "\ufffe", "x" * 6, b"x", None])
 def test_field_text_is_bounded_in_letters_and_length(text: object) -> None:
     """A text with a control character, direction mark, surrogate or noncharacter, or beyond its length, is refused."""
     with pytest.raises(MalformedMessage):
-        take_text(text, "x", 5)
+        expect_text(text, "x", 5)

@@ -20,7 +20,7 @@ def test_framing_does_not_depend_on_chunks(frames: list[bytes], cuts: list[int])
         place += cut
     got += buffer.feed(stream[place:])
     assert got == frames
-    assert buffer.take_rest() == b""
+    assert buffer.pop_remainder() == b""
 
 
 @pytest.mark.parametrize("size", [0, FRAME_SIZE_MAX + 1, 0xFFFFFFFF])
@@ -48,5 +48,5 @@ def test_framing_returns_the_rest_once() -> None:
     """Bytes behind the last whole frame can be taken out for another reader, once."""
     buffer = FrameBuffer()
     assert buffer.feed(encode_frame(b"one") + b"\x00\x00") == [b"one"]
-    assert buffer.take_rest() == b"\x00\x00"
-    assert buffer.take_rest() == b""
+    assert buffer.pop_remainder() == b"\x00\x00"
+    assert buffer.pop_remainder() == b""

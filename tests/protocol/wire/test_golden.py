@@ -7,7 +7,6 @@ import pytest
 
 from shoal.protocol.address import Address
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import decode_packet, decode_stream_message, encode_packet, encode_stream_message
 from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import (
     Ack,
@@ -38,7 +37,9 @@ from shoal.protocol.wire.message import (
     TwinPing,
     Unknown,
 )
+from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import Process
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import author, open_any
 

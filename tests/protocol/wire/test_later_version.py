@@ -12,14 +12,7 @@ from shoal.protocol.error import MalformedMessage
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.effects import Send
 from shoal.protocol.ulid import ClusterId
-from shoal.protocol.wire import codec
-from shoal.protocol.wire.codec import (
-    decode_packet,
-    decode_stream_message,
-    encode_message,
-    encode_packet,
-    encode_stream_message,
-)
+from shoal.protocol.wire import kinds
 from shoal.protocol.wire.field import pack
 from shoal.protocol.wire.message import (
     Ack,
@@ -33,13 +26,15 @@ from shoal.protocol.wire.message import (
     StreamMessage,
     Unknown,
 )
+from shoal.protocol.wire.packet import decode_packet, encode_message, encode_packet
 from shoal.protocol.wire.statement import SIGNATURE_SIZE, Statement, decode_statement
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from tests.effort import examples
 from tests.protocol.swim.bench import ME, PEER, SUBJECT, started
 from tests.protocol.wire.sample import Author, open_any
 from tests.protocol.wire.test_codec import messages, stream_messages
 
-LATER_KINDS = tuple(range(200, codec.KIND_MAX + 1))
+LATER_KINDS = tuple(range(200, kinds.KIND_MAX + 1))
 values = st.recursive(
     st.one_of(
         st.none(), st.booleans(), st.integers(-(2**63), 2**64 - 1), st.floats(allow_nan=False), st.text(max_size=8),
@@ -95,7 +90,7 @@ def test_more_fields_of_a_statement_are_carried(statement: Statement, more: list
 def test_unknown_message_leaves_the_rest_of_its_packet(kind: int, fields: list[Any], place: int) -> None:
     """A message of an unknown kind is reported as such; the messages and claims beside it count."""
     record = ME.record()
-    items: list[Any] = [[codec.PING, 7], record.raw]
+    items: list[Any] = [[kinds.PING, 7], record.raw]
     items.insert(place, [kind, *fields])
     packet = decode_packet(pack(items), open_any)
     assert set(packet.messages) == {Ping(7), Unknown(kind)}
@@ -109,7 +104,7 @@ def test_unknown_statement_leaves_the_rest_of_its_packet() -> None:
     later = bytes(SIGNATURE_SIZE) + b"\x40" + pack([1, 2])
     record = ME.record()
     verifier.remember(record)
-    packet = decode_packet(pack([later, [later, 5], [codec.PING, 7], record.raw]), verifier.open_statement)
+    packet = decode_packet(pack([later, [later, 5], [kinds.PING, 7], record.raw]), verifier.open_statement)
     assert packet == Packet((Ping(7),), (Claim(record),))
     assert verifier.unknown_count == 2
     with pytest.raises(MalformedMessage):

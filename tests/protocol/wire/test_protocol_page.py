@@ -14,10 +14,12 @@ from shoal.protocol.security.identity import StatementSigner
 from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FACTS_TOTAL_SIZE_MAX, Facts
 from shoal.protocol.swim.gossip.gossiper import FACT_BROADCAST_SIZE_MAX
 from shoal.protocol.swim.members.view_hash import ViewHash
-from shoal.protocol.wire import codec
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX, FACT_SIZE_MAX, Fact, encode_fact, fact_id
 from shoal.protocol.wire.framing import FRAME_SIZE_MAX
+from shoal.protocol.wire.packet import PACKET_ITEM_MAX
 from shoal.protocol.wire.statement import ARRAY_LENGTH_MAX, RECORD_SIZE_MAX, decode_statement
+from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX
+from shoal.protocol.wire.sync import CLAIMS_MAX, CLAIMS_SIZE_MAX, KEY_CHANGES_MAX, SUMMARIES_MAX
 from shoal.protocol.wire.text import REFUSED
 from tests.protocol.security.golden import cluster, identities
 from tests.protocol.wire.test_golden import PACKETS, STREAM
@@ -29,14 +31,14 @@ IN_TABLES = [
 ]
 LIMITS = {
     "DATAGRAM_SIZE_MAX": DATAGRAM_SIZE_MAX,
-    "PACKET_ITEM_MAX": codec.PACKET_ITEM_MAX,
+    "PACKET_ITEM_MAX": PACKET_ITEM_MAX,
     "HELLO_SIZE_MAX": HELLO_SIZE_MAX,
     "FRAME_SIZE_MAX": FRAME_SIZE_MAX,
-    "STREAM_MESSAGE_SIZE_MAX": codec.STREAM_MESSAGE_SIZE_MAX,
-    "SUMMARIES_MAX": codec.SUMMARIES_MAX,
-    "CLAIMS_MAX": codec.CLAIMS_MAX,
-    "CLAIMS_SIZE_MAX": codec.CLAIMS_SIZE_MAX,
-    "KEY_CHANGES_MAX": codec.KEY_CHANGES_MAX,
+    "STREAM_MESSAGE_SIZE_MAX": STREAM_MESSAGE_SIZE_MAX,
+    "SUMMARIES_MAX": SUMMARIES_MAX,
+    "CLAIMS_MAX": CLAIMS_MAX,
+    "CLAIMS_SIZE_MAX": CLAIMS_SIZE_MAX,
+    "KEY_CHANGES_MAX": KEY_CHANGES_MAX,
     "RECORD_SIZE_MAX": RECORD_SIZE_MAX,
     "ARRAY_LENGTH_MAX": ARRAY_LENGTH_MAX,
     "FACT_SIZE_MAX": FACT_SIZE_MAX,

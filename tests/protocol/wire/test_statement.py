@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import MalformedMessage
+from shoal.protocol.wire.field import INCARNATION_MAX
 from shoal.protocol.wire.statement import (
-    INCARNATION_MAX,
     RECORD_SIZE_MAX,
     VERSION_MAX,
     Record,

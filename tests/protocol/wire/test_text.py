@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.wire.field import take_text
+from shoal.protocol.wire.field import expect_text
 from shoal.protocol.wire.text import REFUSED, find_refused, fold_name
 
 
@@ -16,7 +16,7 @@ from shoal.protocol.wire.text import REFUSED, find_refused, fold_name
 )
 def test_text_accepts_letters_unknown_to_a_python(letter: str) -> None:
     """A letter that one Python version prints and another does not is accepted by both."""
-    assert take_text(letter, "a tag", 9) == letter
+    assert expect_text(letter, "a tag", 9) == letter
 
 
 @pytest.mark.parametrize(
@@ -31,7 +31,7 @@ def test_text_accepts_letters_unknown_to_a_python(letter: str) -> None:
 def test_text_error_names_the_refused_letter(text: str, sentence: str) -> None:
     """The error names the first refused letter by its code point and meaning."""
     with pytest.raises(MalformedMessage, match=sentence):
-        take_text(text, "a tag", 9)
+        expect_text(text, "a tag", 9)
 
 
 def test_refused_letters_are_in_order_and_apart() -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.protocol.swim.facts import store as facts_module
-from shoal.protocol.swim.facts.beside import KnownS
+from shoal.protocol.swim.facts.overflow import KnownS
 from shoal.protocol.swim.facts.store import FACTS_MAX, FactOutcome, Facts
 from shoal.protocol.wire.fact import Fact
 from shoal.simulations.attackers.fact_flooder import FactFlooder

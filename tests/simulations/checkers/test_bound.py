@@ -74,7 +74,7 @@ def _revoke_made_up_ids(harness: CheckerHarness) -> None:
     evil = made_up_signer(harness.world, harness.nodes[4], 1)
     for number in range(WORDS):
         word = evil.revoke(MemberId(number.to_bytes(16, "big")), number, revoked=True)
-        harness.nodes[0].engine.take_revocation(harness.world.now, word)
+        harness.nodes[0].engine.merge_revocation(harness.world.now, word)
 
 
 BOUNDS: dict[str, tuple[object, str, Callable[[CheckerHarness], None]]] = {

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from shoal.protocol.swim.facts import publisher as publisher_module
-from shoal.protocol.swim.facts.beside import KnownS
+from shoal.protocol.swim.facts.overflow import KnownS
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.facts.store import FactOutcome, Facts
 from shoal.protocol.swim.gossip.gossiper import Gossiper

@@ -2,7 +2,7 @@
 
 import pytest
 
-from shoal.protocol.swim.effects import ChangeKind, RevocationTaken
+from shoal.protocol.swim.effects import ChangeKind, RevocationMerged
 from shoal.protocol.swim.members import revocations as revocations_module
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.revocations import Revocations
@@ -92,7 +92,7 @@ def test_revocations_may_be_dropped_beyond_their_bound(monkeypatch: pytest.Monke
         issuer = made_up_signer(harness.world, harness.nodes[3], number)
         word = issuer.revoke(MemberId(bytes([number] * 16)), 1, revoked=True)
         harness.world.perform_request(
-            harness.nodes[0], harness.nodes[0].engine.take_revocation(harness.world.now, word)
+            harness.nodes[0], harness.nodes[0].engine.merge_revocation(harness.world.now, word)
         )
     harness.world.run(10.0)
     assert {len(node.engine.membership.revocations) for node in harness.nodes} == {3}
@@ -131,13 +131,13 @@ def test_removed_with_cause_reports_an_engine_that_reaps_too_early() -> None:
 
 def test_persisted_first_reports_a_revocation_that_is_sent_before_it_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
     """The checker reports a revocation that is sent before it is stored: a crash would make the node forget it."""
-    take = UpdateHandler._take_revocation
+    take = UpdateHandler._merge_revocation
 
     def send_before_storing(self: UpdateHandler, now: float, sender: MemberId, revocation: Revocation) -> None:
         take(self, now, sender, revocation)
-        self._context._outbox.sort(key=lambda effect: isinstance(effect, RevocationTaken))
+        self._context._outbox.sort(key=lambda effect: isinstance(effect, RevocationMerged))
 
-    monkeypatch.setattr(UpdateHandler, "_take_revocation", send_before_storing)
+    monkeypatch.setattr(UpdateHandler, "_merge_revocation", send_before_storing)
     harness = CheckerHarness()
     revoke(harness)
     assert "persisted-first" in harness.complainers()
@@ -155,7 +155,7 @@ def test_genuine_reports_a_revocation_that_its_issuer_did_not_sign() -> None:
 
 def test_silent_after_leave_reports_a_revoked_node_that_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
     """The checker reports a revoked node that has left, and goes on to contact its former peers."""
-    take = UpdateHandler._take_revocation
+    take = UpdateHandler._merge_revocation
 
     def go_on(self: UpdateHandler, now: float, sender: MemberId, revocation: Revocation) -> None:
         take(self, now, sender, revocation)
@@ -164,7 +164,7 @@ def test_silent_after_leave_reports_a_revoked_node_that_goes_on(monkeypatch: pyt
             if node.engine.context is self._context:
                 node.engine.reconnector.seek(now)
 
-    monkeypatch.setattr(UpdateHandler, "_take_revocation", go_on)
+    monkeypatch.setattr(UpdateHandler, "_merge_revocation", go_on)
     harness = CheckerHarness()
     revoke(harness, run_s=10.0)
     assert "silent-after-leave" in harness.complainers()

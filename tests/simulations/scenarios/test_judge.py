@@ -259,7 +259,7 @@ def test_clock_jump_sees_an_accusation() -> None:
     for observer, subject in pairs(run):
         member = observer.engine.membership.get(subject.id)
         if member is not None:
-            observer.engine.context.note(observer.now(run.world.now), member, "probe-failed")
+            observer.engine.context.record_evidence(observer.now(run.world.now), member, "probe-failed")
     assert "which ran all the time" in verdict(run)
 
 

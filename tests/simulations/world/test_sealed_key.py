@@ -2,8 +2,8 @@
 
 import pytest
 
-from shoal.node.cluster.key_rotation import RotationDone
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.keys.rotation import RotationDone
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.key_change import derive_key_id
 from shoal.simulations.world import Node, World

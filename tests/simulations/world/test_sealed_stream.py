@@ -5,8 +5,8 @@ import pytest
 from shoal.protocol.address import Address
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.security.keyring import Keyring
 from shoal.protocol.swim.effects import Dial, JoinEnded, StreamClose
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.simulations.world import EPOCH_MS, Node, World
 from tests.simulations.playbook import all_alive, all_see
 from tests.simulations.world.sealed_cluster import sealed_cluster

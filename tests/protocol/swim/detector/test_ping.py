@@ -4,8 +4,8 @@ from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_BURST, RELAYS_EA
 from shoal.protocol.swim.effects import LeaveEnded
 from shoal.protocol.swim.leave import LEAVE_FANOUT
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.wire.codec import BUDGET_MS_MAX
 from shoal.protocol.wire.message import Ack, Nack, Ping, PingReq
+from shoal.protocol.wire.packet import BUDGET_MS_MAX
 from shoal.protocol.wire.statement import Record
 from tests.protocol.swim.bench import (
     ACCUSER,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from shoal.protocol.swim.facts import beside
-from shoal.protocol.swim.facts.beside import FactsBeside
+from shoal.protocol.swim.facts import overflow as beside
+from shoal.protocol.swim.facts.overflow import OverflowStore
 from shoal.protocol.ulid import MemberId
 from tests.protocol.wire.fact_sample import sign_fact
 from tests.protocol.wire.sample import author
@@ -14,14 +14,14 @@ COUNT = 200
 def test_youngest_owner_is_found_without_a_look_at_all(monkeypatch: pytest.MonkeyPatch) -> None:
     """The owner that is known for the shortest time goes, in whatever order they came; few are compared for it."""
     facts = [sign_fact(author(1 + number * 7 % COUNT), b"k", 1, b"v") for number in range(COUNT)]
-    monkeypatch.setattr(beside, "BESIDE_TOTAL_MAX", COUNT * len(facts[0].raw))
+    monkeypatch.setattr(beside, "OVERFLOW_TOTAL_MAX", COUNT * len(facts[0].raw))
     asked: list[MemberId] = []
 
     def known_s(id: MemberId) -> float:
         asked.append(id)
         return -id[-1]
 
-    held = FactsBeside()
+    held = OverflowStore()
     assert not any(held.keep(fact, known_s) for fact in facts)
     asked.clear()
     assert [fact.owner for fact in held.keep(sign_fact(author(0), b"k", 1, b"v"), known_s)] == [author(COUNT).id]

@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.effects import Effect, FactDropped, FactTaken
+from shoal.protocol.swim.effects import Effect, FactDropped, FactMerged
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts import publisher
 from shoal.protocol.swim.facts.store import FactOutcome, Facts
@@ -36,7 +36,7 @@ def own(engine: Engine) -> dict[bytes, bytes]:
 
 def published(effects: list[Effect]) -> list[Fact | None]:
     """Return the facts that the effects publish."""
-    return [effect.fact for effect in only(FactTaken, effects)]
+    return [effect.fact for effect in only(FactMerged, effects)]
 
 
 # --- publishing -------------------------------------------------------------------------------------
@@ -392,7 +392,7 @@ def test_watermarks_of_one_message_end_a_bounded_number_beside_the_store(monkeyp
     engine = started(ME, None, *(who.record() for who in owners))
     for who in owners:
         for number in range(10):
-            engine.membership.facts.beside.keep(sign_fact(who, b"%d" % number, 1, b"v"), lambda id: 0.0)
+            engine.membership.facts.overflow.keep(sign_fact(who, b"%d" % number, 1, b"v"), lambda id: 0.0)
     effects = engine.handle_packet(0.0, PEER.id, Packet((), tuple(Claim(sign_watermark(who, 2)) for who in owners)))
     assert len(only(FactDropped, effects)) == 10
 

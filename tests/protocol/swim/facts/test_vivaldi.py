@@ -39,7 +39,7 @@ class Member:
         self.vivaldi = Vivaldi(rng)
         self.times: defaultdict[int, PeerTimes] = defaultdict(PeerTimes)
         self.is_worth_publishing = self.vivaldi.is_worth_publishing
-        self.note_published = self.vivaldi.note_published
+        self.mark_published = self.vivaldi.mark_published
 
     @property
     def own(self) -> Coordinate:
@@ -86,7 +86,7 @@ class Cloud:
                 theirs = self.members[peer].own if self._knows_all else self.published[peer]
                 member.observe(peer, rtt_s, theirs)
                 if member.is_worth_publishing():
-                    member.note_published()
+                    member.mark_published()
                     self.published[index] = member.own
                     self.publish_count += 1
 
@@ -186,7 +186,7 @@ def test_coordinate_is_published_after_a_move() -> None:
     for _ in range(400):
         member.observe(PEER, 0.2, far)
         if member.is_worth_publishing():
-            member.note_published()
+            member.mark_published()
             publish_count += 1
     assert 2 <= publish_count <= 12
     assert member.own.distance_s(far) == pytest.approx(0.2, rel=0.05)

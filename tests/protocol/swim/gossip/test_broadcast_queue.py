@@ -4,7 +4,7 @@ import pytest
 
 from shoal.protocol.swim.gossip.broadcast_queue import BROADCASTS_MAX, RETRANSMITS_MIN, BroadcastQueue, retransmit_limit
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import encoded_claim_size
+from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import Claim
 from tests.protocol.wire.sample import author
@@ -46,7 +46,7 @@ def test_broadcast_that_comes_back_is_sent_less_often() -> None:
     queue, claim, limit = BroadcastQueue(), Claim(A.record()), RETRANSMITS_MIN + 4
     queue.add(claim)
     for _ in range(20):
-        queue.note_heard(claim.statement, limit)
+        queue.record_heard(claim.statement, limit)
     assert [len(queue.take(ROOM, limit)) for _ in range(limit)] == [1] * RETRANSMITS_MIN + [0] * 4
 
 
@@ -64,7 +64,7 @@ def test_broadcast_is_not_counted_for_another_claim() -> None:
     queue, limit = BroadcastQueue(), RETRANSMITS_MIN + 4
     queue.add(Claim(A.record(2)))
     for statement in (A.record(1), B.record(2), B.accuse(A.id)):
-        queue.note_heard(statement, limit)
+        queue.record_heard(statement, limit)
     assert [len(queue.take(ROOM, limit)) for _ in range(limit + 1)] == [1] * limit + [0]
 
 

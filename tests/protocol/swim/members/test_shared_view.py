@@ -209,8 +209,8 @@ def test_shared_view_has_no_notes_of_an_engine() -> None:
     """Evidence about a member is noted in the engine's copy, and not in the shared view."""
     shared_view = shared_view_of(*MANY)
     one, other = begun(ME, shared_view), begun(PEER, shared_view)
-    one.context.note(1.0, shared_view.rows[SUBJECT.id], "first")
-    one.context.note(1.0, shared_view.rows[SUBJECT.id], "second")
+    one.context.record_evidence(1.0, shared_view.rows[SUBJECT.id], "first")
+    one.context.record_evidence(1.0, shared_view.rows[SUBJECT.id], "second")
     held = one.membership.get(SUBJECT.id)
     assert held is not None
     assert [note.event for note in held.evidence] == ["first", "second"]

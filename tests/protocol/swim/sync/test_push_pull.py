@@ -14,7 +14,6 @@ from shoal.protocol.swim.sync import push_pull as sync_module
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, position_of
 from shoal.protocol.swim.sync.push_pull import EXPECTED, PushPullSync, SyncStage
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import CLAIMS_MAX, SUMMARIES_MAX, decode_stream_message, encode_stream_message
 from shoal.protocol.wire.message import (
     Claim,
     Join,
@@ -32,6 +31,8 @@ from shoal.protocol.wire.message import (
     Topic,
 )
 from shoal.protocol.wire.statement import Statement
+from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
+from shoal.protocol.wire.sync import CLAIMS_MAX, SUMMARIES_MAX
 from tests.protocol.swim.bench import ACCUSER, ME, PEER, SUBJECT, exchange_messages, only, started
 from tests.protocol.wire.sample import author, open_any
 
@@ -157,8 +158,8 @@ def test_sync_exchanges_keyrings_that_differ() -> None:
     """Two sides with different keyrings offer them, although their views are equal."""
     one, other = pair()
     ours, theirs = ME.add_key(b"k" * 32), PEER.add_key(b"l" * 32)
-    one.keys.hold(0.0, (ours,), (ours.key_id,), b"1" * 16, None)
-    other.keys.hold(0.0, (theirs,), (theirs.key_id,), b"2" * 16, None)
+    one.keys.set_keys(0.0, (ours,), (ours.key_id,), b"1" * 16, None)
+    other.keys.set_keys(0.0, (theirs,), (theirs.key_id,), b"2" * 16, None)
     conversation = sync(one, other)
     assert [m.changes for m in conversation.messages if isinstance(m, KeyringOffer)] == [(ours,), (theirs,)]
     assert only(KeyChangeReceived, one.context.drain()) == [KeyChangeReceived(PEER.id, theirs)]
@@ -173,7 +174,7 @@ def test_sync_sends_revocations_before_it_offers_keys(forward: bool) -> None:
     """
     one, other = pair(SUBJECT.record(5))
     added = ME.add_key(b"k" * 32)
-    one.keys.hold(0.0, (added,), (added.key_id,), b"1" * 16, None)
+    one.keys.set_keys(0.0, (added,), (added.key_id,), b"1" * 16, None)
     one.handle_packet(0.0, ME.id, packet(ME.revoke(SUBJECT.id, 7)))
     one.put_fact(0.0, 1, b"key", b"value")
     order: list[str] = []

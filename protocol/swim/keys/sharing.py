@@ -29,10 +29,10 @@ from shoal.protocol.swim.effects import ChangeKind, Contact
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.codec import KEY_CHANGES_MAX
 from shoal.protocol.wire.key_change import SHUT_OUT_MAX, KeyChange, KeyStep
 from shoal.protocol.wire.message import Claim, KeyringOffer, KeysShown, ShowKeys
 from shoal.protocol.wire.statement import Revocation
+from shoal.protocol.wire.sync import KEY_CHANGES_MAX
 
 SETTLED_S = 60.0
 """Seconds that a member must have been listed before this node learnt of a rotation, to be sent its key by this node.
@@ -75,7 +75,7 @@ def _lost_at(now: float, member: Member) -> float:
 
 
 class KeySharing:
-    """Owned by one Engine; the keys themselves are the shell's (`protocol.security.keyring`)."""
+    """Owned by one Engine; the keys themselves are the shell's (`protocol.swim.keys.keyring`)."""
 
     def __init__(self, context: Context, gossip: Gossiper) -> None:
         self._context = context
@@ -116,7 +116,7 @@ class KeySharing:
         self._met_before: frozenset[MemberId] = frozenset()
         self._recent: deque[Revocation] = deque(maxlen=RECENT_REVOCATIONS)
 
-    def hold(
+    def set_keys(
         self,
         now: float,
         changes: tuple[KeyChange, ...],
@@ -178,7 +178,7 @@ class KeySharing:
         """Admit newcomers again."""
         self._began_at, self._closed_until = None, -inf
 
-    def note_own_revocation(self, now: float, revocation: Revocation) -> None:
+    def record_own_revocation(self, now: float, revocation: Revocation) -> None:
         """Store who was revoked at this node, and when: an id that comes from now on may be the same owner's."""
         if not revocation.revoked:
             self._revoked.pop(revocation.subject, None)
@@ -199,7 +199,7 @@ class KeySharing:
         named = self._revoked | dict.fromkeys(one.subject for one in revocations if one.revoked)
         return list(named)[:SHUT_OUT_MAX]
 
-    def note_revocation(self, revocation: Revocation) -> None:
+    def record_revocation(self, revocation: Revocation) -> None:
         """Remember a revocation that is news: the next key is sent together with it."""
         self._recent.append(revocation)
         self._just_revoked.add(revocation.subject)
@@ -244,13 +244,13 @@ class KeySharing:
 
     # --- who may change keys --------------------------------------------------------------------
 
-    def bringer(self, issuer: MemberId, sender: MemberId) -> MemberId:
+    def sponsor(self, issuer: MemberId, sender: MemberId) -> MemberId:
         """Return who answers for a change of keys: its issuer, or its sender if the issuer is not on the list."""
         return sender if self._operator is None and self._context.membership.get(issuer) is None else issuer
 
     def accepts(self, now: float, issuer: MemberId, sender: MemberId) -> bool:
         """Return whether a change of keys is merged that somebody signed, and somebody sent."""
-        context, issuer = self._context, self.bringer(issuer, sender)
+        context, issuer = self._context, self.sponsor(issuer, sender)
         if self._operator is not None or issuer == context.own_id:
             return True
         member, own = context.membership.get(issuer), context.membership.get(context.own_id)
@@ -381,7 +381,7 @@ class KeySharing:
         context = self._context
         self._gossip.send(now, peer, (KeysShown(self.key_ids, context.membership.hash.hint),), piggyback=False)
 
-    def note_shown(self, now: float, peer: MemberId, key_ids: Sequence[bytes]) -> bool:
+    def record_shown(self, now: float, peer: MemberId, key_ids: Sequence[bytes]) -> bool:
         """Remember which keys a member holds; return False, and remember nothing, of one that is none or was not asked.
 
         With each answer comes a view hash, and one that differs costs this node a sync.

@@ -15,9 +15,9 @@ reaches brings the rest.
 from hashlib import blake2b
 
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.security.keyring import KEY_COUNT_MAX, Keyring
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ClusterId, format_ulid, parse_ulid
-from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_VERSION_MAX, derive_key_id
+from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_COUNT_MAX, KEY_VERSION_MAX, derive_key_id
 
 KEY_FILE_SIZE_MAX = 16_384
 """Characters: eight keys take 1,000, the rest is room for remarks."""

@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import InvalidRequest, MalformedMessage
-from shoal.protocol.security.keyring import FORMER_MAX, KEY_COUNT_MAX, RETIRED_MAX, Keyring
+from shoal.protocol.swim.keys.keyring import FORMER_MAX, RETIRED_MAX, Keyring
 from shoal.protocol.ulid import ClusterId, MemberId
 from shoal.protocol.wire.field import pack
-from shoal.protocol.wire.key_change import KEY_VERSION_MAX, KeyChange, KeyStep, derive_key_id
+from shoal.protocol.wire.key_change import KEY_COUNT_MAX, KEY_VERSION_MAX, KeyChange, KeyStep, derive_key_id
 from tests.protocol.security.sample import (
     NOW_MS,
     add_key,

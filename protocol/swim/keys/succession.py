@@ -11,16 +11,16 @@ Two rotations that did not know of each other are earlier than each other. Then 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import NamedTuple, Self
 
-from shoal.protocol.security.held_key import read_key_ids, read_rows
+from shoal.protocol.swim.keys.held_key import read_key_ids, read_rows
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.field import take_bytes, take_tuple
+from shoal.protocol.wire.field import expect_bytes, expect_tuple
 from shoal.protocol.wire.key_change import KEY_ID_SIZE
 
 
 class Origin(NamedTuple):
     """Where a change of keys comes from."""
 
-    bringer: MemberId
+    sponsor: MemberId
     """Who answers for it."""
     known: frozenset[bytes] | None = None
     """Ids of the keys that its sender proved to know; None for a request to this node itself."""
@@ -90,6 +90,6 @@ class Succession:
         """
         succession = cls()
         for row in read_rows(rows):
-            key_id, earlier = take_tuple(row, "rotation", 2)
-            succession.begin(take_bytes(key_id, "key id", KEY_ID_SIZE), read_key_ids(earlier))
+            key_id, earlier = expect_tuple(row, "rotation", 2)
+            succession.begin(expect_bytes(key_id, "key id", KEY_ID_SIZE), read_key_ids(earlier))
         return succession

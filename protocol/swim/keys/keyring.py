@@ -21,15 +21,20 @@ from math import inf
 from typing import Self
 
 from shoal.protocol.error import InvalidRequest, MalformedMessage
-from shoal.protocol.security import held_key
-from shoal.protocol.security.held_key import Acquaintance, Changes, FormerKey, HeldKey, KeyLine, rank_by_share
-from shoal.protocol.security.succession import Origin, Succession
+from shoal.protocol.swim.keys import held_key
+from shoal.protocol.swim.keys.held_key import Acquaintance, Changes, FormerKey, HeldKey, KeyLine, rank_by_share
+from shoal.protocol.swim.keys.succession import Origin, Succession
 from shoal.protocol.ulid import ULID_SIZE, ClusterId, MemberId, compose_ulid
-from shoal.protocol.wire.field import pack, take_bytes, take_tuple, unpack
-from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_VERSION_MAX, KeyChange, KeyStep, derive_key_id
+from shoal.protocol.wire.field import expect_bytes, expect_tuple, pack, unpack
+from shoal.protocol.wire.key_change import (
+    CLUSTER_KEY_SIZE,
+    KEY_COUNT_MAX,
+    KEY_VERSION_MAX,
+    KeyChange,
+    KeyStep,
+    derive_key_id,
+)
 
-KEY_COUNT_MAX = 8
-"""Keys held at a time: a rotation needs two; the rest is for rotations that overlap."""
 RETIRED_MAX = 16
 """Retired keys remembered: that many rotations may pass before a member that was away brings an old key back."""
 FORMER_MAX = 4
@@ -155,9 +160,9 @@ class Keyring:
         """Describe the held keys in the order of `key_ids`."""
         return tuple(KeyLine(key_id, self._held[key_id].added, key_id == self.primary) for key_id in self.key_ids)
 
-    def bringers(self) -> frozenset[MemberId]:
+    def sponsors(self) -> frozenset[MemberId]:
         """Return who brought the keys that are not in use."""
-        return frozenset(one.bringer for one in self._held.values() if one.bringer is not None and not one.used)
+        return frozenset(one.sponsor for one in self._held.values() if one.sponsor is not None and not one.used)
 
     def knows(self, change: KeyChange) -> bool:
         """Return whether a change is no news: merged already, or about a key that is not here."""
@@ -294,7 +299,7 @@ class Keyring:
         """
         added = {one.key_id for one in self._changes.values() if one.step is KeyStep.ADD and one.issuer == id}
         for key_id, held in tuple(self._held.items()):
-            if (held.bringer == id or key_id in added) and (not held.used or self._has_other_used(key_id)):
+            if (held.sponsor == id or key_id in added) and (not held.used or self._has_other_used(key_id)):
                 self._succession.forget(key_id)
                 if held.used:
                     self._former[key_id] = FormerKey(held, self._changes_of(key_id), members())
@@ -326,13 +331,13 @@ class Keyring:
         fields = unpack(blob)
         if type(fields) is tuple and fields and type(fields[0]) is int and fields[0] in _LACKING:
             fields = (_VERSION, *fields[1:], *[()] * _LACKING[fields[0]])
-        version, cluster_id, rows, retired, changes, former, rotations, filed = take_tuple(fields, "keyring", 8)
+        version, cluster_id, rows, retired, changes, former, rotations, filed = expect_tuple(fields, "keyring", 8)
         if version != _VERSION:
             raise MalformedMessage(f"a keyring of version {version!r}, known is {_VERSION}")
         held = {derive_key_id(one.key): one for one in map(held_key.read_held, held_key.read_rows(rows))}
         if not any(one.used for one in held.values()):
             raise MalformedMessage("a keyring without a key in use")
-        keyring = cls(ClusterId(take_bytes(cluster_id, "cluster id", ULID_SIZE)), held)
+        keyring = cls(ClusterId(expect_bytes(cluster_id, "cluster id", ULID_SIZE)), held)
         keyring._retired = dict.fromkeys(held_key.read_key_ids(retired))
         keyring._changes = held_key.read_changes(changes)
         keyring._former = {derive_key_id(one.key): one for one in map(held_key.read_former, held_key.read_rows(former))}
@@ -374,7 +379,7 @@ class Keyring:
             later = {id for id, one in self._held.items() if id in origin.sent or one.is_filed_after(change)}
             earlier = {*self._former, *self._succession, *(self._held.keys() - later)}
             self._place(change, origin)
-            self._held[key_id] = HeldKey(change.key, change.version, 0, origin.bringer)
+            self._held[key_id] = HeldKey(change.key, change.version, 0, origin.sponsor)
         self._changes[change.step, key_id] = change
         if change.rotates:
             self._succession.begin(key_id, earlier)

@@ -75,7 +75,7 @@ class _Question:
     waiting: list[Found] = field(default_factory=list)
 
 
-class TwinCheck:
+class DuplicateCheck:
     """Asks members' own processes whether they still run."""
 
     def __init__(self, context: Context, pinger: Pinger) -> None:
@@ -156,7 +156,7 @@ class TwinCheck:
 
     # --- the stream -----------------------------------------------------------------------------
 
-    def take_proposed(self, now: float, stream: int, process: Process) -> bool:
+    def handle_proposed(self, now: float, stream: int, process: Process) -> bool:
         """Handle a peer on a stream dialled for a question; return False if it was dialled for something else.
 
         The address may lead to the newcomer itself, where it runs on the same machine, bound to all addresses.
@@ -201,7 +201,7 @@ class IdRefusal:
         context = self._context
         answered_s = context.answered_at - (own.first_seen if (own := context.membership.get(context.own_id)) else now)
         is_established = answered_s > ESTABLISHED_INTERVALS * context.settings.probe_interval_s
-        if not is_established and context.timers.deadline(Timer.TWIN) is None:
+        if not is_established and context.timers.deadline(Timer.ID_IN_USE) is None:
             self._refused_at = now
             known = dict.fromkeys((*context.book.ids(), *context.membership.live_ids()))
             self._unasked = [id for id in known if id != context.own_id]
@@ -221,4 +221,4 @@ class IdRefusal:
         for _ in range(ASKED_AT_ONCE):
             if self._unasked and not self._pinger.is_busy and not self._context.silent:
                 self._pinger.ask(now, self._unasked.pop(), wait_s, ignore_answer, introduce=True, times=ASKS)
-        self._context.timers.arm(now + wait_s, Timer.TWIN)
+        self._context.timers.arm(now + wait_s, Timer.ID_IN_USE)

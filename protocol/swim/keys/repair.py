@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from math import inf
 
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.key_sharing import ANSWER_LONGEST_S, KeySharing
+from shoal.protocol.swim.keys.sharing import ANSWER_LONGEST_S, KeySharing
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, KeysShown, Message, Ping
 

@@ -12,15 +12,15 @@ from collections.abc import Callable, Mapping
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 
-BESIDE_SIZE_MAX = 256 * 1024
+OVERFLOW_SIZE_MAX = 256 * 1024
 """Bytes of one owner's facts here: some thousand services and checks."""
-BESIDE_TOTAL_MAX = 64 * 1024 * 1024
+OVERFLOW_TOTAL_MAX = 64 * 1024 * 1024
 """Bytes of all."""
 KnownS = Callable[[MemberId], float]
 """Returns for how many seconds this node knows a member."""
 
 
-class FactsBeside:
+class OverflowStore:
     """Facts by owner and key."""
 
     def __init__(self) -> None:
@@ -47,7 +47,7 @@ class FactsBeside:
         """Keep a fact in place of an older one; return what had to go, which may be this one."""
         self.forget(fact.owner, fact.key)
         size = self._sizes.get(fact.owner, 0) + len(fact.raw)
-        if size > BESIDE_SIZE_MAX:
+        if size > OVERFLOW_SIZE_MAX:
             return [fact]
         if fact.owner not in self._facts:
             insort(self._by_age, fact.owner, key=known_s)
@@ -55,7 +55,7 @@ class FactsBeside:
         self._sizes[fact.owner] = size
         self.size += len(fact.raw)
         gone: list[Fact] = []
-        while self.size > BESIDE_TOTAL_MAX:
+        while self.size > OVERFLOW_TOTAL_MAX:
             youngest = self._by_age[0]
             gone += self._facts[youngest].values()
             self.drop(youngest)

@@ -5,14 +5,14 @@ from pathlib import Path
 import pytest
 
 from shoal import Config, open_node
-from shoal.node.cluster.key_intake import CHANGES_BURST
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.swim.effects import Contact, KeyChangeReceived
-from shoal.protocol.wire.codec import encode_packet
+from shoal.protocol.swim.keys.updater import CHANGES_BURST
 from shoal.protocol.wire.key_change import KeyChange, KeyStep, derive_key_id
 from shoal.protocol.wire.message import Claim, Packet
+from shoal.protocol.wire.packet import encode_packet
 from shoal.protocol.wire.statement import decode_statement
 from tests.node.node_harness import START_MS, NodeHarness
 from tests.protocol.security.sample import make_identity, make_record, sign_change

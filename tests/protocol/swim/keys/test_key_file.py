@@ -5,8 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.security.key_file import KEY_FILE_SIZE_MAX, encode_key_file, parse_key_file
-from shoal.protocol.security.keyring import Keyring
+from shoal.protocol.swim.keys.key_file import KEY_FILE_SIZE_MAX, encode_key_file, parse_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
 from tests.protocol.security.sample import NOW_MS, add_key, make_keyring
 
 
@@ -19,7 +19,7 @@ def two_keys() -> Keyring:
 
 def rewritten(text: str, old: str, new: str) -> str:
     """Change a file's text, and update its check line."""
-    from shoal.protocol.security.key_file import _check
+    from shoal.protocol.swim.keys.key_file import _check
 
     lines = [line for line in text.replace(old, new).splitlines() if line and not line.startswith("#")]
     return "\n".join([*lines[:-1], f"check: {_check(lines[:-1])}"])

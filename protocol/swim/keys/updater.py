@@ -6,12 +6,12 @@ from math import inf
 
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.security.keyring import Keyring
-from shoal.protocol.security.succession import Origin
-from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.effects import Effect, KeyChangeReceived
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.keys.succession import Origin
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.claim import OpenStatement
 from shoal.protocol.wire.key_change import KeyChange, KeyStep
 
 CHANGES_BURST = 16
@@ -20,7 +20,7 @@ CHANGES_PERIOD_S = 1.0
 of all pairs again. A sync brings what is dropped here."""
 
 
-def note_seal(effects: list[Effect], key_id: bytes) -> list[Effect]:
+def tag_key_changes(effects: list[Effect], key_id: bytes) -> list[Effect]:
     """Return the effects of one message, with what it proves noted in each change of keys; `key_id` sealed it."""
     changes = [one.change for one in effects if type(one) is KeyChangeReceived]
     if not changes:
@@ -29,18 +29,21 @@ def note_seal(effects: list[Effect], key_id: bytes) -> list[Effect]:
     return [replace(one, sealed_with=key_id, beside=adds) if type(one) is KeyChangeReceived else one for one in effects]
 
 
-class KeyIntake:
+class KeyUpdater:
     """Applies changes of keys, without a clock and without a disk."""
 
-    def __init__(self, engine: Engine, keyring: Keyring, verifier: Verifier) -> None:
+    def __init__(
+        self, engine: Engine, keyring: Keyring, open_statement: OpenStatement, operator: MemberId | None
+    ) -> None:
         self.engine = engine
         self.keyring = keyring
-        self._verifier = verifier
+        self._open_statement = open_statement
+        self._operator = operator
         self._budget = Budget(CHANGES_PERIOD_S, CHANGES_BURST)
 
     def known_s(self, now: float) -> Callable[[MemberId], float]:
         """Return the function from an id to the seconds that this node has known it; operator and itself: for ever."""
-        context, always = self.engine.context, (self.engine.context.own_id, self._verifier.operator_id)
+        context, always = self.engine.context, (self.engine.context.own_id, self._operator)
         return lambda id: inf if id in always else context.member_s(now, id) or 0.0
 
     def receive(self, now: float, effect: KeyChangeReceived) -> list[Effect] | None:
@@ -54,7 +57,7 @@ class KeyIntake:
             former = self.keyring.former(effect.sealed_with or b"")
             if former is None or not keys.accepts_late(change, former.members):
                 return None
-        return self.apply(now, change, origin) if self._budget.take(now, origin.bringer) else None
+        return self.apply(now, change, origin) if self._budget.take(now, origin.sponsor) else None
 
     def _find_origin(self, effect: KeyChangeReceived) -> Origin:
         """Return who answers for a change, and which keys its sender knows: by its seal, or as it sent them."""
@@ -64,9 +67,9 @@ class KeyIntake:
         former = keyring.former(sealed_with)
         if sealed_with in keyring.key_ids or (former is not None and not former.is_ended):
             known.add(sealed_with)
-        bringer = self.engine.keys.bringer(effect.change.issuer, effect.sender)
+        sponsor = self.engine.keys.sponsor(effect.change.issuer, effect.sender)
         sent = frozenset(one.key_id for one in effect.beside) & known
-        return Origin(bringer, frozenset(known), sent)
+        return Origin(sponsor, frozenset(known), sent)
 
     def apply(self, now: float, change: KeyChange, origin: Origin | None = None) -> list[Effect] | None:
         """Apply a change as `receive`, without a limit; without an origin it is a request to this node itself."""
@@ -85,12 +88,12 @@ class KeyIntake:
     def update_engine(self, now: float) -> None:
         """Update the engine with the present keyring."""
         keyring = self.keyring
-        self.engine.keys.hold(
+        self.engine.keys.set_keys(
             now,
             keyring.changes,
             keyring.key_ids,
             keyring.digest,
-            self._verifier.operator_id,
+            self._operator,
             keyring.former_members,
             keyring.earlier,
             keyring.newest_key_id,
@@ -115,7 +118,7 @@ class KeyIntake:
         )
         shut_out = self.engine.keys.shut_out() if rotates and step is KeyStep.ADD else ()
         raw = self.engine.local.sign_key_change(step, plan(key, now_ms), key, rotates=rotates, shut_out=shut_out)
-        change = self._verifier.open_statement(raw)
+        change = self._open_statement(raw)
         return change if isinstance(change, KeyChange) else None
 
     def check(self, now: float, change: KeyChange) -> Keyring:

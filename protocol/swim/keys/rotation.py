@@ -7,10 +7,10 @@ This file has the steps, without a clock and without a disk: a node and the simu
     3. put it in use, retire all others, and send that to each member until all follow, 10 s at most
 
 With its use each node ends all keys that came before, also those that this node never saw
-(`protocol.security.succession`). That decides between two rotations at once, too: neither retires the other's key.
+(`protocol.swim.keys.succession`). That decides between two rotations at once, too: neither retires the other's key.
 
 A member that has not shown the key by then gets it as soon as it answers, and one that is away when it returns: the old
-key still admits former members (`protocol.security.keyring`).
+key still admits former members (`protocol.swim.keys.keyring`).
 """
 
 from collections.abc import Callable, Generator, Sequence
@@ -18,14 +18,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 
-from shoal.node.cluster.key_intake import KeyIntake
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.security.keyring import KEY_COUNT_MAX, Keyring
 from shoal.protocol.status import Status
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.key_sharing import CLOSED_S
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.keys.sharing import CLOSED_S
+from shoal.protocol.swim.keys.updater import KeyUpdater
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.key_change import KeyChange, KeyStep
+from shoal.protocol.wire.key_change import KEY_COUNT_MAX, KeyChange, KeyStep
 
 AGREE_LONGEST_S = 10.0
 """For all to show that they know the revocations; an idle cluster does so within a second."""
@@ -75,7 +75,7 @@ def choose_batch(ids: Sequence[MemberId], turn: int) -> tuple[MemberId, ...]:
     return (*ids[start:], *ids[:start])[:ASK_BATCH]
 
 
-def rotate(intake: KeyIntake, clock: Callable[[], float], key: bytes, sign: Sign) -> Rotation:
+def rotate(intake: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Sign) -> Rotation:
     """Yield the steps of a rotation to a new key; return its result.
 
     The caller sends in the InvalidRequest with which a change was refused, if any.
@@ -89,7 +89,7 @@ def rotate(intake: KeyIntake, clock: Callable[[], float], key: bytes, sign: Sign
     engine.keys.begin_rotation(began)
     try:
         yield from _ask(clock, began + AGREE_LONGEST_S, lambda: engine.disagreeing_since(began))
-        bringers = keyring.bringers()
+        sponsors = keyring.sponsors()
         yield from _make_room(keyring, sign)
         before = keyring.key_ids
         added = sign(KeyStep.ADD, key)
@@ -102,7 +102,7 @@ def rotate(intake: KeyIntake, clock: Callable[[], float], key: bytes, sign: Sign
         )
         if missing and not _is_shown(engine, key_id):
             yield sign(KeyStep.RETIRE, key_id)
-            raise _refused(engine, bringers | keyring.bringers())
+            raise _refused(engine, sponsors | keyring.sponsors())
         rivals = {one.key_id for one in keyring.changes if one.step is KeyStep.ADD and one.rotates} - set(before)
         others = tuple(other for other in keyring.key_ids if other != key_id and other not in rivals)
         try:
@@ -110,7 +110,7 @@ def rotate(intake: KeyIntake, clock: Callable[[], float], key: bytes, sign: Sign
         except InvalidRequest:  # the new key had to go: for another rotation's, or as the ring was filled again
             if keyring.primary in rivals:
                 raise _changed_elsewhere(keyring, key_id) from None
-            raise _refused(engine, bringers | keyring.bringers()) from None
+            raise _refused(engine, sponsors | keyring.sponsors()) from None
         for other in others:
             with suppress(InvalidRequest):  # retired elsewhere, too
                 yield sign(KeyStep.RETIRE, other)
@@ -152,13 +152,13 @@ def _changed_elsewhere(keyring: Keyring, key_id: bytes) -> RotationIncomplete:
     )
 
 
-def _refused(engine: Engine, bringers: frozenset[MemberId]) -> RotationIncomplete:
-    return RotationIncomplete(_explain_refusal(engine, bringers))
+def _refused(engine: Engine, sponsors: frozenset[MemberId]) -> RotationIncomplete:
+    return RotationIncomplete(_explain_refusal(engine, sponsors))
 
 
-def _explain_refusal(engine: Engine, bringers: frozenset[MemberId]) -> str:
+def _explain_refusal(engine: Engine, sponsors: frozenset[MemberId]) -> str:
     """Return why no member took the new key, as far as can be seen here."""
-    others = [engine.membership.get(id) for id in bringers if id != engine.context.own_id]
+    others = [engine.membership.get(id) for id in sponsors if id != engine.context.own_id]
     names = sorted({engine.membership.shown_name(member) for member in others if member is not None})
     if not names:
         return NOBODY_FOLLOWS

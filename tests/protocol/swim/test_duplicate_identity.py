@@ -8,12 +8,18 @@ from shoal.protocol.address import Address
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import Cloned, Contact, Dial, Effect, Send, StreamClose, StreamVerdict, TwinFound
+from shoal.protocol.swim.duplicate_identity import (
+    ASKED_AT_ONCE,
+    ASKS,
+    ESTABLISHED_INTERVALS,
+    QUESTIONS_MAX,
+    REFUSED_PAUSE,
+)
+from shoal.protocol.swim.effects import Cloned, Contact, Dial, DuplicateFound, Effect, Send, StreamClose, StreamVerdict
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.own_record import RESERVE_STEP, TWINS_BURST
+from shoal.protocol.swim.own_record import DUPLICATES_BURST, RESERVE_STEP
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
-from shoal.protocol.swim.twin import ASKED_AT_ONCE, ASKS, ESTABLISHED_INTERVALS, QUESTIONS_MAX, REFUSED_PAUSE
 from shoal.protocol.wire.message import Ack, Packet, Ping, TwinPing
 from shoal.protocol.wire.statement import Process, Record
 from tests.protocol.swim.bench import (
@@ -252,7 +258,7 @@ def test_holder_publishes_an_older_twins_start_in_its_record() -> None:
     """
     engine = started(ME, None, PEER.record(FIRST))
     effects = deliver_message(engine, 0.0, TwinPing(3, Process(FIRST + 9, 2), ELSEWHERE))
-    assert only(TwinFound, effects) == [TwinFound(ELSEWHERE)]
+    assert only(DuplicateFound, effects) == [DuplicateFound(ELSEWHERE)]
     assert (engine.local.incarnation, [type(m) for m in messages_to(effects, PEER.id)]) == (FIRST, [Ack])
     effects = deliver_message(engine, 0.0, TwinPing(4, Process(FIRST - 1, 2), ELSEWHERE))
     assert (engine.local.incarnation, engine.local.record.twin) == (FIRST + 1, 2)
@@ -272,7 +278,7 @@ def test_invented_twins_are_answered_at_a_limited_rate() -> None:
     engine = started(ME, None, PEER.record(FIRST))
     for start in range(100):
         deliver_message(engine, 0.0, TwinPing(start, Process(FIRST - 1, 10 + start), ELSEWHERE))
-    assert engine.local.incarnation == FIRST + TWINS_BURST
+    assert engine.local.incarnation == FIRST + DUPLICATES_BURST
 
 
 def twins(one: int, other: int) -> tuple[Engine, Engine]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import ULID_SIZE, MemberId
-from shoal.protocol.wire.field import take_blob, take_bool, take_bytes, take_int, take_tuple
+from shoal.protocol.wire.field import expect_blob, expect_bool, expect_bytes, expect_int, expect_tuple
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KEY_VERSION_MAX, KeyChange, KeyStep
 from shoal.protocol.wire.statement import RECORD_SIZE_MAX, decode_statement
 
@@ -28,12 +28,12 @@ class HeldKey(NamedTuple):
     """Version of the change that added it."""
     used: int
     """Largest version of a change that put it in use; 0: none did."""
-    bringer: MemberId | None
+    sponsor: MemberId | None
     """Which member brought it; None for a key of the key file."""
 
     def is_filed_after(self, change: KeyChange) -> bool:
         """Return whether it is a key of the key file, was put in use, and was added after a change."""
-        return self.bringer is None and self.used > 0 and self.added > change.version
+        return self.sponsor is None and self.used > 0 and self.added > change.version
 
 
 class KeyLine(NamedTuple):
@@ -62,11 +62,11 @@ class FormerKey(NamedTuple):
 
 
 def rank_by_share(keys: Iterable[HeldKey], known_s: Acquaintance) -> Callable[[HeldKey], tuple[int, float]]:
-    """Return what ranks keys by how many their bringer has among them, and how short a time it is known."""
-    counts = Counter(one.bringer for one in keys if one.bringer is not None)
+    """Return what ranks keys by how many their sponsor has among them, and how short a time it is known."""
+    counts = Counter(one.sponsor for one in keys if one.sponsor is not None)
 
     def rank(one: HeldKey) -> tuple[int, float]:
-        return (0, -inf) if one.bringer is None else (counts[one.bringer], -known_s(one.bringer))
+        return (0, -inf) if one.sponsor is None else (counts[one.sponsor], -known_s(one.sponsor))
 
     return rank
 
@@ -76,17 +76,17 @@ def rank_by_share(keys: Iterable[HeldKey], known_s: Acquaintance) -> Callable[[H
 
 def held_row(one: HeldKey) -> tuple[bytes, int, int, bytes]:
     """Return [key, added, used, who brought it or nothing]."""
-    return one.key, one.added, one.used, one.bringer or b""
+    return one.key, one.added, one.used, one.sponsor or b""
 
 
 def read_held(row: object) -> HeldKey:
     """Read what `held_row` returned."""
-    key, added, used, bringer = take_tuple(row, "held key", 4)
+    key, added, used, sponsor = expect_tuple(row, "held key", 4)
     return HeldKey(
-        take_bytes(key, "key", CLUSTER_KEY_SIZE),
-        take_int(added, "stamp", KEY_VERSION_MAX),
-        take_int(used, "stamp", KEY_VERSION_MAX),
-        MemberId(take_bytes(bringer, "member id", ULID_SIZE)) if bringer else None,
+        expect_bytes(key, "key", CLUSTER_KEY_SIZE),
+        expect_int(added, "stamp", KEY_VERSION_MAX),
+        expect_int(used, "stamp", KEY_VERSION_MAX),
+        MemberId(expect_bytes(sponsor, "member id", ULID_SIZE)) if sponsor else None,
     )
 
 
@@ -99,23 +99,23 @@ def former_row(former: FormerKey) -> tuple[object, ...]:
 def read_former(row: object) -> FormerKey:
     """Read what `former_row` returned; a row of an earlier version lacks the last field."""
     whole = (*row, False) if type(row) is tuple and len(row) == 3 else row
-    one, changes, members, is_ended = take_tuple(whole, "former key", 4)
-    ids = take_blob(members, "member ids", FORMER_SIZE_MAX)
+    one, changes, members, is_ended = expect_tuple(whole, "former key", 4)
+    ids = expect_blob(members, "member ids", FORMER_SIZE_MAX)
     if len(ids) % ULID_SIZE:
         raise MalformedMessage("member ids that are not whole")
     admitted = frozenset(MemberId(ids[at : at + ULID_SIZE]) for at in range(0, len(ids), ULID_SIZE))
-    return FormerKey(read_held(one), read_changes(changes), admitted, take_bool(is_ended, "ended"))
+    return FormerKey(read_held(one), read_changes(changes), admitted, expect_bool(is_ended, "ended"))
 
 
 def read_changes(raws: object) -> Changes:
     """Read an array of signed changes."""
-    statements = [decode_statement(take_blob(raw, "key change", RECORD_SIZE_MAX)) for raw in read_rows(raws)]
+    statements = [decode_statement(expect_blob(raw, "key change", RECORD_SIZE_MAX)) for raw in read_rows(raws)]
     return {(change.step, change.key_id): change for change in statements if isinstance(change, KeyChange)}
 
 
 def read_key_ids(ids: object) -> list[bytes]:
     """Read an array of key ids."""
-    return [take_bytes(key_id, "key id", KEY_ID_SIZE) for key_id in read_rows(ids)]
+    return [expect_bytes(key_id, "key id", KEY_ID_SIZE) for key_id in read_rows(ids)]
 
 
 def read_rows(rows: object) -> tuple[object, ...]:

@@ -1,0 +1,34 @@
+"""The numbers that identify message kinds, in datagrams and on streams. docs/protocol.md lists them.
+
+Later versions may add kinds, and fields at the end of any array. A decoder ignores extra fields, returns `Unknown` for
+a message of an unknown kind, and skips a statement of an unknown kind.
+"""
+
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.wire.field import (
+    expect_int,
+)
+from shoal.protocol.wire.message import (
+    Unknown,
+)
+
+KIND_MAX = 255
+"""No protocol version uses a larger number."""
+
+DATAGRAM_KINDS = (*range(1, 10), 11)
+PING, ACK, PING_REQ, NACK, FORGOTTEN, SHOW_KEYS, NO_SEAT, TWIN_PING, KEYS_SHOWN, RECORD_REQ = DATAGRAM_KINDS
+
+STREAM_KINDS = tuple(range(16, 26))
+STREAM_PING, STREAM_PONG, JOIN, JOIN_ANSWER = STREAM_KINDS[:4]
+SYNC_ROOT, SYNC_BUCKETS, SYNC_SUMMARIES, SYNC_CLAIMS, SYNC_END, KEYRING_OFFER = STREAM_KINDS[4:]
+
+
+def read_unknown(kind: int) -> Unknown:
+    """Return the placeholder for a message that the calling decoder has no reader for.
+
+    Raises:
+        MalformedMessage: the number is out of range, or the kind belongs on the other transport.
+    """
+    if kind in DATAGRAM_KINDS or kind in STREAM_KINDS:
+        raise MalformedMessage(f"message kind {kind} in the wrong place")
+    return Unknown(expect_int(kind, "message kind", KIND_MAX, 1))

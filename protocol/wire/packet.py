@@ -1,0 +1,232 @@
+"""The codec for datagram payloads.
+
+A packet is one msgpack array. Each item is either a message, `[kind, field, ...]`, or a claim (see `claim`).
+docs/protocol.md has the tables and examples.
+
+The decoder raises only MalformedMessage and whatever `open_statement` raises.
+"""
+
+from collections.abc import Callable
+from struct import Struct
+from typing import Any, assert_never
+
+from shoal.protocol.address import PORT_MAX, Address
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.wire.claim import OpenStatement, encode_claim, read_claim
+from shoal.protocol.wire.field import (
+    U32_MAX,
+    U64_MAX,
+    expect_blob,
+    expect_fields,
+    expect_host,
+    expect_id,
+    expect_incarnation,
+    expect_int,
+    pack,
+    unpack,
+)
+from shoal.protocol.wire.key_change import KEY_ID_SIZE
+from shoal.protocol.wire.kinds import (
+    ACK,
+    FORGOTTEN,
+    KEYS_SHOWN,
+    NACK,
+    NO_SEAT,
+    PING,
+    PING_REQ,
+    RECORD_REQ,
+    SHOW_KEYS,
+    TWIN_PING,
+    read_unknown,
+)
+from shoal.protocol.wire.message import (
+    Ack,
+    Claim,
+    Forgotten,
+    KeysShown,
+    Message,
+    Nack,
+    NoSeat,
+    Packet,
+    Ping,
+    PingReq,
+    RecordReq,
+    ShowKeys,
+    TwinPing,
+    Unknown,
+)
+from shoal.protocol.wire.statement import (
+    Process,
+)
+
+PACKET_SIZE_MAX = 1_400
+"""Bytes of a datagram on the wire: fits an Ethernet frame with room for tunnels (memberlist's value)."""
+PACKET_ITEM_MAX = 64
+"""Messages and claims in one packet: more do not fit 1,400 bytes in any honest mixture."""
+KEYS_SHOWN_MAX = 8
+"""Keys held at a time."""
+BUDGET_MS_MAX = 600_000
+"""No probe lasts ten minutes, even on a slow profile at the highest awareness score."""
+
+
+def encode_message(message: Message) -> tuple[object, ...]:  # noqa: PLR0911  # one for each kind
+    """Return a message as the array that stands in a packet's array."""
+    match message:
+        case Ping(number):
+            return (PING, number)
+        case Ack(number, view_hash):
+            return (ACK, number) if view_hash is None else (ACK, number, view_hash)
+        case PingReq(number, target, budget_ms):
+            return (PING_REQ, number, target, budget_ms)
+        case RecordReq(target, incarnation):
+            return (RECORD_REQ, target, incarnation)
+        case Nack(number):
+            return (NACK, number)
+        case Forgotten(subject, incarnation):
+            return (FORGOTTEN, subject, incarnation)
+        case ShowKeys():
+            return (SHOW_KEYS,)
+        case KeysShown(key_ids, view_hash):
+            return (KEYS_SHOWN, b"".join(key_ids), view_hash)
+        case NoSeat(winner):
+            return (NO_SEAT, winner)
+        case TwinPing(number, twin, address):
+            return (TWIN_PING, number, *twin, address.packed_host(), address.port)
+        case Unknown(kind):
+            return (kind,)
+    assert_never(message)
+
+
+_LONE_PING, _LONE_ACK = Struct(">4sI"), Struct(">4sIBQ")
+"""A packet of one ping or ack: nearly all that an idle node sends and gets."""
+_PING_HEAD, _ACK_HEAD = b"\x91\x92\x01\xce", b"\x91\x93\x02\xce"
+"""msgpack: an array of one array of the kind and a number of 32 bits."""
+_U16_MAX = (1 << 16) - 1
+_IS_U64 = 0xCF
+"""msgpack: a number of 64 bits follows."""
+
+
+def _encode_lone(message: Message) -> bytes | None:
+    """Encode a packet of one message; None if it is no ping or ack, or has a number that takes fewer bytes."""
+    if type(message) is Ping and message.number > _U16_MAX:
+        return _LONE_PING.pack(_PING_HEAD, message.number)
+    if type(message) is Ack and message.number > _U16_MAX and (message.view_hash or 0) > U32_MAX:
+        return _LONE_ACK.pack(_ACK_HEAD, message.number, _IS_U64, message.view_hash)
+    return None
+
+
+def _decode_lone(payload: bytes) -> Message | None:
+    """Return the ping or ack that is alone in a packet; None if it is any other packet."""
+    if len(payload) == _LONE_PING.size and payload.startswith(_PING_HEAD):
+        return Ping(_LONE_PING.unpack(payload)[1])
+    if len(payload) == _LONE_ACK.size and payload.startswith(_ACK_HEAD) and payload[8] == _IS_U64:
+        _, number, _, view_hash = _LONE_ACK.unpack(payload)
+        return Ack(number, view_hash)
+    return None
+
+
+def encode_packet(packet: Packet) -> bytes:
+    """Encode what one datagram carries, claims last."""
+    if len(packet.messages) == 1 and not packet.claims and (lone := _encode_lone(packet.messages[0])) is not None:
+        return lone
+    items: list[object] = [encode_message(message) for message in packet.messages]
+    items += [encode_claim(claim) for claim in packet.claims]
+    return pack(items)
+
+
+def decode_packet(payload: bytes, open_statement: OpenStatement) -> Packet:
+    """Read what one datagram carries.
+
+    Raises:
+        MalformedMessage: anything out of type or bound; nothing of the packet is to be used.
+    """
+    if len(payload) <= _LONE_ACK.size and (lone := _decode_lone(payload)) is not None:
+        return Packet((lone,))
+    items = unpack(payload, PACKET_ITEM_MAX)
+    if type(items) is not tuple:
+        raise MalformedMessage("a packet is not an array")
+    messages: list[Message] = []
+    claims: list[Claim] = []
+    for item in items:
+        if type(item) is tuple and item and type(item[0]) is int:
+            messages.append(_read_message(item))
+        else:
+            claim = read_claim(item, open_statement)
+            if claim is not None:
+                claims.append(claim)
+    return Packet(tuple(messages), tuple(claims))
+
+
+def _read_message(item: tuple[Any, ...]) -> Message:
+    kind = item[0]
+    if kind == PING:  # before the table, as these two are nearly all there are
+        _, number = expect_fields(item, "ping", 2)
+        return Ping(expect_int(number, "number", U32_MAX))
+    if kind == ACK:
+        _, number, *hashes = expect_fields(item, "ack", 2 if len(item) < 3 else 3)
+        return Ack(
+            expect_int(number, "number", U32_MAX),
+            None if not hashes or hashes[0] is None else expect_int(hashes[0], "hash", U64_MAX),
+        )
+    read = _PACKET_READERS.get(kind)
+    return read_unknown(kind) if read is None else read(item)
+
+
+def _read_ping_req(item: tuple[Any, ...]) -> Message:
+    _, number, target, budget_ms = expect_fields(item, "ping-req", 4)
+    return PingReq(
+        expect_int(number, "number", U32_MAX), expect_id(target), expect_int(budget_ms, "budget", BUDGET_MS_MAX)
+    )
+
+
+def _read_record_req(item: tuple[Any, ...]) -> Message:
+    _, target, incarnation = expect_fields(item, "record-req", 3)
+    return RecordReq(expect_id(target), expect_incarnation(incarnation))
+
+
+def _read_nack(item: tuple[Any, ...]) -> Message:
+    _, number = expect_fields(item, "nack", 2)
+    return Nack(expect_int(number, "number", U32_MAX))
+
+
+def _read_forgotten(item: tuple[Any, ...]) -> Message:
+    _, subject, incarnation = expect_fields(item, "forgotten", 3)
+    return Forgotten(expect_id(subject), expect_incarnation(incarnation))
+
+
+def _read_no_seat(item: tuple[Any, ...]) -> Message:
+    _, winner = expect_fields(item, "no seat", 2)
+    return NoSeat(expect_id(winner))
+
+
+def _read_twin_ping(item: tuple[Any, ...]) -> Message:
+    _, number, begun, start, host, port = expect_fields(item, "twin ping", 6)
+    address = Address(expect_host(host), expect_int(port, "port", PORT_MAX, 1))
+    return TwinPing(
+        expect_int(number, "number", U32_MAX),
+        Process(expect_incarnation(begun), expect_int(start, "hash", U64_MAX)),
+        address,
+    )
+
+
+def _read_keys_shown(item: tuple[Any, ...]) -> Message:
+    _, ids, view_hash = expect_fields(item, "keys shown", 3)
+    expect_blob(ids, "key ids", KEYS_SHOWN_MAX * KEY_ID_SIZE)
+    if len(ids) % KEY_ID_SIZE:
+        raise MalformedMessage(f"key ids are not {KEY_ID_SIZE} bytes each")
+    return KeysShown(
+        tuple(ids[at : at + KEY_ID_SIZE] for at in range(0, len(ids), KEY_ID_SIZE)),
+        expect_int(view_hash, "hash", U64_MAX),
+    )
+
+
+_PACKET_READERS: dict[int, Callable[[tuple[Any, ...]], Message]] = {
+    PING_REQ: _read_ping_req,
+    RECORD_REQ: _read_record_req,
+    NACK: _read_nack,
+    FORGOTTEN: _read_forgotten,
+    SHOW_KEYS: lambda _: ShowKeys(),
+    NO_SEAT: _read_no_seat,
+    TWIN_PING: _read_twin_ping,
+    KEYS_SHOWN: _read_keys_shown,
+}

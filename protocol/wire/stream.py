@@ -1,0 +1,115 @@
+"""The codec for messages on an open stream.
+
+A stream message is one msgpack array, `[kind, field, ...]`. This module handles pings and joins itself, and delegates
+each larger family of messages to a module of its own (see `sync`).
+
+The decoder raises only MalformedMessage and whatever `open_statement` raises.
+"""
+
+from collections.abc import Callable
+from typing import Any
+
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.wire.claim import OpenStatement, encode_claim, read_claim
+from shoal.protocol.wire.field import (
+    U32_MAX,
+    U64_MAX,
+    expect_bool,
+    expect_fields,
+    expect_int,
+    pack,
+    unpack,
+)
+from shoal.protocol.wire.kinds import (
+    JOIN,
+    JOIN_ANSWER,
+    STREAM_PING,
+    STREAM_PONG,
+    read_unknown,
+)
+from shoal.protocol.wire.message import (
+    Claim,
+    Join,
+    JoinAnswer,
+    StreamMessage,
+    StreamPing,
+    StreamPong,
+    Unknown,
+)
+from shoal.protocol.wire.sync import SYNC_READERS, sync_fields
+
+STREAM_MESSAGE_SIZE_MAX = 60_000
+"""Plaintext of one frame of at most 64 KiB."""
+
+
+def encode_stream_message(message: StreamMessage) -> bytes:
+    """Encode one message of a stream."""
+    return pack(_stream_fields(message))
+
+
+def _stream_fields(message: StreamMessage) -> tuple[object, ...]:
+    match message:
+        case StreamPing(number):
+            return (STREAM_PING, number)
+        case StreamPong(number, view_hash):
+            return (STREAM_PONG, number, view_hash)
+        case Join(record):
+            return (JOIN, encode_claim(record))
+        case JoinAnswer(record, datagrams_reach):
+            return (JOIN_ANSWER, encode_claim(record), datagrams_reach)
+        case Unknown(kind):
+            return (kind,)
+    return sync_fields(message)
+
+
+def decode_stream_message(data: bytes, open_statement: OpenStatement) -> StreamMessage:
+    """Read one message of a stream.
+
+    Raises:
+        MalformedMessage: anything out of type or bound.
+    """
+    if len(data) > STREAM_MESSAGE_SIZE_MAX:
+        raise MalformedMessage(f"a message of {len(data)} bytes, at most {STREAM_MESSAGE_SIZE_MAX}")
+    item = unpack(data)
+    if type(item) is not tuple or not item or type(item[0]) is not int:
+        raise MalformedMessage("a stream message is not an array that begins with its kind")
+    read = _STREAM_READERS.get(item[0])
+    if read is None:
+        return read_unknown(item[0])
+    return read(item, open_statement)
+
+
+def _read_stream_ping(item: tuple[Any, ...], _: OpenStatement) -> StreamMessage:
+    _, number = expect_fields(item, "stream ping", 2)
+    return StreamPing(expect_int(number, "number", U32_MAX))
+
+
+def _read_stream_pong(item: tuple[Any, ...], _: OpenStatement) -> StreamMessage:
+    _, number, view_hash = expect_fields(item, "stream pong", 3)
+    return StreamPong(expect_int(number, "number", U32_MAX), expect_int(view_hash, "hash", U64_MAX))
+
+
+def _read_join(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMessage:
+    _, record = expect_fields(item, "join", 2)
+    return Join(_record_claim(record, open_statement))
+
+
+def _read_join_answer(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMessage:
+    _, record, reach = expect_fields(item, "join answer", 3)
+    return JoinAnswer(_record_claim(record, open_statement), expect_bool(reach, "reach"))
+
+
+def _record_claim(item: Any, open_statement: OpenStatement) -> Claim:
+    claim = read_claim(item, open_statement)
+    if claim is None:
+        raise MalformedMessage("a join without a record")
+    return claim
+
+
+_STREAM_READERS: dict[int, Callable[[tuple[Any, ...], OpenStatement], StreamMessage]] = {
+    STREAM_PING: _read_stream_ping,
+    STREAM_PONG: _read_stream_pong,
+    JOIN: _read_join,
+    JOIN_ANSWER: _read_join_answer,
+    **SYNC_READERS,
+}
