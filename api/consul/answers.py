@@ -1,5 +1,6 @@
-"""The JSON of Consul's dialect, for the documentation; the tests compare every answer with it."""
+"""The response types of the Consul dialect. `serialize` builds them; OpenAPI and the filter fields derive from them."""
 
+from collections.abc import Sequence
 from typing import Any, NotRequired, TypedDict
 
 
@@ -24,7 +25,7 @@ class ConsulMember(TypedDict):
 class ConsulCoordinate(TypedDict):
     """A network coordinate. The distance between two coordinates estimates the round-trip time in seconds."""
 
-    Vec: list[float]
+    Vec: Sequence[float]
     Error: float
     Adjustment: float
     Height: float
@@ -74,7 +75,7 @@ class ConsulService(TypedDict):
     ID: str
     Service: str
     """Its name."""
-    Tags: list[str]
+    Tags: Sequence[str]
     Meta: dict[str, str]
     Port: int
     Address: str
@@ -107,7 +108,7 @@ class ConsulCheck(TypedDict):
     ServiceID: str
     """Empty for a node check."""
     ServiceName: str
-    ServiceTags: list[str]
+    ServiceTags: Sequence[str]
     Type: str
     Definition: dict[str, Any]
     CreateIndex: int
@@ -165,7 +166,7 @@ class ConsulInstance(TypedDict):
     ServiceKind: str
     ServiceID: str
     ServiceName: str
-    ServiceTags: list[str]
+    ServiceTags: Sequence[str]
     ServiceAddress: str
     """If empty, use the node's address."""
     ServiceWeights: ConsulWeights

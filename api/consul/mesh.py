@@ -8,12 +8,13 @@ from quart_trio import QuartTrio
 from shoal.api.consul.answers import Empty
 from shoal.api.consul.catalog.listing import Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, service_watches
+from shoal.api.consul.filters import ENTRY, INSTANCE
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import read_options
 from shoal.api.consul.routes import GET, GET_PUT, add_reads, add_routes, check_readable
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
-from shoal.api.filter.schema import ENTRY, INSTANCE, Schema
+from shoal.api.filter.schema import Schema
 from shoal.api.http.fast_path import FastPath, RawRequest
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import CACHED, CHOICE, LISTING

@@ -1,22 +1,34 @@
-"""Consul's JSON of nodes, services and checks. Empty lists and objects are written as such, never as null."""
+"""Build Consul's JSON for nodes, services and checks. Empty lists and objects are never written as null."""
 
 from functools import lru_cache
 from ipaddress import IPv4Address, ip_address
-from typing import Any, Final
+from typing import Final
 
+from shoal.api.consul.answers import (
+    ConsulCheck,
+    ConsulCoordinate,
+    ConsulHashedService,
+    ConsulHealthEntry,
+    ConsulInstance,
+    ConsulNode,
+    ConsulPlace,
+    ConsulService,
+    ConsulTaggedAddress,
+)
 from shoal.api.consul.catalog.content_hash import content_hash
 from shoal.api.facade.catalog import CatalogNode, Coordinate
+from shoal.api.facade.service_health import Instance
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
 
-FAMILIES_REMEMBERED_MAX: Final = 4_096
+FAMILY_CACHE_SIZE: Final = 4_096
 """Addresses whose family is cached: parsing one costs more than serializing a whole service."""
 
 
-def service_shape(service: Service) -> dict[str, Any]:
-    """Return a service as its own agent lists it; with tagged addresses only where it has some, as Consul does."""
+def service_shape(service: Service) -> ConsulService:
+    """Serialize a service for the agent routes. Like Consul, omit `TaggedAddresses` if there are none."""
     passing, warning = service.weights
-    shape = {
+    shape: ConsulService = {
         "ID": service.id,
         "Service": service.name,
         "Tags": service.tags,
@@ -31,19 +43,19 @@ def service_shape(service: Service) -> dict[str, Any]:
     return shape
 
 
-def hashed_service_shape(service: Service, datacenter: str) -> dict[str, Any]:
-    """Return one service as its own agent shows it alone: with a hash that changes when anything else does."""
+def hashed_service_shape(service: Service, datacenter: str) -> ConsulHashedService:
+    """Serialize a service with its content hash, for /v1/agent/service/<id>."""
     shape = service_shape(service)
-    return shape | {"Datacenter": datacenter, "ContentHash": content_hash(shape)}
+    return {**shape, "Datacenter": datacenter, "ContentHash": content_hash(shape)}
 
 
-def indexed_service_shape(service: Indexed[Service]) -> dict[str, Any]:
-    """Return a service as catalog/node and health/service have it."""
-    return service_shape(service.value) | _indexes(service)
+def indexed_service_shape(service: Indexed[Service]) -> ConsulService:
+    """Serialize a service for /v1/catalog/node and /v1/health/service."""
+    return service_shape(service.value) | {"CreateIndex": service.create_index, "ModifyIndex": service.modify_index}
 
 
-def agent_check_shape(listed: ListedCheck) -> dict[str, Any]:
-    """Return a check as its own agent lists it: without indexes, which only the catalog has."""
+def check_shape(listed: ListedCheck) -> ConsulCheck:
+    """Serialize a check for the health routes."""
     check, service = listed.check, listed.service
     return {
         "Node": listed.node,
@@ -57,13 +69,18 @@ def agent_check_shape(listed: ListedCheck) -> dict[str, Any]:
         "ServiceTags": () if service is None else service.tags,
         "Type": check.type_name,
         "Definition": {} if check.external is None else check.external.values,
-        "CreateIndex": 0,
-        "ModifyIndex": 0,
+        "CreateIndex": listed.create_index,
+        "ModifyIndex": listed.modify_index,
     }
 
 
-def local_check_shape(listed: ListedCheck) -> dict[str, Any]:
-    """Return a check as agent/health/service has it: without its type, and with a definition of zeros."""
+def agent_check_shape(listed: ListedCheck) -> ConsulCheck:
+    """Serialize a check for the agent routes, where the indexes are zero."""
+    return check_shape(listed) | {"CreateIndex": 0, "ModifyIndex": 0}
+
+
+def local_check_shape(listed: ListedCheck) -> ConsulCheck:
+    """Serialize a check for /v1/agent/health, where Consul zeroes the type and the definition."""
     definition = {
         "Interval": "0s",
         "Timeout": "0s",
@@ -78,13 +95,17 @@ def local_check_shape(listed: ListedCheck) -> dict[str, Any]:
     return agent_check_shape(listed) | {"Type": "", "Definition": definition}
 
 
-def check_shape(listed: ListedCheck) -> dict[str, Any]:
-    """Return a check as the health routes have it."""
-    return agent_check_shape(listed) | _indexes(listed)
+def entry_shape(instance: Instance) -> ConsulHealthEntry:
+    """Serialize an instance with its node and checks, for /v1/health/service."""
+    return {
+        "Node": node_shape(instance.node),
+        "Service": indexed_service_shape(instance.service),
+        "Checks": [check_shape(check) for check in instance.checks],
+    }
 
 
-def node_shape(node: CatalogNode) -> dict[str, Any]:
-    """Return a node."""
+def node_shape(node: CatalogNode) -> ConsulNode:
+    """Serialize a node for the catalog and health routes."""
     return {
         "ID": node.id,
         "Node": node.name,
@@ -92,15 +113,16 @@ def node_shape(node: CatalogNode) -> dict[str, Any]:
         "Datacenter": node.datacenter,
         "TaggedAddresses": _tagged_addresses(node),
         "Meta": node_meta(node),
-        **_indexes(node),
+        "CreateIndex": node.create_index,
+        "ModifyIndex": node.modify_index,
     }
 
 
-def instance_shape(node: CatalogNode, instance: Indexed[Service]) -> dict[str, Any]:
-    """Return a service with its node, as catalog/service has it."""
+def instance_shape(node: CatalogNode, instance: Indexed[Service]) -> ConsulInstance:
+    """Serialize a service together with its node, for /v1/catalog/service."""
     service = instance.value
     passing, warning = service.weights
-    shape = {
+    shape: ConsulInstance = {
         "ID": node.id,
         "Node": node.name,
         "Address": node.address.host,
@@ -116,28 +138,27 @@ def instance_shape(node: CatalogNode, instance: Indexed[Service]) -> dict[str, A
         "ServiceMeta": dict(service.meta),
         "ServicePort": service.port,
         "ServiceEnableTagOverride": service.enable_tag_override,
-        **_indexes(instance),
+        "CreateIndex": instance.create_index,
+        "ModifyIndex": instance.modify_index,
     }
     if addresses := _service_addresses(service):
         shape["ServiceTaggedAddresses"] = addresses
     return shape
 
 
-def coordinate_shape(coordinate: Coordinate | None) -> dict[str, Any] | None:
-    """Return a coordinate; null where none is known."""
-    if coordinate is None:
-        return None
+def coordinate_shape(coordinate: Coordinate) -> ConsulCoordinate:
+    """Serialize a network coordinate."""
     vector, error, adjustment, height = coordinate
     return {"Vec": vector, "Error": error, "Adjustment": adjustment, "Height": height}
 
 
-def place_shape(node: CatalogNode, coordinate: Coordinate) -> dict[str, Any]:
-    """Return a node's coordinate as the coordinate routes have it; there is one segment, without a name."""
+def place_shape(node: CatalogNode, coordinate: Coordinate) -> ConsulPlace:
+    """Serialize a node's coordinate for the coordinate routes."""
     return {"Node": node.name, "Segment": "", "Coord": coordinate_shape(coordinate)}
 
 
-def _service_addresses(service: Service) -> dict[str, Any]:
-    """Return the tagged addresses: those registered, and for a service whose address is an IP lan_ipvN and wan_ipvN."""
+def _service_addresses(service: Service) -> dict[str, ConsulTaggedAddress]:
+    """Return the registered tagged addresses, plus `lan_ipvN` and `wan_ipvN` if the service address is an IP."""
     family = _family(service.address)
     made = dict.fromkeys((f"lan_{family}", f"wan_{family}"), (service.address, service.port)) if family else {}
     addresses = made | {name: (address, port) for name, address, port in service.tagged_addresses}
@@ -145,10 +166,7 @@ def _service_addresses(service: Service) -> dict[str, Any]:
 
 
 def node_meta(node: CatalogNode) -> dict[str, str]:
-    """Return a node's metadata as answers show it.
-
-    A Consul's agents add their network segment; the only one here has no name.
-    """
+    """Return a node's metadata. Consul agents add their network segment, and Shoal has only the unnamed one."""
     return dict(node.meta) if node.is_external else {"consul-network-segment": "", **node.meta}
 
 
@@ -161,9 +179,9 @@ def _tagged_addresses(node: CatalogNode) -> dict[str, str]:
     return dict.fromkeys(names, host)
 
 
-@lru_cache(FAMILIES_REMEMBERED_MAX)
+@lru_cache(FAMILY_CACHE_SIZE)
 def _family(host: str) -> str:
-    """Return `ipv4` or `ipv6`; empty for what Go's ParseIP refuses: a name, or an address with a zone."""
+    """Return `ipv4` or `ipv6`; empty for a host name or an address with a zone, which Go's ParseIP rejects."""
     try:
         ip = ip_address(host)
     except ValueError:
@@ -173,7 +191,3 @@ def _family(host: str) -> str:
     if ip.scope_id is not None:
         return ""
     return "ipv4" if ip.ipv4_mapped is not None else "ipv6"
-
-
-def _indexes(value: Indexed[Service] | ListedCheck | CatalogNode) -> dict[str, int]:
-    return {"CreateIndex": value.create_index, "ModifyIndex": value.modify_index}

@@ -13,11 +13,11 @@ from quart_trio import QuartTrio
 from shoal.api.consul.answers import Empty
 from shoal.api.consul.catalog.listing import Absent, Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory
+from shoal.api.consul.filters import INTENTION
 from shoal.api.consul.messages import NODE_NAME_MISSING, failed, uuid_failure
 from shoal.api.consul.query_options import read_block_options, read_options
 from shoal.api.consul.routes import GET, PUT, Row, add_reads, add_routes, check_readable
 from shoal.api.facade.node import NodeView
-from shoal.api.filter.schema import INTENTION
 from shoal.api.http.fast_path import FastPath, RawRequest
 from shoal.api.http.query import current_query
 from shoal.api.http.responses import Problem

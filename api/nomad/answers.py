@@ -1,5 +1,6 @@
-"""The JSON of Nomad's dialect, for the documentation; the tests compare every answer with it."""
+"""The response types of the Nomad dialect. OpenAPI and the filter fields derive from them."""
 
+from collections.abc import Sequence
 from typing import Any, NotRequired, TypedDict
 
 
@@ -90,7 +91,7 @@ class NomadRegistration(TypedDict):
     JobID: str
     """Empty, as there are no jobs and allocations."""
     AllocID: str
-    Tags: list[str]
+    Tags: Sequence[str]
     Address: str
     Port: int
     CreateIndex: int

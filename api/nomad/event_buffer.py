@@ -19,8 +19,7 @@ import trio
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.node import NodeView
 from shoal.api.http.blocking import index_of, wait_for_any
-from shoal.api.nomad.answers import NomadEvent, NomadNode
-from shoal.api.nomad.selection import Registration
+from shoal.api.nomad.answers import NomadEvent, NomadNode, NomadRegistration
 from shoal.api.nomad.service import NAMESPACE, available, registration
 from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID
 from shoal.turns import take_turn
@@ -57,7 +56,7 @@ class _Reported:
     region: str = ""
     node: NomadNode | None = None
     """None for an external node, which runs no agent."""
-    registrations: Mapping[str, Registration] = field(default_factory=dict)
+    registrations: Mapping[str, NomadRegistration] = field(default_factory=dict)
 
 
 _NOTHING: Final = _Reported()

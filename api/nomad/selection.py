@@ -3,18 +3,19 @@
 In this order, as in Nomad: the page counts what the filter keeps, and the choice is made on the page.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 from operator import itemgetter
-from typing import Any, Final
+from typing import Final
 
 from shoal.api.filter.expression import BadFilter
 from shoal.api.filter.filter import bind_filter, keep_all, read_expression
 from shoal.api.filter.regexp import SlowRegexp
-from shoal.api.filter.schema import REGISTRATION
+from shoal.api.filter.schema import schema_of
 from shoal.api.http.query import Query
 from shoal.api.http.steps import Steps, gather, sort
+from shoal.api.nomad.answers import NomadRegistration
 from shoal.protocol.error import InvalidRequest
 
 PER_PAGE_MAX: Final = (1 << 31) - 1
@@ -24,14 +25,14 @@ PAGE_UNREAD: Final = "failed to read result page"
 FILTER_UNREAD: Final = "failed to create result paginator: failed to read filter expression"
 CHOICE_BAD: Final = "failed to choose services: Parameter for choose must be in form '<number>|<key>'"
 
-Registration = Mapping[str, Any]
+REGISTRATION: Final = schema_of(NomadRegistration)
 
 
 @dataclass(frozen=True, slots=True)
 class Selection:
     """The selection of one request."""
 
-    keep: Callable[[Registration], bool] = keep_all
+    keep: Callable[[NomadRegistration], bool] = keep_all
     per_page: int = 0
     """0: all."""
     first_token: str = ""
@@ -51,7 +52,7 @@ class Selection:
         keep = _read_filter(query.first("filter") or "")
         return cls(keep, per_page, query.first("next_token") or "", choice)
 
-    def of(self, registrations: Sequence[Registration]) -> Steps[tuple[list[Registration], str]]:
+    def of(self, registrations: Sequence[NomadRegistration]) -> Steps[tuple[list[NomadRegistration], str]]:
         """Return the selected registrations, and the token at which the next page begins, empty after the last.
 
         They are sorted by token; chosen ones by their hash with the key, so that a key chooses the same ones every
@@ -76,17 +77,17 @@ class Selection:
         return kept, next_token
 
 
-def _token(row: Registration) -> str:
+def _token(row: NomadRegistration) -> str:
     return f"{row['Namespace']}.{row['ID']}"
 
 
-def _hash(row: Registration, key: str) -> str:
+def _hash(row: NomadRegistration, key: str) -> str:
     """Return Nomad's rendezvous hash of a registration and a key."""
     texts = (row["AllocID"], row["ID"], row["Namespace"], row["Address"], row["ServiceName"], *row["Tags"], key)
     return sha256(row["Port"].to_bytes(8, "big") + "".join(texts).encode()).hexdigest()
 
 
-def _read_filter(text: str) -> Callable[[Registration], bool]:
+def _read_filter(text: str) -> Callable[[NomadRegistration], bool]:
     """Return a compiled filter. A Nomad checks it in two steps: whether it is valid, then whether its fields exist.
 
     Raises:

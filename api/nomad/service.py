@@ -22,9 +22,9 @@ from shoal.api.http.fast_path import RawRequest, Read
 from shoal.api.http.query import Query, parse_index
 from shoal.api.http.responses import RawResponse
 from shoal.api.http.steps import JsonList, JsonObject, Steps, gather, write_json
-from shoal.api.nomad.answers import NomadRegistrations, NomadServicesList
+from shoal.api.nomad.answers import NomadRegistration, NomadRegistrations, NomadServicesList
 from shoal.api.nomad.region import check_region
-from shoal.api.nomad.selection import Registration, Selection
+from shoal.api.nomad.selection import Selection
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
 from shoal.protocol.catalog.duration import SECOND, parse_duration
@@ -113,7 +113,7 @@ class NomadServices:
         )
         return (yield from TagsByService.of(offers))
 
-    def _registrations(self, name: str, query: Query) -> Steps[Sequence[Registration]]:
+    def _registrations(self, name: str, query: Query) -> Steps[Sequence[NomadRegistration]]:
         """Return the instances of exactly this name in the wanted region."""
         elsewhere = yield from self._ids_elsewhere(query)
         rows = []
@@ -179,7 +179,7 @@ def available(
     return () if "" in withheld else [service for service in services if service.value.id not in withheld]
 
 
-def registration(node: CatalogNode, instance: Indexed[Service]) -> Registration:
+def registration(node: CatalogNode, instance: Indexed[Service]) -> NomadRegistration:
     """Return an instance; its id is unique in the cluster, which the service's own need not be."""
     service = instance.value
     return {

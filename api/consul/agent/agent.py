@@ -10,7 +10,7 @@ from shoal.api.consul.agent.config import config_answer, debug_config_answer
 from shoal.api.consul.agent.member import find_by_wan_name, local_answer, members_answer
 from shoal.api.consul.agent.stats import stats_answer
 from shoal.api.consul.answers import ConsulSelf, Members
-from shoal.api.consul.filters import read_filter
+from shoal.api.consul.filters import MEMBER, read_filter
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import ANY, GET, GET_PUT, PUT, add_routes, check_readable
@@ -19,7 +19,6 @@ from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.node import OWN_VERSION_KEY, NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.filter import keep_all
-from shoal.api.filter.schema import MEMBER
 from shoal.api.http.auth import CONSUL_WORDING, Access, describe_caller
 from shoal.api.http.detached import complete, join
 from shoal.api.http.fast_path import FastPath, RawRequest, current_request
@@ -122,10 +121,10 @@ class AgentRoutes:
             local = view.local()
             place = catalog.node(local.name)
             node_id = "" if place is None or place.member_id != local.id else place.id
-            answer = {
+            answer: ConsulSelf = {
                 "Config": config_answer(view.config_view(), node_id, view.version, own_address),
                 "DebugConfig": debug_config_answer(view.config_view(), own_address),
-                "Coord": coordinate_shape(None if place is None else place.coordinate),
+                "Coord": coordinate_shape(place.coordinate) if place and place.coordinate else None,
                 "Member": local_answer(view, node_id),
                 "Stats": stats_answer(view),
                 "Meta": {**local.tags, OWN_VERSION_KEY: view.version},

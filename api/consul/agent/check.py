@@ -7,14 +7,13 @@ from quart_trio import QuartTrio
 from shoal.api.consul.answers import LocalChecks
 from shoal.api.consul.bodies import ConsulCheckBody, ConsulReportBody
 from shoal.api.consul.body import body_fields
-from shoal.api.consul.filters import read_filter
+from shoal.api.consul.filters import CHECK, read_filter
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import GET_PUT, PUT, add_reads, add_routes, check_readable
 from shoal.api.consul.serialize import agent_check_shape
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
-from shoal.api.filter.schema import CHECK
 from shoal.api.http.auth import Access
 from shoal.api.http.fast_path import FastPath, RawRequest
 from shoal.api.http.query import current_query

@@ -89,7 +89,7 @@ class HostRoute:
         return json_answer(encode_json(await trio.to_thread.run_sync(read_host), is_pretty(current_query())))
 
 
-def read_host() -> dict[str, Any]:
+def read_host() -> ConsulHost:
     """Read all parts once."""
     return {
         "Memory": _memory(_read_pairs("/proc/meminfo")),

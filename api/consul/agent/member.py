@@ -1,10 +1,11 @@
-"""Members in Consul's JSON: eleven keys, a number for the status, and tags that a server of Consul would have set."""
+"""Members in Consul's JSON, with the tags that a Consul server would set."""
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
 from shoal.api.consul.agent.config import API_VERSION
+from shoal.api.consul.answers import ConsulMember
 from shoal.api.facade.node import OWN_VERSION_KEY, MemberView, NodeView
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import parse_ulid
@@ -12,36 +13,22 @@ from shoal.protocol.ulid import parse_ulid
 SHOWN_NAME_LENGTH_MAX: Final = 160
 """Bounds the search for a dot that ends a name; no member's name is half as long."""
 
-ROLE: Final = "consul"
-"""The role of Consul's servers."""
-
-BUILD: Final = f"{API_VERSION}:"
-"""A version and, behind the colon, a revision, which Debian's builds lack."""
-
-OWN_TAGS: Final = frozenset(
+RESERVED_TAGS: Final = frozenset(
     {
         *("acls", "bootstrap", "build", "dc", "expect", "id", "nonvoter", "port", "raft_vsn", "read_replica", "role"),
         *("segment", "use_tls", "vsn", "vsn_max", "vsn_min", "wan_join_port", OWN_VERSION_KEY),
     }
 )
-"""Tags that Consul's agents set: a user's tag of such a name would be taken for theirs."""
-OWN_TAG_PREFIXES: Final = ("ft_", "sl_")
-"""Of features that a server has, and of the ports of its segments."""
+"""Tags that Consul agents set. A user's tag with one of these names would mislead clients."""
+RESERVED_TAG_PREFIXES: Final = ("ft_", "sl_")
+"""The prefixes of a server's feature flags and segment ports."""
 
-ALIVE: Final = 1
+STATUS_NUMBERS: Final = {Status.ALIVE: 1, Status.LEFT: 3, Status.FAILED: 4}
 LEAVING: Final = 2
-LEFT: Final = 3
-FAILED: Final = 4
-
-STATUS_NUMBERS: Final = {
-    Status.ALIVE: ALIVE,
-    Status.FAILED: FAILED,
-    Status.LEFT: LEFT,
-}
 
 
-def members_answer(view: NodeView, is_wan: bool = False) -> Iterator[dict[str, Any]]:
-    """Yield the entries of /v1/agent/members; in the wide area each name ends in its data centre."""
+def members_answer(view: NodeView, is_wan: bool = False) -> Iterator[ConsulMember]:
+    """Yield the entries of /v1/agent/members; with `is_wan`, each name ends in its datacenter."""
     oldest = view.overview().oldest_id
     for member in view.members():
         uuid = "" if member.serf_status is Status.LEFT else str(UUID(bytes=parse_ulid(member.id)))
@@ -51,24 +38,24 @@ def members_answer(view: NodeView, is_wan: bool = False) -> Iterator[dict[str, A
         yield shape
 
 
-def local_answer(view: NodeView, uuid: str) -> dict[str, Any]:
-    """Return the node itself, as the list shows it; `uuid` is its id in the catalog, empty if it has left."""
+def local_answer(view: NodeView, uuid: str) -> ConsulMember:
+    """Serialize the local member; `uuid` is its catalog ID, or empty if it has left."""
     local = view.local()
     return _member_shape(local, uuid, view.is_leaving, local.id == view.overview().oldest_id)
 
 
 def find_by_wan_name(view: NodeView, text: str) -> MemberView | None:
-    """Find a member by its name in the wide area; both the name and the data centre may have dots."""
+    """Find a member by `name.datacenter`. Both parts may contain dots."""
     names = (text[:end] for end, letter in enumerate(text[:SHOWN_NAME_LENGTH_MAX]) if letter == ".")
     return next((member for member in map(view.member, names) if member and wan_name(member) == text), None)
 
 
 def wan_name(member: MemberView) -> str:
-    """Return a member's name as the wide area has it."""
+    """Return a member's name in Consul's WAN pool."""
     return f"{member.name}.{member.datacenter}"
 
 
-def _member_shape(member: MemberView, uuid: str, is_leaving: bool, is_oldest: bool) -> dict[str, Any]:
+def _member_shape(member: MemberView, uuid: str, is_leaving: bool, is_oldest: bool) -> ConsulMember:
     low, high, current = member.protocol_range
     leaves = is_leaving and member.is_local and member.serf_status is not Status.LEFT
     return {
@@ -87,13 +74,13 @@ def _member_shape(member: MemberView, uuid: str, is_leaving: bool, is_oldest: bo
 
 
 def _tags(member: MemberView, uuid: str, is_oldest: bool) -> dict[str, str]:
-    """Return the user's tags and those of Consul's agents; a user's tag of such a name is in the node's Meta alone."""
+    """Merge the user's tags with Consul's. A user's tag with a reserved name appears only in the node's Meta."""
     low, high, current = member.protocol_range
     made = {
-        "build": BUILD,
+        "build": f"{API_VERSION}:",  # no revision after the colon, as in Debian's builds
         "dc": member.datacenter,
         "port": str(member.address.port),
-        "role": ROLE,
+        "role": "consul",
         "segment": "",
         OWN_VERSION_KEY: member.version,
         "vsn": str(current),
@@ -104,8 +91,8 @@ def _tags(member: MemberView, uuid: str, is_oldest: bool) -> dict[str, str]:
         made["id"] = uuid
     if is_oldest:
         made["bootstrap"] = "1"
-    return {name: value for name, value in member.tags.items() if not _is_own(name)} | made
+    return {name: value for name, value in member.tags.items() if not _is_reserved(name)} | made
 
 
-def _is_own(name: str) -> bool:
-    return name in OWN_TAGS or name.startswith(OWN_TAG_PREFIXES)
+def _is_reserved(name: str) -> bool:
+    return name in RESERVED_TAGS or name.startswith(RESERVED_TAG_PREFIXES)

@@ -10,7 +10,7 @@ from quart_trio import QuartTrio
 from shoal.api.consul.answers import ConsulHashedService, LocalServices
 from shoal.api.consul.bodies import ConsulServiceBody
 from shoal.api.consul.body import body_fields
-from shoal.api.consul.filters import read_filter
+from shoal.api.consul.filters import NODE_SERVICE, read_filter
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty, read_wait_s
 from shoal.api.consul.routes import GET, GET_PUT, PUT, add_reads, add_routes, check_readable
@@ -18,7 +18,6 @@ from shoal.api.consul.serialize import hashed_service_shape, service_shape
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
-from shoal.api.filter.schema import NODE_SERVICE
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import index_of, require_change
 from shoal.api.http.fast_path import FastPath, RawRequest

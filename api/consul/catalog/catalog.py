@@ -10,6 +10,7 @@ from quart_trio import QuartTrio
 from shoal.api.consul.answers import ConsulNodeServiceList, Instances, Nodes, NodeServices, ServiceTags, Texts
 from shoal.api.consul.catalog.listing import Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, choice_watches, node_watches, service_watches
+from shoal.api.consul.filters import INSTANCE, NODE, NODE_SERVICE
 from shoal.api.consul.messages import NODE_NAME_MISSING
 from shoal.api.consul.query_options import is_pretty, read_options
 from shoal.api.consul.routes import add_reads, check_readable
@@ -17,7 +18,6 @@ from shoal.api.consul.serialize import indexed_service_shape, instance_shape, no
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
-from shoal.api.filter.schema import INSTANCE, NODE, NODE_SERVICE
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.fast_path import FastPath, RawRequest
 from shoal.api.http.responses import RawResponse, encode_json

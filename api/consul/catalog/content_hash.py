@@ -1,20 +1,22 @@
-"""The hash by which Consul's clients see that a service has changed: the same as a Consul's.
+"""A service's `ContentHash`, by which clients detect a change. It equals the hash that Consul computes.
 
-The 64-bit FNV-1 of Go's hashstructure 1.0 over the fields of the Go client's AgentService.
+The algorithm is Go's hashstructure 1.0 (64-bit FNV-1) over the fields of the Go client's AgentService.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Final
+
+from shoal.api.consul.answers import ConsulService, ConsulTaggedAddress
 
 _OFFSET: Final = 0xCBF2_9CE4_8422_2325
 _PRIME: Final = 0x100_0000_01B3
 _MASK: Final = (1 << 64) - 1
 _WIDTH: Final = 8
-"""Bytes of a hash and of an integer."""
+"""Bytes per hash and per integer."""
 
 
-def content_hash(shape: Mapping[str, Any]) -> str:
-    """Return the hash of a service as `service_shape` has it, in hexadecimal without leading zeros."""
+def content_hash(shape: ConsulService) -> str:
+    """Hash a serialized service. The result is hexadecimal without leading zeros."""
     weights = shape["Weights"]
     fields = {
         "Kind": _text(""),
@@ -38,7 +40,7 @@ def content_hash(shape: Mapping[str, Any]) -> str:
     return f"{_struct('AgentService', fields):x}"
 
 
-def _address(shape: Mapping[str, Any]) -> int:
+def _address(shape: ConsulTaggedAddress) -> int:
     return _struct("ServiceAddress", {"Address": _text(shape["Address"]), "Port": _integer(shape["Port"])})
 
 
@@ -58,7 +60,7 @@ def _integer(number: int) -> int:
 
 
 _NONE: Final = _integer(0)
-"""Of a nil pointer, and of an index of 0."""
+"""The hash of a nil pointer and of a zero index."""
 
 
 def _pair(first: int, second: int) -> int:
@@ -73,7 +75,7 @@ def _list(hashes: Iterable[int]) -> int:
 
 
 def _map(pairs: Iterable[tuple[int, int]]) -> int:
-    """Hash keys with their values in any order."""
+    """Hash key-value pairs, independently of their order."""
     hashed = 0
     for key, value in pairs:
         hashed ^= _pair(key, value)

@@ -1,21 +1,20 @@
 """The health routes: checks, and services with their checks. All can wait for a change."""
 
-from typing import Any, Final
+from typing import Final
 
 from quart_trio import QuartTrio
 
 from shoal.api.consul.answers import Checks, HealthEntries
 from shoal.api.consul.catalog.listing import Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, choice_watches, node_watches, service_watches
+from shoal.api.consul.filters import CHECK, ENTRY
 from shoal.api.consul.messages import NODE_NAME_MISSING, STATE_MISSING
 from shoal.api.consul.query_options import read_options
 from shoal.api.consul.routes import add_reads, check_readable
-from shoal.api.consul.serialize import check_shape, indexed_service_shape, node_shape
+from shoal.api.consul.serialize import check_shape, entry_shape
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.node import NodeView
-from shoal.api.facade.service_health import Instance
 from shoal.api.facade.tokens import Scope
-from shoal.api.filter.schema import CHECK, ENTRY
 from shoal.api.http.fast_path import FastPath, RawRequest
 from shoal.api.http.query import Query, parse_bool
 from shoal.api.http.steps import JsonList, Steps, gather
@@ -107,21 +106,13 @@ class HealthRoutes:
             instances = [] if is_elsewhere else (yield from directory.instances(name, with_checks=True))
             if is_passing:
                 instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
-            return JsonList(map(_entry_shape, instances), options.keep)
+            return JsonList(map(entry_shape, instances), options.keep)
 
         key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_elsewhere)
         # every node offers `consul`, so any node's checks may show beside it
         watches = (*service_watches(name), *((TopicWatch("checks"),) if name.lower() == OWN_SERVICE else ()))
         listing = Listing(Scope.SERVICE_READ, watches, key, build, [], may_be_cached=True, shows_checks=True)
         return listing, options
-
-
-def _entry_shape(instance: Instance) -> dict[str, Any]:
-    return {
-        "Node": node_shape(instance.node),
-        "Service": indexed_service_shape(instance.service),
-        "Checks": [check_shape(check) for check in instance.checks],
-    }
 
 
 def _read_passing(query: Query) -> bool:

@@ -8,21 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.consul.filters import read_filter
+from shoal.api.consul.filters import CHECK, ENTRY, INSTANCE, INTENTION, MEMBER, NODE, NODE_SERVICE, read_filter
 from shoal.api.filter.filter import FILTER_LENGTH_MAX, keep_all
 from shoal.api.filter.grammar import DEPTH_MAX
-from shoal.api.filter.schema import (
-    CHECK,
-    ENTRY,
-    INSTANCE,
-    INTENTION,
-    MEMBER,
-    NODE,
-    NODE_SERVICE,
-    REGISTRATION,
-    Schema,
-)
+from shoal.api.filter.schema import Schema
 from shoal.api.http.responses import Problem
+from shoal.api.nomad.selection import REGISTRATION
 from shoal.protocol.status import Status
 from tests.api.consul.filter_catalog import entries, make_view
 from tests.api.consul.filter_table import Row, read_table

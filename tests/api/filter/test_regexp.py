@@ -7,9 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.consul.filters import read_filter
+from shoal.api.consul.filters import NODE, read_filter
 from shoal.api.filter.regexp import LISTING_S_MAX, PACKAGE_MISSING, BadRegexp, Regexp, TimeSpent
-from shoal.api.filter.schema import NODE
 from shoal.api.http.responses import Problem
 
 HAS_RE2 = find_spec("re2") is not None

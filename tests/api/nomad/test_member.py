@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from shoal.api.http.steps import write_json
-from shoal.api.nomad.member import OWN_TAGS, leader_address, local_answer, member_answer, members_answer
+from shoal.api.nomad.member import RESERVED_TAGS, leader_address, local_answer, member_answer, members_answer
 from shoal.protocol.status import Status
 from tests.api.fake_view import FakeView, fake_id, fake_member
 from tests.work import finish
@@ -58,11 +58,11 @@ def test_member_tags_are_joined() -> None:
 def test_member_tags_of_the_dialect_are_its_own(is_oldest: bool) -> None:
     """A user's tag with a name of Nomad's servers does not replace theirs, and is not shown."""
     plain = replace(fake_member(2), tags={"rack": "r2"})
-    member = replace(plain, tags={"rack": "r2", **dict.fromkeys(OWN_TAGS, "forged")})
+    member = replace(plain, tags={"rack": "r2", **dict.fromkeys(RESERVED_TAGS, "forged")})
     assert member_answer(member, is_leaving=False, is_oldest=is_oldest) == member_answer(
         plain, is_leaving=False, is_oldest=is_oldest
     )
-    assert member_answer(plain, is_leaving=False, is_oldest=True)["Tags"].keys() - {"rack"} <= OWN_TAGS
+    assert member_answer(plain, is_leaving=False, is_oldest=True)["Tags"].keys() - {"rack"} <= RESERVED_TAGS
 
 
 def _listed(view: FakeView) -> Any:

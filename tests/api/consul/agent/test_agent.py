@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from shoal.api.consul.agent.member import OWN_TAGS
+from shoal.api.consul.agent.member import RESERVED_TAGS
 from shoal.protocol.status import Status
 from tests.api.fake_catalog import place
 from tests.api.fake_view import FakeView
@@ -55,12 +55,12 @@ async def test_self_names_the_version_that_is_spoken() -> None:
 async def test_member_tags_of_the_dialect_are_its_own(path: str) -> None:
     """A user's tag with a name of Consul's agents does not replace theirs; it is in the node's metadata."""
     plain, tagged = FakeView(), FakeView()
-    forged = dict.fromkeys((*OWN_TAGS, "sl_alpha", "ft_fs"), "forged")
+    forged = dict.fromkeys((*RESERVED_TAGS, "sl_alpha", "ft_fs"), "forged")
     for number in (1, 2):
         tagged.change_member(number, tags={**forged, "rack": f"r{number}"})
     wanted = (await fetch_consul(plain, "GET", path)).json
     assert (await fetch_consul(tagged, "GET", path)).json == wanted
-    assert set(wanted[0]["Tags"]) - {"rack"} <= OWN_TAGS
+    assert set(wanted[0]["Tags"]) - {"rack"} <= RESERVED_TAGS
     meta = (await fetch_consul(tagged, "GET", "/v1/catalog/node/n2")).json["Node"]["Meta"]
     assert meta == {"consul-network-segment": "", **forged, "rack": "r2"}
     found = (await fetch_consul(tagged, "GET", "/v1/agent/self")).json["Meta"]
