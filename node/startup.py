@@ -24,7 +24,7 @@ from shoal.node.services.restore import open_services
 from shoal.node.storage.error import StoreError, damage_sentence
 from shoal.node.storage.state import State, open_state
 from shoal.node.transport import idle_loop
-from shoal.node.transport.driver import Driver
+from shoal.node.transport.driver import CipherLink, Driver
 from shoal.node.transport.nonce_bytes import draw_nonce_bytes
 from shoal.node.transport.resolver import advertise_address
 from shoal.node.transport.tcp import StreamServer
@@ -39,9 +39,8 @@ from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.own_record import Profile, first_incarnation
-from shoal.protocol.ulid import MemberId
 from shoal.protocol.version import PROTOCOL
-from shoal.protocol.wire.statement import Record, Revocation
+from shoal.protocol.wire.statement import Revocation
 
 logging.getLogger("shoal").addHandler(logging.NullHandler())
 """An embedding program without logging gets no output, instead of bare event names on its stderr."""
@@ -142,35 +141,6 @@ async def _start_tasks(nursery: trio.Nursery, node: Node, state: State, stream_l
     nursery.start_soon(node.licensing.run, lambda: node.membership.seats_taken)
 
 
-class _PeerQueries:
-    """Queries between engine and cipher, each of which is created before it can know the other."""
-
-    engine: Engine
-    cipher: DatagramCipher
-
-    def public_key(self, id: MemberId) -> bytes | None:
-        """Return the public key of a present or former member."""
-        return self.engine.public_key(id)
-
-    def is_revoked(self, id: MemberId) -> bool:
-        """Return whether an id is revoked."""
-        return self.engine.membership.revocations.is_revoked(id)
-
-    def is_held_back(self, introduction: Record) -> bool:
-        """Return whether another process may have the identity of an introduction."""
-        return self.engine.duplicates.is_held_back(introduction)
-
-    def room(self, peer: MemberId, introduce: bool) -> int:
-        """Return how many bytes of payload the next datagram to a peer can carry."""
-        if introduce:
-            self.cipher.forget_answer(peer)
-        return self.cipher.payload_max(peer, len(self.engine.local.record.raw))
-
-    def credit(self, peer: MemberId) -> int:
-        """Return how many bytes of payload may answer a peer whose address is not proven."""
-        return self.cipher.answer_max(peer, len(self.engine.local.record.raw))
-
-
 async def _make_node(config: Config, state: State, datagrams: DatagramSocket, advertised: Address) -> Node:
     """Connect the parts, and start the engine once its incarnation is reserved on disk."""
     identity, keyring = state.identity, state.keyring
@@ -180,19 +150,19 @@ async def _make_node(config: Config, state: State, datagrams: DatagramSocket, ad
     profile = _compose_profile(config, state, advertised, license_id)
     signer = StatementSigner(identity, keyring.cluster_id)
 
-    ask = _PeerQueries()
-    verifier = Verifier(keyring.cluster_id, ask.public_key, unix_ms=unix_ms, operator_key=operator_key(config))
-    cipher = ask.cipher = DatagramCipher(
-        identity, keyring, verifier, incarnation, draw_nonce_bytes, ask.public_key, ask.is_revoked, ask.is_held_back
+    link = CipherLink()
+    verifier = Verifier(keyring.cluster_id, link.public_key, unix_ms=unix_ms, operator_key=operator_key(config))
+    cipher = link.cipher = DatagramCipher(
+        identity, keyring, verifier, incarnation, draw_nonce_bytes, link.public_key, link.is_revoked, link.is_held_back
     )
-    engine = ask.engine = Engine(
+    engine = link.engine = Engine(
         profile,
         config.engine_settings(license_id=license_id),
         incarnation=incarnation,
         sign=signer.sign,
         rng=Random(int.from_bytes(os.urandom(16), "big")),
-        room=ask.room,
-        credit=ask.credit,
+        room=link.room,
+        credit=link.credit,
     )
 
     _follow_license(licensing, engine)

@@ -30,7 +30,8 @@ from shoal.node.agent.stored import stored
 from shoal.node.agent.tokens import AgentTokens
 from shoal.node.cluster.keyring import parse_key_id
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
-from shoal.node.event_log import RING_MAX, LoggedChange
+from shoal.node.events.bus import RING_MAX
+from shoal.node.events.event import Event as LoggedChange
 from shoal.node.node import RESERVED_TAGS, Node
 from shoal.node.services.catalog import datacenter_of
 from shoal.node.version import VERSION
@@ -234,7 +235,7 @@ class AgentView:
     def history(self, since: float) -> History:
         """Return the events that are held since a time."""
         log = self._node.event_log
-        return History(map(_event, log.after(since)), log.whole_since)
+        return History(map(_event, log.after(since)), log.whole_since())
 
     async def wait_for_event(self, index: int) -> None:
         """Return once there is an event above an index."""

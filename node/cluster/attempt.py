@@ -128,16 +128,3 @@ def _summarize(name: str, attempts: Sequence[Attempt], *, is_complete: bool) -> 
     if len(refused) == len(others):
         return min(refused, key=lambda pair: pair[0])[1]
     return Attempt(reason=refused[-1][1].reason if refused else others[-1].reason)
-
-
-def name_peer(peer: Address | str, reason: str) -> str:
-    """Replace "the peer" at the beginning of a sentence by its address or name, or put that before the sentence.
-
-    An empty reason stays empty.
-    """
-    if not reason:
-        return ""
-    about_peer = reason.removeprefix("the peer")
-    if about_peer != reason:
-        return f"{peer}{about_peer}"
-    return reason if reason.startswith(f"{peer}:") else f"{peer}: {reason}"

@@ -5,8 +5,9 @@ from collections.abc import Callable
 
 import trio
 
-from shoal.node.cluster.attempt import Attempt, name_peer
+from shoal.node.cluster.attempt import Attempt
 from shoal.node.process.log import log_event
+from shoal.node.transport.connection import name_peer
 from shoal.node.transport.driver import Driver
 from shoal.node.transport.resolver import is_own_host
 from shoal.node.transport.tcp import StreamServer
@@ -27,6 +28,7 @@ class Caller:
         self._streams = streams
         self._calls: dict[int, tuple[trio.Event, list[JoinEnded]]] = {}
         """By stream."""
+        driver.subscribe(self._on_join_ended, JoinEnded)
 
     @property
     def _own_address(self) -> Address:
@@ -75,7 +77,7 @@ class Caller:
         """Return whether this node would listen at an address if it were bound to all of this machine's."""
         return address.port == self._own_address.port and is_own_host(address.host)
 
-    def handle_join_ended(self, ended: JoinEnded) -> None:
+    def _on_join_ended(self, ended: JoinEnded) -> None:
         """Pass the result of a stream to the task that waits for it."""
         waiting = self._calls.get(ended.stream)
         if waiting is not None:

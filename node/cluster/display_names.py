@@ -4,10 +4,12 @@ from dataclasses import dataclass
 
 import trio
 
+from shoal.node.events.bus import EventBus
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import ChangeKind, RevocationMerged
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import check_display_name
@@ -25,7 +27,7 @@ class _Note:
 class PeerNames:
     """The display names that this node sets for peers, in memory and on disk. Created with its node."""
 
-    def __init__(self, driver: Driver, state: State, record_lock: trio.Lock) -> None:
+    def __init__(self, driver: Driver, events: EventBus, state: State, record_lock: trio.Lock) -> None:
         self._driver = driver
         self._membership = driver.engine.membership
         self._record_lock = record_lock
@@ -35,6 +37,8 @@ class PeerNames:
         self._under_way: list[_Note] = []
         self.version = 0
         """Incremented with each change."""
+        events.subscribe(lambda change: self.forget(change.id), ChangeKind.REAP)
+        driver.subscribe(self._on_revocation, RevocationMerged)
 
     def shown(self, member: Member) -> str:
         """Return the name that this node set, else the display name that the peer publishes, else its member name."""
@@ -103,6 +107,10 @@ class PeerNames:
     def _is_listed(self, id: MemberId) -> bool:
         member = self._membership.get(id)
         return member is not None and member.status is not Status.LEFT
+
+    def _on_revocation(self, effect: RevocationMerged) -> None:
+        if effect.revocation.revoked:
+            self.forget(effect.revocation.subject)
 
     def forget(self, id: MemberId) -> None:
         """Delete the name of a member that was removed for good, and cancel changes of it that are being stored."""

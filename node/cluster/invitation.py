@@ -21,12 +21,13 @@ from shoal.node.cluster.attempt import Attempt, Dialler
 from shoal.node.cluster.caller import Caller
 from shoal.node.cluster.revoker import Revoker
 from shoal.node.cluster.seeds import Resolve
-from shoal.node.event_log import EventLog
+from shoal.node.events.bus import EventBus
 from shoal.node.storage.error import StoreError
 from shoal.node.transport.driver import Driver
 from shoal.protocol.address import PORT_MAX, Address, split_host_port
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import Refusal
+from shoal.protocol.swim.effects import Change, ChangeKind, PersistPresence
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Record
 
@@ -90,7 +91,7 @@ class Inviter:
         dialler: Dialler,
         resolve: Resolve,
         revoker: Revoker,
-        event_log: EventLog,
+        event_log: EventBus,
         flush: Callable[[], Awaitable[None]],
     ) -> None:
         self._engine = driver.engine
@@ -103,6 +104,8 @@ class Inviter:
         self._flush = flush
         self.arrivals = Arrivals()
         self._queues = AddressQueues()
+        event_log.subscribe(self._on_join, ChangeKind.JOIN)
+        driver.subscribe(self._on_presence, PersistPresence)
 
     async def invite(self, address: str) -> Invitation:
         """Bring the peer at a gossip or HTTP address into the cluster, within 10 s.
@@ -130,11 +133,13 @@ class Inviter:
                     await self._flush()
         return found or Invitation(reason=f"{address} has no address")
 
-    def handle_join(self, id: MemberId) -> None:
-        """Note that a member arrived, for the invitations that wait for it."""
-        member = self._membership.get(id)
-        if member is not None:
+    def _on_join(self, change: Change) -> None:
+        if (member := self._membership.get(change.id)) is not None:
             self.arrivals.note(member.record)
+
+    def _on_presence(self, effect: PersistPresence) -> None:
+        if not effect.left:
+            self.arrivals.note_return()
 
     # --- finding the peer -----------------------------------------------------------------------
 

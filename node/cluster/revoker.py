@@ -14,6 +14,7 @@ from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
 from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Expelled, RevocationMerged
 from shoal.protocol.swim.members.revocations import REVOCATIONS_MAX, revocation_rank
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.statement import Revocation
@@ -47,6 +48,16 @@ class Revoker:
         """Revoked ids that were reinstated for their invitations alone."""
         self.expelled = trio.Event()
         """Set when this node itself was revoked."""
+        driver.subscribe(lambda _: self.expelled.set(), Expelled)
+        driver.subscribe(self._on_revocation, RevocationMerged)
+
+    def _on_revocation(self, effect: RevocationMerged) -> None:
+        """Drop the session with a revoked member, and retire the cluster keys that it issued."""
+        driver, revocation = self._driver, effect.revocation
+        if revocation.revoked:
+            driver.cipher.forget_peer(revocation.subject)
+            if driver.keys.drop_keys_of(driver.now, revocation.subject):
+                self._state.put_keyring(driver.keyring)
 
     async def run(self) -> None:
         """Log that this node itself was revoked, until cancelled.

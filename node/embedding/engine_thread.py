@@ -20,7 +20,7 @@ from shoal.node.config.config import Config
 from shoal.node.embedding import process_exit
 from shoal.node.embedding.temporary import temporary_directory
 from shoal.node.embedding.view import MembersView
-from shoal.node.event_log import RING_MAX
+from shoal.node.events.bus import RING_MAX
 from shoal.node.node import Node, NodeEnded
 from shoal.node.process.green_threads import reject_green_threads
 from shoal.node.startup import open_node

@@ -8,7 +8,7 @@ from weakref import WeakSet
 
 from shoal.node.embedding.change import HELD_MAX, MemberChange, Subscription
 from shoal.node.embedding.member import Member, read_member
-from shoal.node.event_log import ChangeBatch
+from shoal.node.events.event import ChangeBatch
 from shoal.node.node import Node
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import ChangeKind

@@ -10,6 +10,7 @@ from shoal.node.transport.driver import Driver
 from shoal.node.transport.resolver import advertise_address, is_own_host, is_wildcard
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.effects import Refuted
 
 CHECK_INTERVAL_S = 10.0
 """How often the kernel is asked for the default route and the machine's addresses: it answers within microseconds,
@@ -31,10 +32,7 @@ class AddressWatch:
         self._follows_route = advertise is None and is_wildcard(self._bound)
         self._record_lock = record_lock
         self._refuted_at: deque[float] = deque(maxlen=REFUTATIONS_MIN)
-
-    def note_refuted(self) -> None:
-        """Note that others accused this node, which is alive."""
-        self._refuted_at.append(self._driver.now)
+        driver.subscribe(lambda _: self._refuted_at.append(driver.now), Refuted)
 
     @property
     def is_doubted(self) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 import trio
 
 from shoal.node.transport.driver import Driver
+from shoal.protocol.address import Address
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
@@ -324,3 +325,16 @@ def _find_reason(group: BaseExceptionGroup[Exception]) -> ConnectionEnded | None
         if isinstance(found, ConnectionEnded):
             return found
     return None
+
+
+def name_peer(peer: Address | str, reason: str) -> str:
+    """Replace "the peer" at the beginning of a sentence by its address or name, or put that before the sentence.
+
+    An empty reason stays empty.
+    """
+    if not reason:
+        return ""
+    about_peer = reason.removeprefix("the peer")
+    if about_peer != reason:
+        return f"{peer}{about_peer}"
+    return reason if reason.startswith(f"{peer}:") else f"{peer}: {reason}"

@@ -1,15 +1,18 @@
-"""Running the engine on Trio: its timer, its datagrams, and its effects, in order.
+"""Runs the engine on Trio: feeds it datagrams and timer ticks, and routes its effects.
 
-A synchronous call is atomic under Trio, so every task calls the engine directly; there is no lock and no queue in front
-of it. The effects of each call are carried out before it returns.
+Synchronous code is atomic under Trio, so any task can call the engine directly, without a lock or a queue. It passes
+the returned effects to `Driver.perform`, which sends datagrams itself and dispatches every other effect, by type, to
+the components that subscribed to it.
 """
 
 import logging
 import math
 from collections.abc import Callable
+from typing import Any, NamedTuple
 
 import trio
 
+from shoal.node.clock import unix_ms
 from shoal.node.transport.udp import DatagramSocket
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
@@ -18,32 +21,34 @@ from shoal.protocol.security.mute import MUTE_S
 from shoal.protocol.security.opened import Dropped, DropReason
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.effects import (
-    Dial,
     Effect,
     KeyChangeReceived,
     Send,
     StartRaised,
-    StreamClose,
-    StreamSend,
-    StreamVerdict,
 )
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.keys.updater import KeyUpdater, tag_key_changes
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.packet import decode_packet, encode_packet
+from shoal.protocol.wire.statement import Record
 
 LATE_S = 0.01
 """Longer than a loop's usual delay: only after such a pause can answers wait unread."""
 LATENESS_BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
 
-StreamEffect = Dial | StreamVerdict | StreamSend | StreamClose
-
 _log = logging.getLogger("shoal.driver")
 
 
+class MembersChanged(NamedTuple):
+    """Dispatched after the effects of any input that changed the member list, even if none of them was an event."""
+
+    ids: list[MemberId] | None
+    """The members that changed, or None if any of them may have."""
+
+
 class Driver:
-    """Connects one engine with its sockets; effects that are not for them go to the two functions of `connect`."""
+    """Connects one engine to its UDP socket, its clock and the handlers of its effects."""
 
     def __init__(
         self, engine: Engine, cipher: DatagramCipher, verifier: Verifier, keyring: Keyring, datagrams: DatagramSocket
@@ -60,20 +65,18 @@ class Driver:
         """The engine's clock, which is Trio's without its indirections: an idle node reads it some ten times a
         second."""
         self.keys = KeyUpdater(engine, keyring, verifier.open_statement, verifier.operator_id)
-        self._on_stream: Callable[[StreamEffect], None] = _ignore
-        self._on_effect: Callable[[Effect], None] = _ignore
-        self.on_members_changed: Callable[[list[MemberId] | None], None] = _ignore
-        """Called after the effects of an input that changed the member list, with `Membership.changed_since`."""
+        self._handlers: dict[type, list[Callable[[Any], None]]] = {}
         self._membership = engine.membership
         self._reported_generation = engine.membership.generation
         self._timer_scope: trio.CancelScope | None = None
         self.may_wake_tasks = False
-        """Set by effects that may concern a task: all but datagrams sent."""
+        """Set by any effect other than `Send`, since its handlers may have made a task runnable."""
+        self.subscribe(lambda effect: cipher.restart(effect.incarnation), StartRaised)
 
-    def connect(self, on_stream: Callable[[StreamEffect], None], on_effect: Callable[[Effect], None]) -> None:
-        """Set the functions that receive the effects on streams, and all others."""
-        self._on_stream = on_stream
-        self._on_effect = on_effect
+    def subscribe(self, handler: Callable[[Any], None], *types: type[Effect | MembersChanged]) -> None:
+        """Call `handler` with every effect of the given types. Handlers run in order of subscription."""
+        for kind in types:
+            self._handlers.setdefault(kind, []).append(handler)
 
     @property
     def now(self) -> float:
@@ -89,15 +92,10 @@ class Driver:
                 self._send(effect)
                 continue
             self.may_wake_tasks = True
-            match effect:
-                case Dial() | StreamVerdict() | StreamSend() | StreamClose():
-                    self._on_stream(effect)
-                case StartRaised(incarnation):
-                    self.cipher.restart(incarnation)
-                case KeyChangeReceived():
-                    self._handle_key_change(effect)
-                case _:
-                    self._on_effect(effect)
+            if type(effect) is KeyChangeReceived:
+                self._handle_key_change(effect)
+            else:
+                self._dispatch(effect)
         if self._membership.generation != self._reported_generation:
             self._report_members()
         self._arm()
@@ -106,7 +104,15 @@ class Driver:
         changed = self._membership.changed_since(self._reported_generation)
         self._reported_generation = self._membership.generation
         self.may_wake_tasks = True
-        self.on_members_changed(changed)
+        self._dispatch(MembersChanged(changed))
+
+    def _dispatch(self, effect: Effect | MembersChanged) -> None:
+        for handler in self._handlers.get(type(effect), ()):
+            handler(effect)
+
+    def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
+        """Publish one of this node's facts, or delete it if `value` is None."""
+        self.perform(self.engine.put_fact(self.clock(), unix_ms(), key, value, metadata))
 
     def _send(self, effect: Send) -> None:
         public_key = self.engine.public_key(effect.to)
@@ -128,7 +134,7 @@ class Driver:
     def _handle_key_change(self, effect: KeyChangeReceived) -> None:
         follows = self.keys.receive(self.now, effect)
         if follows is not None:
-            self._on_effect(effect)
+            self._dispatch(effect)
             self.perform(follows)
 
     # --- datagrams ------------------------------------------------------------------------------
@@ -193,5 +199,30 @@ class Driver:
         self.perform(self.engine.handle_timer(now))
 
 
-def _ignore(value: object) -> None:
-    del value
+class CipherLink:
+    """The callbacks between the engine and the cipher. Each needs the other, so both are attached afterwards."""
+
+    engine: Engine
+    cipher: DatagramCipher
+
+    def public_key(self, id: MemberId) -> bytes | None:
+        """Return the public key of a present or former member."""
+        return self.engine.public_key(id)
+
+    def is_revoked(self, id: MemberId) -> bool:
+        """Return whether an id is revoked."""
+        return self.engine.membership.revocations.is_revoked(id)
+
+    def is_held_back(self, introduction: Record) -> bool:
+        """Return whether another process may have the identity of an introduction."""
+        return self.engine.duplicates.is_held_back(introduction)
+
+    def room(self, peer: MemberId, introduce: bool) -> int:
+        """Return how many bytes of payload the next datagram to a peer can carry."""
+        if introduce:
+            self.cipher.forget_answer(peer)
+        return self.cipher.payload_max(peer, len(self.engine.local.record.raw))
+
+    def credit(self, peer: MemberId) -> int:
+        """Return how many bytes of payload may answer a peer whose address is not proven."""
+        return self.cipher.answer_max(peer, len(self.engine.local.record.raw))

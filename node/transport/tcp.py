@@ -12,11 +12,10 @@ from collections.abc import Callable
 
 import trio
 
-from shoal.node.cluster.attempt import name_peer
-from shoal.node.cluster.contact_refusals import ContactRefusals
 from shoal.node.process.inherited import close_in_children
-from shoal.node.transport.connection import ConnectionEnded, StreamConnection
-from shoal.node.transport.driver import Driver, StreamEffect
+from shoal.node.transport.connection import ConnectionEnded, StreamConnection, name_peer
+from shoal.node.transport.contact_refusals import ContactRefusals
+from shoal.node.transport.driver import Driver
 from shoal.node.transport.stream_places import StreamPlaces
 from shoal.node.transport.udp import describe_error
 from shoal.protocol.address import Address
@@ -65,26 +64,25 @@ class StreamServer:
         """Of streams that ended."""
         self.sync_sizes = Distribution(SYNC_BUCKETS)
         """Bytes of the syncs that this node began, in both directions."""
+        driver.subscribe(self._dial, Dial)
+        driver.subscribe(self._on_verdict, StreamVerdict)
+        driver.subscribe(self._on_send, StreamSend)
+        driver.subscribe(self._on_close, StreamClose)
 
-    def perform(self, effect: StreamEffect) -> None:
-        """Carry out an effect of the engine on a stream."""
-        match effect:
-            case Dial():
-                self._dial(effect)
-            case StreamVerdict(stream, refusal):
-                connection = self._connections.get(stream)
-                if connection is not None:
-                    connection.decide(refusal)
-            case StreamSend(stream, message, has_more):
-                connection = self._connections.get(stream)
-                if connection is not None:
-                    connection.send(message, has_more=has_more)
-            case StreamClose(stream):
-                connection = self._connections.get(stream)  # it keeps its place until its last message is sent
-                if stream in self._dials and (connection is None or not connection.established):
-                    self.cancel_dial(stream)
-                elif connection is not None:
-                    connection.finish()
+    def _on_verdict(self, effect: StreamVerdict) -> None:
+        if connection := self._connections.get(effect.stream):
+            connection.decide(effect.refusal)
+
+    def _on_send(self, effect: StreamSend) -> None:
+        if connection := self._connections.get(effect.stream):
+            connection.send(effect.message, has_more=effect.has_more)
+
+    def _on_close(self, effect: StreamClose) -> None:
+        connection = self._connections.get(effect.stream)  # it keeps its slot until its last message is sent
+        if effect.stream in self._dials and (connection is None or not connection.established):
+            self.cancel_dial(effect.stream)
+        elif connection is not None:
+            connection.finish()
 
     async def run(
         self, listener: trio.SocketListener, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED

@@ -42,6 +42,7 @@ from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Dial
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.keys.keyring import Keyring
@@ -240,10 +241,10 @@ class MemoryNode(AgentView):
         datagrams: Any = _Datagrams(member_address(1))
         self.node = node = await startup._make_node(config, state, datagrams, datagrams.address)
         self._now = node.driver.now
-        node.driver.clock = lambda: self._now
+        node.driver.clock = node.event_log._clock = lambda: self._now
         node._resolver.resolve = _resolve  # type: ignore[method-assign]
         node.caller._call = self._answer_dial  # type: ignore[method-assign]
-        node.streams._dial = lambda effect: None  # type: ignore[method-assign]
+        del node.driver._handlers[Dial]
         self._end_leaves_at_once()
         super().__init__(node, config.http, lambda: node.unjoined_reason)
         for number in range(2, member_count + 1):

@@ -4,7 +4,7 @@ import os
 from collections import deque
 from collections.abc import Callable
 from random import Random
-from typing import cast
+from typing import cast, get_args
 
 import trio
 
@@ -78,7 +78,7 @@ class NodeHarness:
             self.engine, self.cipher, self.verifier, self.keyring, cast(DatagramSocket, self.datagrams)
         )
         self.effects: list[Effect] = []
-        self.driver.connect(self.effects.append, self.effects.append)
+        self.driver.subscribe(self.effects.append, *get_args(Effect))
         self.driver.perform(self.engine.start(trio.current_time()))
         self.driver.keys.update_engine(trio.current_time())
 

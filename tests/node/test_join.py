@@ -7,11 +7,13 @@ import pytest
 import trio
 import trio.testing
 
-from shoal.node.cluster.attempt import Attempt, name_peer
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.presence import JOINS_AT_ONCE_MAX
 from shoal.node.config.config import Config
-from shoal.node.node import JOINS_AT_ONCE_MAX, Node
+from shoal.node.node import Node
 from shoal.node.services.catalog import NODES
 from shoal.node.startup import bring_up
+from shoal.node.transport.connection import name_peer
 from shoal.protocol.address import Address
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.ulid import MemberId

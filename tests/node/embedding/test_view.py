@@ -8,7 +8,7 @@ import pytest
 
 from shoal.node.embedding.member import read_member
 from shoal.node.embedding.view import MembersView
-from shoal.node.event_log import RING_MAX, EventLog
+from shoal.node.events.bus import RING_MAX, EventBus
 from shoal.node.node import Node
 from shoal.protocol.wire.statement import Statement
 from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, changes, deliver_claim, started
@@ -27,7 +27,7 @@ class Viewed:
 
     def receive(self, *statements: Statement) -> None:
         """Merge statements, then pass their changes to the view as one batch."""
-        log = EventLog(0)
+        log = EventBus(0)
         for statement in statements:
             for change in changes(deliver_claim(self.engine, 0.0, statement)):
                 log.add(0.0, change)

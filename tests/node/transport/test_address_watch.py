@@ -9,7 +9,7 @@ from trio.testing import MockClock
 from shoal.node.transport import address_watch, resolver
 from shoal.node.transport.address_watch import DOUBTED_WITHIN_S, REFUTATIONS_MIN, AddressWatch
 from shoal.protocol.address import Address
-from shoal.protocol.swim.effects import Changed, ChangeKind, PersistContact
+from shoal.protocol.swim.effects import Changed, ChangeKind, PersistContact, Refuted
 from tests.node.node_harness import NodeHarness
 
 PORT = 7946
@@ -86,7 +86,7 @@ async def test_second_route_is_followed_only_after_accusations(make: Make, own_h
     watch.check()
     assert advertised(node) == Address(OLD, PORT)
     for _ in range(REFUTATIONS_MIN):
-        watch.note_refuted()
+        node.driver.perform([Refuted()])
     watch.check()
     assert advertised(node) == Address(NEW, PORT)
 
@@ -114,7 +114,7 @@ async def test_configured_address_that_seems_wrong_is_logged(
     if not has_it:
         own_hosts.clear()
     for _ in range(REFUTATIONS_MIN):
-        watch.note_refuted()
+        node.driver.perform([Refuted()])
     watch.check()
     assert sentence in caplog.text
     assert advertised(node) == Address(OLD, PORT)
@@ -124,9 +124,9 @@ async def test_node_that_is_seldom_accused_logs_nothing(
     make: Make, caplog: pytest.LogCaptureFixture, mock_clock: MockClock
 ) -> None:
     """Two refutations within a minute cause no warning."""
-    _, watch = make(OLD)
+    node, watch = make(OLD)
     for _ in range(2 * REFUTATIONS_MIN):
-        watch.note_refuted()
+        node.driver.perform([Refuted()])
         mock_clock.jump(DOUBTED_WITHIN_S / (REFUTATIONS_MIN - 1) + 1)
     watch.check()
     assert caplog.text == ""

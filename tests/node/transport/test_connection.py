@@ -40,7 +40,8 @@ class Side:
         self.ended: ConnectionEnded | None = None
         self.is_over = trio.Event()
         self.joins: list[JoinEnded] = []
-        parts.driver.connect(self._on_stream, self._on_effect)
+        parts.driver.subscribe(self._on_stream, StreamVerdict, StreamSend, StreamClose)
+        parts.driver.subscribe(self.joins.append, JoinEnded)
 
     def _on_stream(self, effect: object) -> None:
         match effect:
@@ -52,10 +53,6 @@ class Side:
                 self.link.finish()
             case _:
                 pass
-
-    def _on_effect(self, effect: object) -> None:
-        if isinstance(effect, JoinEnded):
-            self.joins.append(effect)
 
     async def run(self) -> None:
         """Run the connection to its end, as the stream server does."""

@@ -42,11 +42,12 @@ def test_lateness_is_counted_in_its_bucket() -> None:
 
 
 async def test_driver_hands_effects_on_in_order() -> None:
-    """Effects on streams go to the streams, and all others to the node, in order."""
+    """Each subscriber gets the effects of its types, in order."""
     parts = NodeHarness("a", 1)
     streams: list[object] = []
     others: list[object] = []
-    parts.driver.connect(streams.append, others.append)
+    parts.driver.subscribe(streams.append, Dial, StreamClose)
+    parts.driver.subscribe(others.append, PersistPresence, LeaveEnded)
     dial = Dial(1, None, Address("127.0.0.1", 9), Purpose.JOIN)
     parts.driver.perform([PersistPresence(True), dial, LeaveEnded(), StreamClose(1)])
     assert streams == [dial, StreamClose(1)]

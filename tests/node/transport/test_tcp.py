@@ -37,13 +37,12 @@ class Served:
         self.server = StreamServer(parts.driver, parts.identity)
         self.joins: list[JoinEnded] = []
         self.joined = trio.Event()
-        parts.driver.connect(self.server.perform, self._on_effect)
+        parts.driver.subscribe(self._on_join_ended, JoinEnded)
         self.address = Address("127.0.0.1", 0)
 
-    def _on_effect(self, effect: object) -> None:
-        if isinstance(effect, JoinEnded):
-            self.joins.append(effect)
-            self.joined.set()
+    def _on_join_ended(self, effect):
+        self.joins.append(effect)
+        self.joined.set()
 
     async def start(self, nursery: trio.Nursery) -> None:
         """Start listening."""
@@ -117,7 +116,7 @@ async def test_refusal_of_a_former_member_is_kept_while_alone(
     await away.start(nursery)
     engine, id = away.parts.engine, served.parts.identity.id
     engine.context.book.put(Contact(id, served.parts.identity.public_key, "b", served.address, 1))
-    away.server.perform(Dial(engine.new_stream(), id, served.address, Purpose.SYNC))
+    away.parts.driver.perform([Dial(engine.new_stream(), id, served.address, Purpose.SYNC)])
     with trio.fail_after(DONE_WITHIN_S):
         while not away.server.refusals.reason:
             await trio.sleep(0.01)
@@ -155,7 +154,7 @@ async def test_other_streams_leave_syncs_their_places(served: Served, purpose: P
     """However many streams of another purpose are to be dialled, a sync is, too."""
     for one in (*[purpose] * 100, Purpose.SYNC):
         stream = served.parts.engine.new_stream()
-        served.server.perform(Dial(stream, served.parts.identity.id, Address("127.0.0.1", 9), one))
+        served.parts.driver.perform([Dial(stream, served.parts.identity.id, Address("127.0.0.1", 9), one)])
     with trio.fail_after(DONE_WITHIN_S):
         while served.server._dials:
             await trio.testing.wait_all_tasks_blocked()
@@ -288,10 +287,10 @@ async def test_dial_ends_when_the_engine_closes_it(
 
     monkeypatch.setattr(served.server, "_report_closed", note)
     stream = served.parts.engine.new_stream()
-    served.server.perform(Dial(stream, served.parts.identity.id, address, Purpose.PING))
+    served.parts.driver.perform([Dial(stream, served.parts.identity.id, address, Purpose.PING)])
     with trio.fail_after(served.parts.engine.context.settings.stream_timeout_s / 2):
         await reached.wait()
-        served.server.perform(StreamClose(stream))
+        served.parts.driver.perform([StreamClose(stream)])
         while not closed:
             await trio.testing.wait_all_tasks_blocked(0.01)
     assert closed == [stream]
@@ -300,7 +299,7 @@ async def test_dial_ends_when_the_engine_closes_it(
 async def test_effects_about_streams_that_are_gone_do_nothing(served: Served) -> None:
     """Effects on a stream that has ended are ignored."""
     for effect in (StreamVerdict(99, None), StreamSend(99, StreamPing(1)), StreamClose(99)):
-        served.server.perform(effect)
+        served.parts.driver.perform([effect])
 
 
 async def test_dial_to_a_certain_member_refuses_another(served: Served, nursery: trio.Nursery) -> None:
@@ -308,7 +307,7 @@ async def test_dial_to_a_certain_member_refuses_another(served: Served, nursery:
     newcomer = await _newcomer(nursery, served)
     third = NodeHarness("c", 3, served.parts.keyring)
     stream = newcomer.parts.engine.new_stream()
-    newcomer.server.perform(Dial(stream, third.identity.id, served.address, Purpose.SYNC))
+    newcomer.parts.driver.perform([Dial(stream, third.identity.id, served.address, Purpose.SYNC)])
     with trio.fail_after(DONE_WITHIN_S):
         while not newcomer.server.handshakes:
             await trio.testing.wait_all_tasks_blocked()

@@ -4,7 +4,8 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from shoal.node.event_log import RING_MAX, ChangeBatch, EventLog
+from shoal.node.events.bus import RING_MAX, EventBus
+from shoal.node.events.event import ChangeBatch
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
@@ -25,8 +26,8 @@ def _change(number: int) -> Change:
     )
 
 
-def _filled(count: int) -> EventLog:
-    journal = EventLog(FIRST)
+def _filled(count: int) -> EventBus:
+    journal = EventBus(FIRST)
     for number in range(count):
         journal.add(float(number), _change(number))
     return journal
@@ -73,19 +74,19 @@ def test_full_ring_forgets_the_oldest_and_reports_a_gap() -> None:
 def test_log_knows_since_when_it_is_whole() -> None:
     """Nothing is missing since the start, the last change that was dropped, or a cut."""
     journal = _filled(RING_MAX)
-    assert journal.whole_since == FIRST / 1000
+    assert journal.whole_since() == FIRST / 1000
     journal.add(5_000.0, _change(1))
-    assert journal.whole_since == 0.0
+    assert journal.whole_since() == 0.0
     assert [entry.at for entry in journal.after(4_095.0)] == [4_095.0, 5_000.0]
     journal.cut(6_000.0)
-    assert journal.whole_since == 6_000.0
+    assert journal.whole_since() == 6_000.0
     assert journal.after(0.0) == ()
 
 
 def test_empty_log_has_no_gap_at_its_start() -> None:
     """A ring without changes has no gap at its start."""
-    assert EventLog(FIRST).since(FIRST, 10) == ChangeBatch((), False)
-    assert EventLog(FIRST).since(FIRST - 1, 10).gap
+    assert EventBus(FIRST).since(FIRST, 10) == ChangeBatch((), False)
+    assert EventBus(FIRST).since(FIRST - 1, 10).gap
 
 
 async def test_cut_log_has_a_gap_for_present_readers(autojump_clock: MockClock, nursery: trio.Nursery) -> None:

@@ -1,6 +1,7 @@
 """How long members were suspect and away, from the changes of the list."""
 
-from shoal.node.member_times import MemberTimes
+from shoal.node.events.bus import EventBus
+from shoal.node.events.member_times import MemberTimes
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
@@ -10,10 +11,10 @@ KINDS = {kind.value.removeprefix("member-"): kind for kind in ChangeKind}
 
 
 def _follow(*changes: tuple[float, str]) -> MemberTimes:
-    times = MemberTimes()
+    bus = EventBus(0)
     for at, kind in changes:
-        times.note(Change(KINDS[kind], MemberId(bytes(16)), "n2", Address("127.0.0.1", 1), 1, Status.ALIVE, at))
-    return times
+        bus.add(at, Change(KINDS[kind], MemberId(bytes(16)), "n2", Address("127.0.0.1", 1), 1, Status.ALIVE, at))
+    return bus.times
 
 
 def test_suspicion_and_outage_are_measured() -> None:

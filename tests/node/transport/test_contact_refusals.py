@@ -1,6 +1,6 @@
 """Refusals by former members while a node is alone."""
 
-from shoal.node.cluster.contact_refusals import REFUSALS_MAX, ContactRefusals
+from shoal.node.transport.contact_refusals import REFUSALS_MAX, ContactRefusals
 from shoal.protocol.ulid import MemberId
 
 

@@ -1,0 +1,144 @@
+"""Whether this node is in its cluster: joining, leaving, and being excluded.
+
+Presence controls two other components. The seeds are only retried while the node wants to be a member, and catalog
+reads only wait for a sync while one can be expected.
+"""
+
+import logging
+from collections.abc import Sequence
+
+import trio
+
+from shoal.node.catalog_sync import CatalogSync
+from shoal.node.cluster.attempt import Attempt, Dialler
+from shoal.node.cluster.seeds import Resolve, Seeds, try_seed
+from shoal.node.storage.state import State
+from shoal.node.transport.driver import Driver
+from shoal.protocol.address import Address
+from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, SteppedDown
+
+JOIN_TIMEOUT_S = 10.0
+JOINS_AT_ONCE_MAX = 8
+"""Addresses that one join tries concurrently. The limit leaves streams free for other tasks."""
+
+_log = logging.getLogger("shoal.node")
+
+
+class Presence:
+    """Joins and leaves on behalf of a `Node`, whose methods document the contract."""
+
+    def __init__(
+        self,
+        driver: Driver,
+        state: State,
+        configured_seeds: tuple[str, ...],
+        resolve: Resolve,
+        dialler: Dialler,
+        catalog_sync: CatalogSync,
+    ) -> None:
+        self._driver = driver
+        self._engine = driver.engine
+        self._membership = driver.engine.membership
+        self._state = state
+        self._configured_seeds = configured_seeds
+        self._resolve = resolve
+        self._dialler = dialler
+        self._catalog_sync = catalog_sync
+        self._leave_ended = trio.Event()
+        # A failed member counts as known, so that a node keeps running through a network outage.
+        self.seeds = Seeds(resolve, dialler, self._live_addresses, lambda: len(self._membership) > 1)
+        self.seeds.on_first = self._on_only_own_seeds
+        driver.subscribe(lambda _: self._leave_ended.set(), LeaveEnded)
+        driver.subscribe(self._on_presence, PersistPresence)
+        driver.subscribe(self._on_excluded, Expelled, SteppedDown)
+
+    @property
+    def knows_anybody(self) -> bool:
+        """Whether there are live members, or contacts from an earlier run."""
+        return self._membership.live_count > 1 or len(self._engine.context.book) > 0
+
+    @property
+    def away_reason(self) -> str:
+        """Why this node is not a member, or an empty string if it is."""
+        if self._membership.revocations.is_revoked(self._membership.own_id):
+            return "this node was revoked: an operator must reinstate it"
+        return "this node has left its cluster" if self._engine.local.has_left else ""
+
+    def choose_seeds(self) -> tuple[str, ...]:
+        """Return the configured seeds, or else the stored ones unless the node has left."""
+        has_left = self._engine.local.has_left or self._engine.reconnector.waits
+        return self._configured_seeds or (() if has_left else tuple(self._state.seeds))
+
+    def start_catalog_sync(self) -> None:
+        """Delay cluster-wide reads until the first sync, unless this node is meant to be alone."""
+        is_out = self.away_reason or self.seeds.is_paused
+        if not is_out and (self.choose_seeds() or self._seeks_former_members):
+            self._catalog_sync.expect_peers(self._engine.context.book.ids())
+
+    async def join(self, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:
+        """Join through each address, and return the results in the same order."""
+        attempts = [Attempt(reason=f"{text} was not tried within {timeout_s:g} s") for text in addresses]
+        waiting = iter(enumerate(addresses))
+
+        async def run() -> None:
+            for index, text in waiting:
+                attempts[index] = Attempt(reason=f"{text} did not answer within {timeout_s:g} s")
+                attempts[index] = await try_seed(text, self._resolve, self._dialler)
+
+        with trio.move_on_after(timeout_s):
+            async with trio.open_nursery() as nursery:
+                for _ in range(JOINS_AT_ONCE_MAX):
+                    nursery.start_soon(run)
+        if any(attempt.joined for attempt in attempts):
+            self.seeds.answered = True
+            self.seeds.resume()
+            await self._state.flush("this node has joined")
+        return attempts
+
+    async def announce_leave(self, *, stay: bool, why: str) -> None:
+        """Gossip this node's leave, and wait until it has spread."""
+        _log.info("leaving%s: %s", ", and staying out" if stay else "", why)
+        if self._leave_ended.is_set():  # otherwise a leave is in progress, and both callers share its event
+            self._leave_ended = trio.Event()
+        self.seeds.pause()
+        if not stay:
+            self._catalog_sync.stop()
+        self._driver.perform(self._engine.leave(self._driver.now))
+        await self._leave_ended.wait()
+
+    async def force_leave(self, node: str, *, prune: bool) -> bool:
+        """Mark a failed member as left, or remove it. Returns False if there is no such member."""
+        member = self._membership.find(node)
+        if member is None:
+            return False
+        self._driver.perform(self._engine.force_leave(self._driver.now, member.id, prune=prune))
+        await self._state.flush("that member is off the list" if prune else "that member is listed as left")
+        return True
+
+    @property
+    def _seeks_former_members(self) -> bool:
+        return self.knows_anybody and not self._engine.reconnector.waits
+
+    def _live_addresses(self) -> frozenset[Address]:
+        own_id = self._membership.own_id
+        return frozenset(member.address for member in self._membership if member.is_live and member.id != own_id)
+
+    def _on_only_own_seeds(self) -> None:
+        if not self._seeks_former_members:
+            self._catalog_sync.handle_alone()
+
+    def _on_presence(self, effect: PersistPresence) -> None:
+        if effect.left:
+            self._stay_alone()
+        else:
+            self.seeds.resume()
+            self._catalog_sync.expect_peers(())
+
+    def _on_excluded(self, effect: Expelled | SteppedDown) -> None:
+        self._stay_alone()
+        if isinstance(effect, SteppedDown):
+            _log.error("NODE_LIMIT_EXCEEDED: another node took the license's last seat; this node leaves")
+
+    def _stay_alone(self) -> None:
+        self.seeds.pause()
+        self._catalog_sync.handle_alone()

@@ -1,0 +1,49 @@
+"""This node's tags. Changes made at runtime are stored, and override the configured tags across restarts."""
+
+from collections.abc import Callable, Mapping, Sequence
+
+import trio
+
+from shoal.node.config.parse import check_tag_count
+from shoal.node.storage.state import State
+from shoal.node.transport.driver import Driver
+from shoal.protocol.error import InvalidRequest
+
+RESERVED_TAGS = frozenset({"region", "dc"})
+"""Tags that only the configuration can set, because the HTTP dialects of all nodes rely on them."""
+
+
+class Tags:
+    """Validates, stores and publishes tag changes. The methods of `Node` document the contract."""
+
+    def __init__(self, driver: Driver, state: State, record_lock: trio.Lock) -> None:
+        self._driver = driver
+        self._state = state
+        self._record_lock = record_lock
+
+    def current(self) -> dict[str, str]:
+        """Return the tags, except the reserved ones."""
+        return {k: v for k, v in self._driver.engine.local.profile.tags.items() if k not in RESERVED_TAGS}
+
+    async def change(self, changed: dict[str, str], deleted: Sequence[str]) -> None:
+        """Set and delete tags."""
+        for key in (*changed, *deleted):
+            if key in RESERVED_TAGS:
+                flag = "--region" if key == "region" else "--datacenter"
+                raise InvalidRequest(f"the tag {key!r} is set with {flag} alone")
+        async with self._record_lock:
+            publish = self._prepare(changed, tuple(deleted))
+            with trio.CancelScope(shield=True):  # otherwise the tags could be stored but never published
+                await self._state.save_tags(changed, deleted)
+            publish()
+
+    def prepare_reload(self, configured: Mapping[str, str]) -> Callable[[], None]:
+        """Validate newly configured tags, and return a function that applies them."""
+        wanted = self._state.changed_tags(configured)
+        return self._prepare(wanted, tuple(key for key in self.current() if key not in wanted))
+
+    def _prepare(self, changed: dict[str, str], deleted: tuple[str, ...]) -> Callable[[], None]:
+        driver = self._driver
+        check_tag_count(len(self.current().keys() - set(deleted) | changed.keys()))
+        driver.engine.check_tags(changed, deleted)
+        return lambda: driver.perform(driver.engine.set_tags(driver.now, changed, deleted))

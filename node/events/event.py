@@ -1,0 +1,111 @@
+"""The event family. An `Event` adds an index and a time to a change of a member, a service or a check.
+
+Every change has a `kind` whose value is the event's name in logs and streams, such as `service-register`.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import Enum, StrEnum
+from typing import ClassVar
+
+from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.catalog.service import Service
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.effects import Change
+from shoal.protocol.ulid import MemberId
+
+
+class EventKind(StrEnum):
+    """What an event is about. Readers select events by kind."""
+
+    MEMBER = "member"
+    SERVICE = "service"
+    CHECK = "check"
+
+
+Kinds = frozenset[EventKind]
+MEMBERS: Kinds = frozenset({EventKind.MEMBER})
+"""What a reader gets by default."""
+
+
+def parse_kinds(names: str | Iterable[str]) -> Kinds:
+    """Parse event kinds. Each string is one name, or several separated by commas.
+
+    Raises:
+        InvalidRequest: a name is unknown, or none was given.
+    """
+    text = names if isinstance(names, str) else ",".join(names)
+    try:
+        return frozenset(EventKind(name.strip()) for name in text.split(","))
+    except ValueError:
+        raise InvalidRequest(f"unknown event kind in {text[:80]!r}: choose from {', '.join(EventKind)}") from None
+
+
+class ServiceChangeKind(Enum):
+    """What happened to a service instance."""
+
+    REGISTERED = "service-register"
+    UPDATED = "service-update"
+    DEREGISTERED = "service-deregister"
+
+
+class CheckChangeKind(Enum):
+    """What happened to a check."""
+
+    STATUS = "check-status"
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceChange:
+    """A service instance appeared in the catalog, changed, or disappeared. `node` is the name of its node."""
+
+    kind: ServiceChangeKind
+    node_id: MemberId
+    node: str
+    service: Service
+    """After a deregistration, its last version."""
+
+
+@dataclass(frozen=True, slots=True)
+class CheckChange:
+    """A check appeared in the catalog, changed its status, or disappeared. New output alone is not an event."""
+
+    kind: ClassVar[CheckChangeKind] = CheckChangeKind.STATUS
+    node_id: MemberId
+    node: str
+    service: Service | None
+    """None for a node check, or if the service is not listed."""
+    check: Check
+    """After a removal, its last version."""
+    previous: CheckStatus | None
+    """None if the check is new."""
+    status: CheckStatus | None
+    """None if the check was removed."""
+
+
+AnyChange = Change | ServiceChange | CheckChange
+KIND_OF: dict[type[AnyChange], EventKind] = {
+    Change: EventKind.MEMBER,
+    ServiceChange: EventKind.SERVICE,
+    CheckChange: EventKind.CHECK,
+}
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Event:
+    """One change in the history. Events compare by identity, which makes them cheap cache keys."""
+
+    index: int
+    """Increases with each event of any kind."""
+    at: float
+    """Unix time in seconds."""
+    change: AnyChange
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeBatch:
+    """Consecutive events, oldest first."""
+
+    entries: tuple[Event, ...]
+    gap: bool
+    """Whether the reader missed events that are no longer in the history. It should read the current state again."""
