@@ -33,7 +33,7 @@ from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.events.bus import RING_MAX
 from shoal.node.events.event import Event as LoggedChange
 from shoal.node.node import RESERVED_TAGS, Node
-from shoal.node.services.catalog import datacenter_of
+from shoal.node.services.node_list import datacenter_of
 from shoal.node.version import VERSION
 from shoal.protocol.address import Address, format_host_port, split_host_port
 from shoal.protocol.error import InvalidRequest

@@ -11,6 +11,8 @@ from contextlib import suppress
 from itertools import islice
 from typing import TypeVar
 
+import trio
+
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
 from shoal.protocol.catalog.manifest import CheckDigests, Manifest, external_token
@@ -40,6 +42,8 @@ class ExternalEntries:
         """What each holder of a service publishes about its checks."""
         self._digests: dict[str, CheckDigests] = {}
         """Of the checks that count, by node."""
+        self.changed = trio.Event()
+        """Set when an entry changes, or a member joins, fails or leaves. The external registry resets it."""
 
     def __bool__(self) -> bool:
         """Return whether any member publishes an entry."""
@@ -50,6 +54,7 @@ class ExternalEntries:
     ) -> bool:
         """Set what a member holds under a key, None: nothing. Return whether another body counts than before."""
         before = self.body(key)
+        self.changed.set()
         self._remove(owner, key)
         if entry is not None:
             self._held.setdefault(key, {})[owner] = entry

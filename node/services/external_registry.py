@@ -74,7 +74,6 @@ class ExternalRegistry:
         self._manifests: dict[ExternalKey, Manifest] = {}
         """As last published, for each service that this node holds."""
         self._turn = trio.Lock()
-        self._changed = trio.Event()
 
     def publish_all(self) -> None:
         """Publish every entry that this node holds."""
@@ -154,19 +153,16 @@ class ExternalRegistry:
     # --- entries of other members ---------------------------------------------------------------
 
     def handle_fact(self, fact: Fact | None) -> None:
-        """Wake `run` where an entry of a member changed, or (None) all facts of one were dropped."""
-        if fact is None or ExternalKey.is_one(fact.key):
-            self._changed.set()
+        """Do nothing: the catalog wakes `run`."""
 
     def handle_change(self) -> None:
-        """Wake `run`: a member joined, failed or left."""
-        self._changed.set()
+        """Do nothing: the catalog wakes `run`."""
 
     async def run(self) -> None:
         """Settle after each change, until cancelled."""
         while True:
-            await self._changed.wait()
-            self._changed = trio.Event()
+            await self._entries.changed.wait()
+            self._entries.changed = trio.Event()
             if self._entries:
                 await self.settle()
                 await trio.sleep(SETTLE_PAUSE_S)
@@ -211,7 +207,7 @@ class ExternalRegistry:
             if entry is not None and counts and living.isdisjoint(self._entries.holders(key)) and room.add(key, entry):
                 found[key] = entry
                 if len(found) == TAKEN_AT_ONCE:
-                    self._changed.set()
+                    self._entries.changed.set()
                     break
             if not number % ENTRIES_AT_ONCE:
                 await trio.lowlevel.checkpoint()

@@ -22,18 +22,14 @@ class RemovalQueue:
     """The removals that wait. Owned by one Catalog."""
 
     def __init__(self) -> None:
-        self._waiting: deque[Iterator[Removal]] = deque()
+        self.backlog: deque[Iterator[Removal]] = deque()
         self._left = GONE_AT_ONCE
         """How many more this turn may carry out."""
         self._is_used = trio.Event()
 
-    def __bool__(self) -> bool:
-        """Return whether any may still wait."""
-        return bool(self._waiting)
-
     def add(self, removals: Iterable[Removal]) -> None:
         """Carry out removals: now as far as this turn may, the others soon. Each is drawn when it is due."""
-        self._waiting.append(iter(removals))
+        self.backlog.append(iter(removals))
         if self._left:
             self._left -= self._carry_out(self._left)
             self._is_used.set()
@@ -57,10 +53,10 @@ class RemovalQueue:
 
     def _carry_out(self, count_max: int) -> int:
         count = 0
-        while self._waiting and count < count_max:
-            removal = next(self._waiting[0], None)
+        while self.backlog and count < count_max:
+            removal = next(self.backlog[0], None)
             if removal is None:
-                self._waiting.popleft()
+                self.backlog.popleft()
             else:
                 removal()
                 count += 1

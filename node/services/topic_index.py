@@ -25,6 +25,14 @@ Topic = tuple[str, str | bytes]
 With the id of a node instead of a name it is a source: of all answers of that kind that show something of the node."""
 
 
+NODES: Topic = ("nodes", "")
+SERVICES: Topic = ("services", "")
+ALL_CHECKS: Topic = ("checks", "")
+COORDINATES: Topic = ("coordinates", "")
+AVAILABILITY: Topic = ("availability", "")
+"""Changes when a node fails or recovers, and when maintenance begins or ends."""
+
+
 def no_sources(topic: Topic) -> Collection[Topic]:
     """Return nothing: no answer has sources."""
     del topic

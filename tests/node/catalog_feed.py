@@ -12,7 +12,7 @@ from tests.work import finish
 def feed(catalog: Catalog, effect: Effect) -> None:
     """Call the method of the catalog for an effect; others change nothing."""
     if isinstance(effect, Changed):
-        catalog.handle_change(effect.change)
+        catalog.nodes.handle_change(effect.change)
     elif isinstance(effect, FactMerged):
         catalog.apply_fact(effect.owner, effect.fact)
     elif isinstance(effect, FactDropped):
@@ -20,7 +20,7 @@ def feed(catalog: Catalog, effect: Effect) -> None:
     elif isinstance(effect, OthersDropped):
         catalog.rebuild()
     elif isinstance(effect, PersistPresence):
-        catalog.update_member(catalog._membership.own_id)
+        catalog.nodes.update_member(catalog._membership.own_id)
 
 
 def tags_of(catalog: Catalog) -> dict[str, set[str]]:

@@ -13,15 +13,16 @@ import pytest
 
 from shoal.node.services import removal_queue
 from shoal.node.services.catalog import Catalog
+from shoal.node.services.changes import CheckChange, ServiceChange, ServiceChangeKind, pop_changes
 from shoal.node.services.removal_queue import GONE_AT_ONCE
-from shoal.protocol.catalog.check import Check
+from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id
 from shoal.protocol.catalog.key import check_key, service_key
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Effect
-from shoal.protocol.swim.facts import beside, store
+from shoal.protocol.swim.facts import overflow, store
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.settings import Settings
@@ -46,7 +47,8 @@ class FedNode:
 
     def __init__(self, settings: Settings | None = None) -> None:
         self.engine = started(ME, settings, PEER.record(FIRST))
-        self.catalog = Catalog(self.engine.membership, 1)
+        self.catalog = Catalog(self.engine.membership, 1, on_change=self.replay)
+        self.services, self.statuses = {}, {}
         self.now = 0.0
 
     def perform(self, effects: list[Effect]) -> None:
@@ -64,9 +66,30 @@ class FedNode:
         self.now += duration_s
         self.perform(advance(self.engine, self.now))
 
+    def replay(self, change: ServiceChange | CheckChange) -> None:
+        """Follow a report, which must differ from the previous one about the same service or check."""
+        if isinstance(change, ServiceChange):
+            before = self.services.pop((change.node_id, change.service.id), None)
+            assert (before is None) == (change.kind is ServiceChangeKind.REGISTERED)
+            if change.kind is not ServiceChangeKind.DEREGISTERED:
+                assert before != change.service
+                self.services[change.node_id, change.service.id] = change.service
+        elif change.check.id != "serfHealth":
+            assert self.statuses.pop((change.node_id, change.check.id), None) is change.previous is not change.status
+            if change.status is not None:
+                self.statuses[change.node_id, change.check.id] = change.status
+
+    def check_reports(self) -> None:
+        """Check that the reports so far add up to the listings."""
+        for change in pop_changes(self.catalog.listings):
+            self.replay(change)
+        nodes = [(node, self.catalog.of(node)) for node in self.catalog.shown_ids()]
+        assert self.services == {(node, id): one.value for node, of in nodes for id, one in of.services.items()}
+        assert self.statuses == {(node, id): one.value.status for node, of in nodes for id, one in of.checks.items()}
+
     def settle(self) -> None:
         """Carry out all removals that wait."""
-        while self.catalog.removals:
+        while self.catalog.removals.backlog:
             self.catalog.removals.take_turn()
 
 
@@ -75,7 +98,7 @@ def _value(rng: Random, key: bytes, version: int) -> bytes:
     if rng.random() < 0.2:
         return rng.choice((b"", GARBAGE))
     service = Service("a", rng.choice(("web", "Web", "db")), ("t" * rng.choice((1, 300)),)).encode()
-    check = Check("a", str(version), service_id=rng.choice(("", *IDS))).encode()
+    check = Check("a", str(version), rng.choice(list(CheckStatus)), service_id=rng.choice(("", *IDS))).encode()
     if ExternalKey.is_one(key):
         body = {b"n": ExternalNode("x", str(version)).encode(), b"s": service, b"c": check}[key[1:2]]
         return ExternalEntry(version, body).encode()
@@ -127,9 +150,9 @@ def _check_against_engine(node: FedNode) -> None:
             if service is not None and member is not None and member.serf_status is not Status.LEFT:
                 instances.add((who.id, service))
         assert held.coordinate == _decoded(node, who.id, COORDINATE_KEY, Coordinate.decode)
-        assert member is not None or who.id not in catalog._nodes
+        assert member is not None or who.id not in catalog.listings.nodes
     assert [id for id in catalog.shown_ids() if id != external_id("x")] == [one.id for one in catalog.members()]
-    assert all(catalog._shown.get(who.id) == catalog._show(who.id) for who in OWNERS)
+    assert all(catalog.nodes.members.get(who.id) == catalog.nodes._read_member(who.id) for who in OWNERS)
     listed = {(id, held.value) for name in tags_of(catalog) for id, held in instances_of(catalog, name)}
     assert {pair for pair in listed if pair[0] != external_id("x")} == instances
     for key in EXTERNAL_KEYS:
@@ -146,12 +169,13 @@ def test_catalog_shows_what_the_engine_holds(monkeypatch: pytest.MonkeyPatch, se
     monkeypatch.setattr(store, "FACTS_MAX", rng.choice((5, 50)))
     monkeypatch.setattr(store, "FACTS_TOTAL_SIZE_MAX", rng.choice((300, 2_000, 100_000)))
     monkeypatch.setattr(store, "OLD_MIN_S", rng.choice((0.0, 5.0)))
-    monkeypatch.setattr(beside, "OVERFLOW_SIZE_MAX", 700)
-    monkeypatch.setattr(beside, "OVERFLOW_TOTAL_MAX", 1_500)
+    monkeypatch.setattr(overflow, "OVERFLOW_SIZE_MAX", 700)
+    monkeypatch.setattr(overflow, "OVERFLOW_TOTAL_MAX", 1_500)
     node = FedNode(Settings.lan(reap_after_s=60.0))
     for _ in range(80):
         node.receive(*(one for _ in range(rng.randint(1, 3)) for one in _statements(rng, node, versions)))
         tags_of(node.catalog)
+        node.check_reports()
         if rng.random() < 0.3:
             node.catalog.removals.take_turn()
         if rng.random() < 0.2:
@@ -196,7 +220,7 @@ def test_end_of_a_member_with_many_services_ends_no_node(end: Callable[[FedNode]
     end(node)
     assert not instances_of(node.catalog, "web")
     node.settle()
-    assert SUBJECT.id not in node.catalog._nodes
+    assert SUBJECT.id not in node.catalog.listings.nodes
 
 
 def test_flood_of_facts_does_not_outrun_their_removal(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -41,7 +41,7 @@ def receive(engine: Engine, catalog: Catalog, statement: Statement) -> None:
         elif isinstance(effect, FactDropped):
             catalog.drop_fact(effect.fact)
         elif isinstance(effect, Changed):
-            catalog.handle_change(effect.change)
+            catalog.nodes.handle_change(effect.change)
 
 
 def offer(id: str, version: int) -> Fact:
@@ -84,8 +84,8 @@ def test_catalog_forgets_members_that_come_and_go() -> None:
             receive(engine, catalog, sign_fact(author(number), service_key("web"), 1, Service("web", "web").encode()))
         receive(engine, catalog, author(number).record(FIRST + 1, has_left=True))
     assert len(engine.membership) == 2 + 2 * 4
-    assert len(catalog._nodes) <= len(engine.membership)
-    assert len(catalog._names) == 2
+    assert len(catalog.listings.nodes) <= len(engine.membership)
+    assert len(catalog.nodes._name_counts) == 2
 
 
 async def test_entries_of_an_owner_that_goes_are_removed_in_portions(

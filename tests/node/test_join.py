@@ -11,7 +11,7 @@ from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.presence import JOINS_AT_ONCE_MAX
 from shoal.node.config.config import Config
 from shoal.node.node import Node
-from shoal.node.services.catalog import NODES
+from shoal.node.services.topic_index import NODES
 from shoal.node.startup import bring_up
 from shoal.node.transport.connection import name_peer
 from shoal.protocol.address import Address

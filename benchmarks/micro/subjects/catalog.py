@@ -43,7 +43,7 @@ class StatementReceiver:
             self._engine.updates.accept_all(0.0, self._sender.id, claims)
             for effect in self._engine.context.drain():
                 if isinstance(effect, Changed):
-                    self._catalog.handle_change(effect.change)
+                    self._catalog.nodes.handle_change(effect.change)
                 elif isinstance(effect, FactMerged):
                     self._catalog.apply_fact(effect.owner, effect.fact)
             samples.append((thread_time() - began) * 1e3)

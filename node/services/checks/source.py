@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 
 from shoal.node.catalog_sync import CatalogSync
-from shoal.node.services.catalog import NODES, Catalog
+from shoal.node.services.catalog import Catalog
 from shoal.node.services.naming import serf_health
-from shoal.node.services.topic_index import Topic
+from shoal.node.services.topic_index import NODES, Topic
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.membership import Membership
@@ -52,4 +52,4 @@ class CatalogChecks:
         if id is None:
             return NODES
         service = self._catalog.of(id).services.get(service_id)
-        return self._catalog.node_topic(id) if service is None else ("service", service.value.name.lower())
+        return self._catalog.listings.node_topic(id) if service is None else ("service", service.value.name.lower())

@@ -62,7 +62,7 @@ class CatalogHarness:
         return self._clock
 
     def _handle_change(self, who: Author) -> None:
-        self.catalog.handle_change(Change(ChangeKind.UPDATE, who.id, "", HOME, 0, Status.ALIVE, 0.0))
+        self.catalog.nodes.handle_change(Change(ChangeKind.UPDATE, who.id, "", HOME, 0, Status.ALIVE, 0.0))
 
     def put_member(self, who: int, name: str, *, leaves: bool = False, **tags: str) -> None:
         """Apply a member's record: it joins, changes or leaves."""

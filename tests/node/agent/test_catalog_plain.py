@@ -6,6 +6,7 @@ from typing import Any, cast
 from hypothesis import given, settings
 
 from shoal.node.services.catalog import Catalog
+from shoal.node.services.node_list import NodeList
 from shoal.node.services.topic_index import Topic, TopicIndex
 from shoal.protocol.swim.effects import Change
 from shoal.protocol.ulid import MemberId
@@ -20,8 +21,11 @@ class PlainCatalog(Catalog):
 
     def __init__(self, harness: CatalogHarness) -> None:
         super().__init__(harness.membership, 0)
-        self.topics = PlainIndex(self)
+        self.topics = self.listings.topics = PlainIndex(self)
+        self.nodes = PlainNodeList(harness.membership, self.listings, self.external)
 
+
+class PlainNodeList(NodeList):
     def update_member(self, subject: MemberId) -> None:
         """Compare all members, the subject first, as the change is its own."""
         super().update_member(subject)
@@ -39,7 +43,9 @@ class PlainIndex(TopicIndex):
     def touch(self, topics: Iterable[Topic], sources: Iterable[Topic] = ()) -> int:
         """Touch the answers found by a pass over all services."""
         offers = [
-            (id, held.value.name.lower()) for id, one in self._catalog._nodes.items() for held in one.services.values()
+            (id, held.value.name.lower())
+            for id, one in self._catalog.listings.nodes.items()
+            for held in one.services.values()
         ]
         return super().touch(
             [*topics, *((kind, name) for kind, owner in sources for id, name in offers if id == owner)]
@@ -51,11 +57,12 @@ class Both:
 
     def __init__(self, *catalogs: Catalog) -> None:
         self.catalogs = catalogs
+        self.nodes = self
 
     def handle_change(self, change: Change) -> None:
-        """As `Catalog.handle_change`."""
+        """As `NodeList.handle_change`."""
         for catalog in self.catalogs:
-            catalog.handle_change(change)
+            catalog.nodes.handle_change(change)
 
     def apply_fact(self, owner: MemberId, fact: Fact | None) -> None:
         """As `Catalog.apply_fact`."""
@@ -85,9 +92,13 @@ def test_catalog_raises_the_indexes_that_a_full_comparison_finds(acts: list[tupl
         for topic, (index, plain_index) in zip(TOPICS, before, strict=True):
             assert (catalog.topics.index(topic) > index) == (plain.topics.index(topic) > plain_index), topic
         assert (
-            catalog._shown
-            == plain._shown
-            == {member.id: shown for member in harness.membership if (shown := catalog._show(member.id)) is not None}
+            catalog.nodes.members
+            == plain.nodes.members
+            == {
+                member.id: shown
+                for member in harness.membership
+                if (shown := catalog.nodes._read_member(member.id)) is not None
+            }
         )
-        assert catalog._names == plain._names
-        assert catalog._by_name == plain._by_name
+        assert catalog.nodes._name_counts == plain.nodes._name_counts
+        assert catalog.listings.by_name == plain.listings.by_name

@@ -5,8 +5,8 @@ from collections.abc import Callable
 import trio
 import trio.testing
 
-from shoal.node.services.catalog import ALL_CHECKS, COORDINATES, NODES, SERVICES, Catalog
-from shoal.node.services.topic_index import Topic
+from shoal.node.services.catalog import Catalog
+from shoal.node.services.topic_index import ALL_CHECKS, COORDINATES, NODES, SERVICES, Topic
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.key import check_key, service_key
 from shoal.protocol.catalog.service import Service

@@ -1,0 +1,96 @@
+"""Reports of visible changes to services and checks, anywhere in the cluster.
+
+A report compares the listings with what they showed before the current loop iteration. Intermediate states that no
+reader could see are therefore never reported, such as a placeholder check between two facts of one datagram. When a
+node disappears from the listings, its services are reported as deregistered and its checks as removed. A failed member
+stays listed, so its failure is reported as a change of its serfHealth check.
+"""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from enum import Enum
+
+import trio
+
+from shoal.node.services.listings import Listings
+from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.catalog.service import Service
+from shoal.protocol.ulid import MemberId
+
+REPORTS_PER_ITERATION = 128
+
+
+class ServiceChangeKind(Enum):
+    """What happened to an instance."""
+
+    REGISTERED = "service-register"
+    UPDATED = "service-update"
+    DEREGISTERED = "service-deregister"
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceChange:
+    """A service instance appeared, changed or disappeared."""
+
+    kind: ServiceChangeKind
+    node_id: MemberId
+    node: str
+    service: Service
+    """After a deregistration, its last version."""
+
+
+@dataclass(frozen=True, slots=True)
+class CheckChange:
+    """A check appeared, changed its status or disappeared. A change of output alone is not reported."""
+
+    node_id: MemberId
+    node: str
+    service: Service | None
+    """None for a node check, or if the service is not listed."""
+    check: Check
+    """After a removal, its last version."""
+    previous: CheckStatus | None
+    """None if the check is new."""
+    status: CheckStatus | None
+    """None if the check was removed."""
+
+
+OnChange = Callable[[ServiceChange | CheckChange], None]
+
+
+async def report_changes(listings: Listings, on_change: OnChange) -> None:
+    """Call `on_change` for each change, until canceled."""
+    while True:
+        await listings.changed.wait()
+        listings.changed = trio.Event()
+        for count, change in enumerate(pop_changes(listings), 1):
+            on_change(change)
+            if count % REPORTS_PER_ITERATION == 0:
+                await trio.lowlevel.checkpoint()
+
+
+def pop_changes(listings: Listings) -> Iterator[ServiceChange | CheckChange]:
+    """Yield the changes that have not been reported, services before checks."""
+    while listings.services_before or listings.checks_before:
+        if change := _pop_service(listings) if listings.services_before else _pop_check(listings):
+            yield change
+
+
+def _pop_service(listings: Listings) -> ServiceChange | None:
+    (owner, id), before = listings.services_before.popitem(last=False)
+    now = listings.listed_service(owner, id)
+    if now is None:
+        return None if before is None else ServiceChange(ServiceChangeKind.DEREGISTERED, owner, *before)
+    if before is None:
+        return ServiceChange(ServiceChangeKind.REGISTERED, owner, *now)
+    return None if before[1] == now[1] else ServiceChange(ServiceChangeKind.UPDATED, owner, *now)
+
+
+def _pop_check(listings: Listings) -> CheckChange | None:
+    (owner, id), before = listings.checks_before.popitem(last=False)
+    now = listings.listed_check(owner, id)
+    previous, status = (None if listed is None else listed.check.status for listed in (before, now))
+    last = now or before
+    if last is None or previous is status:
+        return None
+    return CheckChange(owner, last.node, last.service, last.check, previous, status)

@@ -1,0 +1,233 @@
+"""The services and checks of every node, indexed by node and by service name.
+
+Each change touches the topics of the responses that show it (`node.services.topic_index`). As in Consul, service names
+are case-insensitive. The cost of a change does not depend on how many instances a service has or how many services a
+node has: instances are grouped by node, and a change that affects all services of a node touches one source topic.
+
+An instance whose checks have not all arrived is listed with a placeholder check, so readers get its status right
+without knowing about manifests (`protocol.catalog.manifest`).
+"""
+
+from collections import OrderedDict
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+import trio
+
+from shoal.node.services.completeness import Completeness
+from shoal.node.services.naming import SERF_HEALTH_ID, serf_health
+from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, SERVICES, Topic, TopicIndex
+from shoal.protocol.catalog.check import Check, CheckStatus, is_pending_id
+from shoal.protocol.catalog.listed import Indexed, ListedCheck
+from shoal.protocol.catalog.manifest import Manifest, pending_check, pending_id
+from shoal.protocol.catalog.service import Service
+from shoal.protocol.swim.facts.vivaldi import Coordinate
+from shoal.protocol.ulid import MemberId
+
+ListedService = tuple[str, Service]
+"""An instance with the name of its node."""
+
+
+@dataclass(slots=True)
+class NodeFacts:
+    """What the catalog stores about one node."""
+
+    services: dict[str, Indexed[Service]] = field(default_factory=dict)
+    checks: dict[str, Indexed[Check]] = field(default_factory=dict)
+    """Includes the placeholders for checks that have not arrived."""
+    completeness: Completeness | None = None
+    """Created with the first service, check or manifest."""
+    coordinate: Coordinate | None = None
+    is_external: bool = False
+    is_failed: bool = False
+    create_index: int = 0
+    modify_index: int = 0
+    """When its name, address or tags last changed."""
+    status_index: int = 0
+    """When it last joined, failed or recovered."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether it publishes nothing."""
+        return not (self.services or self.checks or self.coordinate or self.has_manifest)
+
+    @property
+    def has_manifest(self) -> bool:
+        """Whether it publishes a manifest of its node checks."""
+        return self.completeness is not None and self.completeness.has_node_manifest
+
+
+class Listings:
+    """Stores services and checks. They are visible only while their node has an entry in `names`."""
+
+    def __init__(self, first_index: int, *, tracks_changes: bool) -> None:
+        self.topics = TopicIndex(first_index, self._sources)
+        self.nodes: dict[MemberId, NodeFacts] = {}
+        self.names: dict[MemberId, str] = {}
+        """The display name of each listed node."""
+        self.by_name: dict[str, dict[MemberId, dict[str, None]]] = {}
+        """Instance IDs by lowercase service name and node."""
+        self._tracks_changes = tracks_changes
+        self.services_before: OrderedDict[tuple[MemberId, str], ListedService | None] = OrderedDict()
+        self.checks_before: OrderedDict[tuple[MemberId, str], ListedCheck | None] = OrderedDict()
+        """What was listed before the changes that `node.services.changes` has not reported yet."""
+        self.changed = trio.Event()
+
+    def node(self, id: MemberId, *, is_external: bool = False) -> NodeFacts:
+        """Return the stored facts of a node, adding it if it is unknown."""
+        if id not in self.nodes:
+            index = self.topics.newest
+            self.nodes[id] = NodeFacts(is_external=is_external, create_index=index, modify_index=index)
+        return self.nodes[id]
+
+    def node_topic(self, id: MemberId) -> Topic:
+        """Return the topic of a node with all its services."""
+        return ("node", self.names.get(id, "").lower())
+
+    def listed_service(self, owner: MemberId, id: str) -> ListedService | None:
+        """Return an instance if it is visible."""
+        stored = self.nodes[owner].services.get(id) if owner in self.names else None
+        return None if stored is None else (self.names[owner], stored.value)
+
+    def listed_check(self, owner: MemberId, id: str) -> ListedCheck | None:
+        """Return a check if it is visible, without its indexes."""
+        if owner not in self.names:
+            return None
+        facts = self.nodes[owner]
+        if id == SERF_HEALTH_ID and not facts.is_external:
+            return ListedCheck(serf_health(facts.is_failed), self.names[owner])
+        if id not in facts.checks:
+            return None
+        check = facts.checks[id].value
+        service = facts.services.get(check.service_id)
+        return ListedCheck(check, self.names[owner], None if service is None else service.value)
+
+    def _sources(self, topic: Topic) -> Collection[Topic]:
+        """Return the source topics of a service: one for each node that offers it."""
+        kind, name = topic
+        if kind not in ("service", "checks") or not isinstance(name, str):
+            return ()
+        return [(kind, owner) for owner in self.by_name.get(name, ())]
+
+    # --- nodes ----------------------------------------------------------------------------------
+
+    def set_name(self, id: MemberId, name: str | None) -> None:
+        """List a node under a name, or hide it with None. The caller touches the topics."""
+        if name is None and id not in self.names:
+            return
+        facts = self.node(id)
+        if name is None or id not in self.names:
+            self._track(id, facts.services, facts.checks)
+        if name is None:
+            del self.names[id]
+        else:
+            self.names[id] = name
+
+    def set_failed(self, id: MemberId, *, is_failed: bool) -> None:
+        """Set the status of a member's serfHealth check. The caller touches the topics."""
+        if id in self.names and self.nodes[id].is_failed != is_failed:
+            self._track(id, checks=(SERF_HEALTH_ID,))
+        self.node(id).is_failed = is_failed
+
+    def put_coordinate(self, owner: MemberId, coordinate: Coordinate | None) -> None:
+        """Set or remove the network coordinate of a node."""
+        self.node(owner).coordinate = coordinate
+        self.topics.touch((COORDINATES,))
+
+    def forget_if_empty(self, id: MemberId) -> None:
+        """Drop a node that no longer exists, once its last fact is removed."""
+        if id in self.nodes and id not in self.names and self.nodes[id].is_empty:
+            del self.nodes[id]
+
+    # --- services and checks --------------------------------------------------------------------
+
+    def put_service(self, owner: MemberId, id: str, service: Service | None, manifests: tuple[Manifest, ...]) -> None:
+        """Add or replace an instance, or remove it with None."""
+        stored = self.node(owner).services.get(id)
+        if service != (stored and stored.value):
+            self._store_service(owner, id, service)
+        self.put_manifests(owner, id, () if service is None else manifests, is_unknown=stored is None)
+
+    def put_manifests(self, owner: MemberId, scope: str, manifests: tuple[Manifest, ...], *, is_unknown: bool) -> None:
+        """Set the manifests of a scope (`Completeness.put_manifests`)."""
+        self._update_pending(owner, self._completeness(owner).put_manifests(scope, manifests, is_unknown=is_unknown))
+
+    def put_check(self, owner: MemberId, id: str, check: Check | None, token: int, *, is_lost: bool) -> None:
+        """Add or replace a check, or remove it with None. `is_lost` means that no tombstone removed it."""
+        if not is_pending_id(id):
+            self._store_check(owner, id, check)
+        self._update_pending(owner, self._completeness(owner).put_check(id, check, token, is_lost=is_lost))
+
+    def _completeness(self, owner: MemberId) -> Completeness:
+        facts = self.node(owner)
+        if facts.completeness is None:
+            facts.completeness = Completeness(is_external=facts.is_external)
+        return facts.completeness
+
+    def _update_pending(self, owner: MemberId, scopes: list[str]) -> None:
+        """Add, change or remove the placeholder checks of some scopes."""
+        checks = self.nodes[owner].checks
+        for scope in scopes:
+            id, status = pending_id(scope), self._completeness(owner).pending_status(scope)
+            if status is not (checks[id].value.status if id in checks else CheckStatus.PASSING):
+                self._store_check(owner, id, None if status is CheckStatus.PASSING else pending_check(scope, status))
+
+    def _store_service(self, owner: MemberId, id: str, service: Service | None) -> None:
+        self._track(owner, services=(id,))
+        facts = self.nodes[owner]
+        stored = facts.services.pop(id, None)
+        before = None if stored is None else stored.value
+        topics: list[Topic] = [SERVICES, self.node_topic(owner)]
+        for one in filter(None, (service, before)):
+            topics += _service_topics(one.name)
+        if facts.checks and _labels(service) != _labels(before):
+            topics.append(ALL_CHECKS)  # a check is listed with its service's name and tags
+        index = self.topics.touch(topics)
+        if before is not None:
+            owners = self.by_name[before.name.lower()]
+            del owners[owner][id]
+            if not owners[owner]:
+                del owners[owner]
+            if not owners:
+                del self.by_name[before.name.lower()]
+        if service is not None:
+            facts.services[id] = Indexed(service, stored.create_index if stored else index, index)
+            self.by_name.setdefault(service.name.lower(), {}).setdefault(owner, {})[id] = None
+
+    def _store_check(self, owner: MemberId, id: str, check: Check | None) -> None:
+        facts = self.node(owner)
+        stored = facts.checks.get(id)
+        if check is None or stored is None or check.status is not stored.value.status:
+            self._track(owner, checks=(id,))
+        topics: list[Topic] = [ALL_CHECKS, self.node_topic(owner)]
+        sources: tuple[Topic, ...] = ()
+        for one in filter(None, (check, stored.value if stored else None)):
+            if one.may_be_maintenance:
+                topics.append(AVAILABILITY)
+            if not one.service_id:  # a node check is listed with each service of the node
+                sources = (("service", owner), ("checks", owner))
+            elif one.service_id in facts.services:
+                topics += _service_topics(facts.services[one.service_id].value.name)
+        index = self.topics.touch(topics, sources)
+        if check is None:
+            facts.checks.pop(id, None)
+        else:
+            facts.checks[id] = Indexed(check, stored.create_index if stored else index, index)
+
+    def _track(self, owner: MemberId, services: Collection[str] = (), checks: Collection[str] = ()) -> None:
+        """Remember what is listed under some IDs, just before it changes."""
+        if not self._tracks_changes or not (services or checks):
+            return
+        for id in services:
+            self.services_before.setdefault((owner, id), self.listed_service(owner, id))
+        for id in checks:
+            self.checks_before.setdefault((owner, id), self.listed_check(owner, id))
+        self.changed.set()
+
+
+def _labels(service: Service | None) -> tuple[str, tuple[str, ...]] | None:
+    return None if service is None else (service.name, service.tags)
+
+
+def _service_topics(name: str) -> tuple[Topic, Topic]:
+    return ("service", name.lower()), ("checks", name.lower())

@@ -1,0 +1,157 @@
+"""Which nodes the catalog lists, and under which names.
+
+Every member that has not left is listed. External nodes, which run no agent, have an ID derived from their name. A
+member hides an external node of the same name, ignoring case.
+"""
+
+from collections import Counter
+from dataclasses import dataclass
+
+from shoal.node.services.external_entries import ExternalEntries
+from shoal.node.services.listings import Listings
+from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, NODES, SERVICES, Topic
+from shoal.protocol.catalog.external import ExternalNode, external_id
+from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Change, ChangeKind
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.members.membership import Membership
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.text import fold_name
+
+
+@dataclass(frozen=True, slots=True)
+class ListedMember:
+    """The parts of a member's state that the catalog shows."""
+
+    name: str
+    own_name: str
+    """The name in its record: `name` without the suffix that makes it unique."""
+    datacenter: str
+    details: tuple[object, ...]
+    """Its address and tags."""
+    is_failed: bool
+
+
+class NodeList:
+    """Keeps the nodes of the listings in step with the member list."""
+
+    def __init__(self, membership: Membership, listings: Listings, entries: ExternalEntries) -> None:
+        self.members: dict[MemberId, ListedMember] = {}
+        self.external: dict[MemberId, ExternalNode] = {}
+        """Includes those that a member hides."""
+        self._membership = membership
+        self._listings = listings
+        self._entries = entries
+        self._name_counts: Counter[str] = Counter()
+        """Listed members by lowercase name."""
+        self._name_holders: dict[str, MemberId] = {}
+        """The members that are listed without a suffix."""
+        self.rebuild()
+
+    def handle_change(self, change: Change) -> None:
+        """Apply a member event. A suspicion is not shown, unless the member was accused before this node met it."""
+        self.update_member(change.id)
+        if self._membership.get(change.id) is None:
+            self._listings.forget_if_empty(change.id)
+        if change.kind is not ChangeKind.UPDATE:  # external entries may have lost their last live holder
+            self._entries.changed.set()
+
+    def update_member(self, subject: MemberId) -> None:
+        """Compare a member with its listing. Call this for changes that raise no event, like this node's own leave."""
+        ids, seen = [subject], {subject}
+        for id in ids:  # grows: one message can rename several members, whose own events come later
+            before, now, member = self.members.get(id), self._read_member(id), self._membership.get(id)
+            if before == now and id != subject:
+                continue
+            names = {one.own_name for one in (before, now) if one} | ({member.record.name} if member else set())
+            for name in sorted(names):  # when a member takes or releases a name, another may gain or lose a suffix
+                for other in (self._name_holders.get(name), self._membership.names.holder(name)):
+                    if other is not None and other not in seen:
+                        seen.add(other)
+                        ids.append(other)
+            if before != now:
+                self._replace_member(id, before, now)
+
+    def rebuild(self) -> None:
+        """Compare all members with their listings."""
+        for id in dict.fromkeys((*self.members, *(member.id for member in self._membership))):
+            before, now = self.members.get(id), self._read_member(id)
+            if before != now:
+                self._store_member(id, before, now)
+
+    def _read_member(self, id: MemberId) -> ListedMember | None:
+        member = self._membership.get(id)
+        if member is None or member.serf_status is Status.LEFT:
+            return None
+        name, record = self._membership.shown_name(member), member.record
+        is_failed = member.serf_status is Status.FAILED
+        return ListedMember(name, record.name, datacenter_of(member), (record.address, record.tags), is_failed)
+
+    def _replace_member(self, id: MemberId, before: ListedMember | None, now: ListedMember | None) -> None:
+        """Store a change and touch the topics that show it."""
+        topics: list[Topic] = [("node", "" if one is None else one.name.lower()) for one in (before, now)]
+        sources: list[Topic] = [("service", id)]
+        is_modified = has_new_status = True
+        if before is None or now is None or (before.name, before.datacenter) != (now.name, now.datacenter):
+            has_new_status = before is None or now is None or before.is_failed != now.is_failed
+            topics += [NODES, SERVICES, ALL_CHECKS]
+            sources.append(("checks", id))
+        else:
+            is_modified, has_new_status = before.details != now.details, before.is_failed != now.is_failed
+            topics += [NODES] if is_modified else []
+            topics += [ALL_CHECKS, AVAILABILITY] if has_new_status else []
+        is_new = id not in self._listings.nodes
+        self._store_member(id, before, now)
+        index = self._listings.topics.touch(topics, sources)
+        if now is not None:
+            facts = self._listings.nodes[id]
+            facts.create_index = index if is_new else facts.create_index
+            facts.modify_index = index if is_modified else facts.modify_index
+            facts.status_index = index if has_new_status else facts.status_index
+
+    def _store_member(self, id: MemberId, before: ListedMember | None, now: ListedMember | None) -> None:
+        if before is not None and self._name_holders.get(before.name) == id:
+            del self._name_holders[before.name]
+        if now is None:
+            del self.members[id]
+        else:
+            self.members[id] = now
+            if now.name == now.own_name:
+                self._name_holders[now.name] = id
+            if before is None or before.is_failed != now.is_failed:
+                self._listings.set_failed(id, is_failed=now.is_failed)
+        if before is None or now is None or before.name != now.name:
+            self._listings.set_name(id, None if now is None else now.name)
+            for one, step in ((now, 1), (before, -1)):
+                if one is not None:
+                    self._count_name(one.name.lower(), step)
+
+    def _count_name(self, name: str, step: int) -> None:
+        """Count a member's name in or out, which may hide or reveal an external node."""
+        self._name_counts[name] += step
+        if not self._name_counts[name]:
+            del self._name_counts[name]
+        if self.external and (id := external_id(name)) in self.external:
+            self._list_external(id)
+
+    def put_external(self, id: MemberId, node: ExternalNode | None) -> None:
+        """Add or replace an external node, or remove it with None."""
+        is_new = self.external.pop(id, None) is None
+        if node is not None:
+            self.external[id] = node
+        facts = self._listings.nodes[id]
+        facts.modify_index = self._list_external(id)
+        if is_new:
+            facts.create_index = facts.modify_index
+
+    def _list_external(self, id: MemberId) -> int:
+        """List an external node unless a member hides it; return the index of this change."""
+        node, old_topic = self.external.get(id), self._listings.node_topic(id)
+        self._listings.set_name(id, None if node is None or fold_name(node.name) in self._name_counts else node.name)
+        topics = (NODES, SERVICES, ALL_CHECKS, COORDINATES, old_topic, self._listings.node_topic(id))
+        return self._listings.topics.touch(topics, (("service", id), ("checks", id)))
+
+
+def datacenter_of(member: Member) -> str:
+    """Return the datacenter in a member's tags, or the default."""
+    return dict(member.record.tags).get("dc", "dc1")
