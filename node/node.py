@@ -118,7 +118,7 @@ class Node:
         self.event_log = events = EventBus(first_index, driver.clock)
 
         self.services = services
-        self.catalog = Catalog(membership, first_index)
+        self.catalog = Catalog(membership, first_index, on_change=events.publish)
         self.catalog_sync = CatalogSync(driver.engine.context, self._on_sync_state)
         services.publish = driver.publish
         services.mirror_from(CatalogChecks(self.catalog, membership, self.catalog_sync))
@@ -152,25 +152,11 @@ class Node:
         on_effect(self._on_cloned, Cloned)
         on_event(lambda _: self.streams.refusals.clear(), ChangeKind.JOIN)
 
-        on_event(self.catalog.handle_change)
-        on_effect(self._on_members_changed, MembersChanged)
-        on_effect(self._on_fact, FactMerged, FactDropped)
+        on_event(self.catalog.nodes.handle_change)
+        on_effect(self.catalog.nodes.handle_members_changed, MembersChanged)
+        on_effect(self.catalog.handle_fact, FactMerged, FactDropped)
         on_event(lambda _: self.catalog_sync.handle_member_change(), *STATUS_CHANGES)
         on_effect(lambda effect: self.catalog_sync.handle_synced(effect.peer), Synced)
-        on_event(lambda _: self.external.handle_change(), *STATUS_CHANGES)
-
-    def _on_members_changed(self, effect: MembersChanged) -> None:
-        if effect.ids is None:
-            self.catalog.rebuild()
-        for id in effect.ids or ():
-            self.catalog.update_member(id)
-
-    def _on_fact(self, effect: FactMerged | FactDropped) -> None:
-        if isinstance(effect, FactDropped):
-            self.catalog.drop_fact(effect.fact)
-        else:
-            self.catalog.apply_fact(effect.owner, effect.fact)
-        self.external.handle_fact(effect.fact)
 
     def _persist(self, effect: PersistEffect) -> None:
         self._changes += 1

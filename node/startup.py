@@ -180,7 +180,7 @@ async def _make_node(config: Config, state: State, datagrams: DatagramSocket, ad
         former_members=state.store.load_former_members(),
     )
     driver.perform(effects)
-    node.catalog.update_member(engine.context.own_id)
+    node.catalog.nodes.update_member(engine.context.own_id)
     services.publish_all()
     node.external.publish_all()
     if state.left and config.stay_out:

@@ -15,7 +15,7 @@ from shoal.node.clock import unix_ms
 from shoal.node.services.changes import OnChange, report_changes
 from shoal.node.services.external_entries import AHEAD_MAX_MS, ExternalEntries
 from shoal.node.services.listings import Listings, NodeFacts
-from shoal.node.services.node_list import NodeList, datacenter_of  # noqa: F401
+from shoal.node.services.node_list import NodeList
 from shoal.node.services.removal_queue import Removal, RemovalQueue
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import LETTER, ExternalEntry, ExternalKey, ExternalNode, Part, external_id
@@ -25,6 +25,7 @@ from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY, NODE_SCOPE, Manif
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import FactDropped, FactMerged
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.members.member import Member
@@ -39,7 +40,7 @@ _log = logging.getLogger("shoal.catalog")
 
 
 class Catalog:
-    """The services and checks of all nodes. Pass facts to `apply_fact`, and member changes to `nodes`."""
+    """The services and checks of all nodes. Pass facts to `handle_fact`, and member changes to `nodes`."""
 
     def __init__(
         self,
@@ -54,7 +55,6 @@ class Catalog:
         self.topics = self.listings.topics
         self.external = ExternalEntries()
         self.nodes = NodeList(membership, self.listings, self.external)
-        self.handle_change, self.update_member = self.nodes.handle_change, self.nodes.update_member
         self.removals = RemovalQueue()
         self._membership = membership
         self._unix_ms = unix_ms
@@ -116,6 +116,13 @@ class Catalog:
 
     # --- facts ----------------------------------------------------------------------------------
 
+    def handle_fact(self, effect: FactMerged | FactDropped) -> None:
+        """Apply an effect of the engine."""
+        if isinstance(effect, FactMerged):
+            self.apply_fact(effect.owner, effect.fact)
+        else:
+            self.removals.add((partial(self._remove, effect.fact.owner, effect.fact.key),))
+
     def apply_fact(self, owner: MemberId, fact: Fact | None) -> None:
         """Apply a member's fact. None means that all its facts were dropped."""
         if fact is None:
@@ -174,17 +181,12 @@ class Catalog:
 
     # --- removals -------------------------------------------------------------------------------
 
-    def drop_fact(self, fact: Fact) -> None:
-        """Remove a fact that was dropped without a tombstone."""
-        self.removals.add((partial(self._remove, fact.owner, fact.key),))
-
     def rebuild(self) -> None:
         """Catch up after the whole member list changed, and wake every blocking query."""
         self.nodes.rebuild()
         owners = [id for id, facts in self.listings.nodes.items() if not facts.is_external] + self.external.owners()
         others = (id for id in dict.fromkeys(owners) if id != self._membership.own_id)
         self.removals.add(removal for id in others for removal in self._removals_of(id))
-        self.topics.touch_all()
 
     def _removals_of(self, owner: MemberId) -> Iterator[Removal]:
         """Yield a removal for each fact of a member. The IDs are copied because facts can arrive between removals."""

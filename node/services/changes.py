@@ -7,53 +7,13 @@ stays listed, so its failure is reported as a change of its serfHealth check.
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
-from enum import Enum
 
 import trio
 
+from shoal.node.events.event import CheckChange, ServiceChange, ServiceChangeKind
 from shoal.node.services.listings import Listings
-from shoal.protocol.catalog.check import Check, CheckStatus
-from shoal.protocol.catalog.service import Service
-from shoal.protocol.ulid import MemberId
 
 REPORTS_PER_ITERATION = 128
-
-
-class ServiceChangeKind(Enum):
-    """What happened to an instance."""
-
-    REGISTERED = "service-register"
-    UPDATED = "service-update"
-    DEREGISTERED = "service-deregister"
-
-
-@dataclass(frozen=True, slots=True)
-class ServiceChange:
-    """A service instance appeared, changed or disappeared."""
-
-    kind: ServiceChangeKind
-    node_id: MemberId
-    node: str
-    service: Service
-    """After a deregistration, its last version."""
-
-
-@dataclass(frozen=True, slots=True)
-class CheckChange:
-    """A check appeared, changed its status or disappeared. A change of output alone is not reported."""
-
-    node_id: MemberId
-    node: str
-    service: Service | None
-    """None for a node check, or if the service is not listed."""
-    check: Check
-    """After a removal, its last version."""
-    previous: CheckStatus | None
-    """None if the check is new."""
-    status: CheckStatus | None
-    """None if the check was removed."""
-
 
 OnChange = Callable[[ServiceChange | CheckChange], None]
 

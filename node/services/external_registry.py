@@ -25,7 +25,6 @@ from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
 from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.fact import Fact
 from shoal.turns import take_turn
 
 ENTRIES_MAX = 1_000
@@ -151,12 +150,6 @@ class ExternalRegistry:
             _log.warning("an entry of the external node %r cannot be published: %s", key.node, error)
 
     # --- entries of other members ---------------------------------------------------------------
-
-    def handle_fact(self, fact: Fact | None) -> None:
-        """Do nothing: the catalog wakes `run`."""
-
-    def handle_change(self) -> None:
-        """Do nothing: the catalog wakes `run`."""
 
     async def run(self) -> None:
         """Settle after each change, until cancelled."""

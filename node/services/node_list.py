@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.listings import Listings
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, NODES, SERVICES, Topic
+from shoal.node.transport.driver import MembersChanged
 from shoal.protocol.catalog.external import ExternalNode, external_id
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
@@ -46,7 +47,7 @@ class NodeList:
         """Listed members by lowercase name."""
         self._name_holders: dict[str, MemberId] = {}
         """The members that are listed without a suffix."""
-        self.rebuild()
+        self._compare_all()
 
     def handle_change(self, change: Change) -> None:
         """Apply a member event. A suspicion is not shown, unless the member was accused before this node met it."""
@@ -56,8 +57,15 @@ class NodeList:
         if change.kind is not ChangeKind.UPDATE:  # external entries may have lost their last live holder
             self._entries.changed.set()
 
+    def handle_members_changed(self, effect: MembersChanged) -> None:
+        """Apply changes that may have raised no event, such as this node's own leave."""
+        if effect.ids is None:
+            self.rebuild()
+        for id in effect.ids or ():
+            self.update_member(id)
+
     def update_member(self, subject: MemberId) -> None:
-        """Compare a member with its listing. Call this for changes that raise no event, like this node's own leave."""
+        """Compare a member with its listing."""
         ids, seen = [subject], {subject}
         for id in ids:  # grows: one message can rename several members, whose own events come later
             before, now, member = self.members.get(id), self._read_member(id), self._membership.get(id)
@@ -73,7 +81,11 @@ class NodeList:
                 self._replace_member(id, before, now)
 
     def rebuild(self) -> None:
-        """Compare all members with their listings."""
+        """Compare all members with their listings, and wake every blocking query."""
+        self._compare_all()
+        self._listings.topics.touch_all()
+
+    def _compare_all(self) -> None:
         for id in dict.fromkeys((*self.members, *(member.id for member in self._membership))):
             before, now = self.members.get(id), self._read_member(id)
             if before != now:

@@ -13,10 +13,8 @@ def feed(catalog: Catalog, effect: Effect) -> None:
     """Call the method of the catalog for an effect; others change nothing."""
     if isinstance(effect, Changed):
         catalog.nodes.handle_change(effect.change)
-    elif isinstance(effect, FactMerged):
-        catalog.apply_fact(effect.owner, effect.fact)
-    elif isinstance(effect, FactDropped):
-        catalog.drop_fact(effect.fact)
+    elif isinstance(effect, FactMerged | FactDropped):
+        catalog.handle_fact(effect)
     elif isinstance(effect, OthersDropped):
         catalog.rebuild()
     elif isinstance(effect, PersistPresence):

@@ -11,9 +11,10 @@ from random import Random
 
 import pytest
 
+from shoal.node.events.event import CheckChange, ServiceChange, ServiceChangeKind
 from shoal.node.services import removal_queue
 from shoal.node.services.catalog import Catalog
-from shoal.node.services.changes import CheckChange, ServiceChange, ServiceChangeKind, pop_changes
+from shoal.node.services.changes import pop_changes
 from shoal.node.services.removal_queue import GONE_AT_ONCE
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id

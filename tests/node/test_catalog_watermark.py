@@ -39,7 +39,7 @@ def receive(engine: Engine, catalog: Catalog, statement: Statement) -> None:
         if isinstance(effect, FactMerged):
             catalog.apply_fact(effect.owner, effect.fact)
         elif isinstance(effect, FactDropped):
-            catalog.drop_fact(effect.fact)
+            catalog.handle_fact(effect)
         elif isinstance(effect, Changed):
             catalog.nodes.handle_change(effect.change)
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 import trio.testing
 
+from shoal.node.events.event import ServiceChange
 from shoal.node.services.catalog import Catalog
-from shoal.node.services.changes import ServiceChange
 from shoal.node.services.publisher import ServicePublisher
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.service import Service
