@@ -16,8 +16,7 @@ from shoal.benchmarks.micro.subjects.handshake import shake_hands
 from shoal.benchmarks.micro.subjects.sync import DIFFERENCE_COUNT, TARGET_MEMBERS, make_side, sync_sides
 from shoal.protocol.security.aead import KEY_SIZE, NONCE_SIZE, open_sealed, seal
 from shoal.protocol.security.datagram import HEADER_SIZE
-from shoal.protocol.security.identity import is_signed
-from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.security.verifier import Verifier, is_signed
 from shoal.protocol.swim.gossip.broadcast_queue import BroadcastQueue
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.merge import MemberState, merge

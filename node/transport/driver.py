@@ -16,8 +16,7 @@ from shoal.node.clock import unix_ms
 from shoal.node.transport.udp import DatagramSocket
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
-from shoal.protocol.security.datagram import DatagramCipher, sealing_key_id
-from shoal.protocol.security.mute import MUTE_S
+from shoal.protocol.security.datagram import MUTE_S, DatagramCipher, sealing_key_id
 from shoal.protocol.security.opened import Dropped, DropReason
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.effects import (

@@ -24,7 +24,7 @@ from typing import Any, Final
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.signing_key import PUBLIC_KEY_SIZE, SigningKey, format_public_key
 from shoal.protocol.license.utc_time import format_utc, parse_utc
-from shoal.protocol.security.identity import is_signed
+from shoal.protocol.security.verifier import is_signed
 from shoal.protocol.wire.statement import SIGNATURE_SIZE
 
 LICENSE_SIZE_MAX: Final = 8_192

@@ -1,10 +1,10 @@
 """What the operator's key signs, away from any node (`revocation_operator_key`): revocations, and changes of keys."""
 
 from shoal.protocol.license.signing_key import SigningKey
-from shoal.protocol.security.identity import derive_member_id, statement_text
+from shoal.protocol.security.identity import derive_member_id
 from shoal.protocol.ulid import ClusterId, MemberId
 from shoal.protocol.wire.key_change import KeyStep, encode_key_change
-from shoal.protocol.wire.statement import encode_revocation
+from shoal.protocol.wire.statement import encode_revocation, statement_text
 
 
 def operator_id(public_key: bytes) -> MemberId:

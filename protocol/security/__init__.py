@@ -6,10 +6,8 @@ Read in this order:
     identity   Ed25519 key, the id that commits to it, signing of statements
     verifier   which statements are genuine, and the memory of those that were
     key_source the cluster keys, as this package reads them
-    replay     window over a sender's counter
     session    keys and window for one peer
     opened     what a datagram that came held, or why it was dropped
-    mute       senders that are ignored for a while
     datagram   the check that every datagram passes
     hello      the first two frames of a stream
     handshake  two machines that prove both sides and agree on session keys, by the

@@ -26,7 +26,6 @@ from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
 from shoal.protocol.security.aead import NONCE_SIZE, TAG_SIZE, open_sealed, seal
 from shoal.protocol.security.identity import Entropy, Identity
 from shoal.protocol.security.key_source import KeySource
-from shoal.protocol.security.mute import Muted
 from shoal.protocol.security.opened import DROPPED, Dropped, DropReason, Opened
 from shoal.protocol.security.session import PeerSession
 from shoal.protocol.security.verifier import LookupKey, Verifier
@@ -75,6 +74,10 @@ NEWCOMERS_PER_SECOND = 200
 """Records of introductions verified a second, at some 200 us each: 4 % of a core when somebody who holds
 the cluster key floods; a simultaneous start of 100 nodes needs 99."""
 NEWCOMERS_BURST = 400
+MUTE_S = 60.0
+"""How long a sender of a bad signature is ignored: the design's figure."""
+MUTED_MAX = 1_024
+"""Senders muted at a time; beyond that the one whose mute would end first is dropped."""
 
 _INTRODUCTION_PERSON = b"shoal-intro-1"
 
@@ -100,6 +103,34 @@ NO_WORDS = encode_packet(Packet())
 def sealing_key_id(datagram: bytes) -> bytes:
     """Return the id of the cluster key that a datagram is sealed with; it is proven once the datagram has opened."""
     return datagram[2:_KEY_ID_END]
+
+
+class Muted:
+    """A bounded set of senders, each until its time (seconds, monotonic). False when empty."""
+
+    __slots__ = ("_until",)
+
+    def __init__(self) -> None:
+        self._until: dict[MemberId, float] = {}
+
+    def __len__(self) -> int:
+        return len(self._until)
+
+    def add(self, id: MemberId, until: float) -> None:
+        """Mute a sender; a longer mute that it has already stays."""
+        self._until[id] = max(until, self._until.get(id, until))
+        if len(self._until) > MUTED_MAX:
+            del self._until[min(self._until, key=self._until.__getitem__)]
+
+    def covers(self, now: float, id: MemberId) -> bool:
+        """Return whether a sender is muted, and forget a mute that is over."""
+        until = self._until.get(id)
+        if until is None:
+            return False
+        if now < until:
+            return True
+        del self._until[id]
+        return False
 
 
 class DatagramCipher:

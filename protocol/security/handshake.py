@@ -62,8 +62,9 @@ from shoal.protocol.security.hello import (
     read_clear,
     read_refusal,
 )
-from shoal.protocol.security.identity import Entropy, Identity, commits, exchange_key, is_signed
+from shoal.protocol.security.identity import Entropy, Identity, commits, exchange_key
 from shoal.protocol.security.key_source import KeySource
+from shoal.protocol.security.verifier import is_signed
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.framing import LENGTH_SIZE, FrameBuffer, encode_frame
 from shoal.protocol.wire.statement import SIGNATURE_SIZE

@@ -10,21 +10,16 @@ from nacl.bindings import (
     crypto_sign,
     crypto_sign_ed25519_pk_to_curve25519,
     crypto_sign_ed25519_sk_to_curve25519,
-    crypto_sign_open,
     crypto_sign_seed_keypair,
 )
 from nacl.exceptions import CryptoError
 
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import TIME_SIZE, ULID_SIZE, ClusterId, MemberId, compose_ulid, ulid_time_ms
-from shoal.protocol.wire.fact import KIND_FACT
-from shoal.protocol.wire.key_change import KIND_KEY_CHANGE
 from shoal.protocol.wire.statement import (
-    KIND_ACCUSATION,
-    KIND_EVICTION,
-    KIND_RECORD,
-    KIND_REVOCATION,
+    DOMAINS,
     SIGNATURE_SIZE,
+    statement_text,
 )
 
 Entropy = Callable[[int], bytes]
@@ -40,16 +35,6 @@ IDENTITY_SIZE = len(_FILE_MAGIC) + ULID_SIZE + SEED_SIZE
 
 _COMMITMENT_PERSON = b"shoal-member-id"
 _COMMITMENT_SIZE = ULID_SIZE - TIME_SIZE
-
-_DOMAINS = {
-    KIND_RECORD: b"shoal record 1\x00",
-    KIND_ACCUSATION: b"shoal accusation 1\x00",
-    KIND_EVICTION: b"shoal eviction 1\x00",
-    KIND_REVOCATION: b"shoal revocation 1\x00",
-    KIND_FACT: b"shoal fact 1\x00",
-    KIND_KEY_CHANGE: b"shoal key change 1\x00",
-}
-"""What a signature is for, by the kind byte that follows. Each ends in a zero, so none begins another."""
 
 
 def derive_member_id(public_key: bytes, time_ms: int) -> MemberId:
@@ -80,24 +65,6 @@ def exchange_key(public_key: bytes) -> bytes:
         return crypto_sign_ed25519_pk_to_curve25519(public_key)
     except CryptoError:
         raise MalformedMessage("the public key is no point that libsodium accepts") from None
-
-
-def is_signed(signature: bytes, text: bytes, public_key: bytes) -> bool:
-    """Return whether the owner of `public_key` signed `text` (about 47 us)."""
-    try:
-        crypto_sign_open(signature + text, public_key)
-    except CryptoError:
-        return False
-    return True
-
-
-def statement_text(cluster_id: ClusterId, body: bytes) -> bytes:
-    """Return what is signed for a statement of `body` (kind byte, then msgpack): domain, cluster id, body.
-
-    Raises:
-        KeyError: the kind byte is none of the six.
-    """
-    return _DOMAINS[body[0]] + cluster_id + body
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,6 +138,6 @@ class StatementSigner:
         Raises:
             InvalidRequest: the kind byte is that of no statement.
         """
-        if not body or body[0] not in _DOMAINS:
+        if not body or body[0] not in DOMAINS:
             raise InvalidRequest("only a message that has a kind can be signed as a statement")
         return self._identity.sign(statement_text(self._cluster_id, body))

@@ -3,8 +3,11 @@
 from collections import OrderedDict
 from collections.abc import Callable
 
+from nacl.bindings import crypto_sign_open
+from nacl.exceptions import CryptoError
+
 from shoal.protocol.error import BadSignature, MalformedMessage
-from shoal.protocol.security.identity import commits, derive_member_id, exchange_key, is_signed, statement_text
+from shoal.protocol.security.identity import commits, derive_member_id, exchange_key
 from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
 from shoal.protocol.wire.key_change import KeyChange
 from shoal.protocol.wire.statement import (
@@ -15,6 +18,7 @@ from shoal.protocol.wire.statement import (
     UnknownStatement,
     decode_statement,
     statement_author,
+    statement_text,
 )
 
 REMEMBERED_MAX = 8_192
@@ -35,6 +39,15 @@ revoked."""
 
 LookupKey = Callable[[MemberId], bytes | None]
 """Returns the public key held for an id (this node's own included), or None."""
+
+
+def is_signed(signature: bytes, text: bytes, public_key: bytes) -> bool:
+    """Return whether the owner of `public_key` signed `text` (about 47 us)."""
+    try:
+        crypto_sign_open(signature + text, public_key)
+    except CryptoError:
+        return False
+    return True
 
 
 class Verifier:

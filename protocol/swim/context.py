@@ -175,13 +175,14 @@ class Context:
     def record_evidence(self, now: float, member: Member, event: str, **details: object) -> Evidence:
         """Write a piece of evidence into a member's log."""
         member = self.membership.writable(member.id)
+        times = self.times.find(member.id)
         stalled = now - self.stalled_at <= self.settings.probe_interval_s
         evidence = Evidence(
             now,
             event,
             member.record.incarnation,
             member.status,
-            self.times.rtt_s(member.id),
+            None if times is None else times.rtt_s,
             awareness=self.awareness.score,
             stall_s=self.stall_s if stalled else 0.0,
             **details,  # type: ignore[arg-type]  # the fields of Evidence, by name

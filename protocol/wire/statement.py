@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from shoal.protocol.address import PORT_MAX, Address
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.ulid import MemberId
+from shoal.protocol.ulid import ClusterId, MemberId
 from shoal.protocol.version import ProtocolRange
 from shoal.protocol.wire.fact import FACT_SIZE_MAX, KIND_FACT, Fact, read_fact
 from shoal.protocol.wire.field import (
@@ -44,6 +44,16 @@ KIND_RECORD = 1
 KIND_ACCUSATION = 2
 KIND_EVICTION = 3
 KIND_REVOCATION = 4
+
+DOMAINS = {
+    KIND_RECORD: b"shoal record 1\x00",
+    KIND_ACCUSATION: b"shoal accusation 1\x00",
+    KIND_EVICTION: b"shoal eviction 1\x00",
+    KIND_REVOCATION: b"shoal revocation 1\x00",
+    KIND_FACT: b"shoal fact 1\x00",
+    KIND_KEY_CHANGE: b"shoal key change 1\x00",
+}
+"""Domain separators for signatures, by kind. Each ends in a zero byte, so none is a prefix of another."""
 
 RECORD_SIZE_MAX = 640
 """Encoded record with signature: an introduction must fit one datagram beside a ping."""
@@ -179,6 +189,15 @@ def statement_author(statement: Statement) -> MemberId:
     if isinstance(statement, Fact):
         return statement.owner
     return statement.accuser if isinstance(statement, Accusation) else statement.issuer
+
+
+def statement_text(cluster_id: ClusterId, body: bytes) -> bytes:
+    """Return the bytes that are signed for `body` (kind byte, then msgpack): domain, cluster id, body.
+
+    Raises:
+        KeyError: the kind byte is unknown.
+    """
+    return DOMAINS[body[0]] + cluster_id + body
 
 
 def statement_digest(statement: Statement) -> bytes:

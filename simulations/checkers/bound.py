@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from shoal.protocol.budget import HOLDERS_MAX, Budget
 from shoal.protocol.swim.detector.corroboration import CORROBORATIONS_MAX
 from shoal.protocol.swim.detector.datagram_check import CHECKS_MAX as DATAGRAM_CHECKS_MAX
-from shoal.protocol.swim.detector.evidence import EVIDENCE_MAX
 from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_EACH_MAX, RELAYS_MAX
 from shoal.protocol.swim.detector.relayed_ack import ROUNDS as RELAYED_ACK_ROUNDS
 from shoal.protocol.swim.detector.suspicion_table import CHECKS_MAX
@@ -16,6 +15,7 @@ from shoal.protocol.swim.gossip.broadcast_queue import BROADCASTS_MAX
 from shoal.protocol.swim.gossip.gossiper import FACT_BROADCASTS_MAX, FORMER_KEYS_MAX
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
 from shoal.protocol.swim.members.admission import RECENT_MAX
+from shoal.protocol.swim.members.member import EVIDENCE_MAX
 from shoal.protocol.swim.members.membership import FORGOTTEN_MAX, LIST_FACTOR_MAX
 from shoal.protocol.swim.members.merge import ACCUSATIONS_MAX
 from shoal.protocol.swim.members.revocations import FORMER_MEMBERS_MAX, REVOCATIONS_MAX

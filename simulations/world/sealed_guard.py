@@ -3,8 +3,8 @@
 from functools import lru_cache
 
 from shoal.protocol.security.datagram import DatagramCipher
-from shoal.protocol.security.identity import Entropy, Identity, is_signed
-from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.security.identity import Entropy, Identity
+from shoal.protocol.security.verifier import Verifier, is_signed
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.keys.updater import KeyUpdater
 from shoal.protocol.ulid import MemberId

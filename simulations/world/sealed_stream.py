@@ -15,11 +15,11 @@ from shoal.node.transport.tcp import DIALLED_MAX, STREAM_LONGEST_S
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
+from shoal.protocol.security.datagram import MUTE_S
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.handshake_failure import HandshakeFailed, HandshakeRefused, SelfConnection
 from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.security.identity import Entropy
-from shoal.protocol.security.mute import MUTE_S
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.keys.updater import tag_key_changes

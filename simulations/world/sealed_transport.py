@@ -10,9 +10,8 @@ from typing import TYPE_CHECKING
 
 from shoal.protocol.address import Address
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
-from shoal.protocol.security.datagram import sealing_key_id
+from shoal.protocol.security.datagram import MUTE_S, sealing_key_id
 from shoal.protocol.security.identity import Identity, StatementSigner
-from shoal.protocol.security.mute import MUTE_S
 from shoal.protocol.security.opened import Dropped, DropReason
 from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.effects import KeyChangeReceived, Send

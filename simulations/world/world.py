@@ -9,7 +9,7 @@ from dataclasses import replace
 from random import Random
 
 from shoal.protocol.address import Address
-from shoal.protocol.security.mute import MUTE_S
+from shoal.protocol.security.datagram import MUTE_S
 from shoal.protocol.swim.effects import (
     Cloned,
     Dial,

@@ -9,9 +9,8 @@ from shoal.benchmarks.micro.material import make_authors, make_keyring
 from shoal.benchmarks.micro.scale import Scale, time_call
 from shoal.protocol.security.aead import KEY_SIZE, NONCE_SIZE, open_sealed, seal
 from shoal.protocol.security.datagram import HEADER_SIZE
-from shoal.protocol.security.identity import is_signed
 from shoal.protocol.security.session import PeerSession, share_secret
-from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.security.verifier import Verifier, is_signed
 from shoal.protocol.ulid import MemberId
 
 RECORD_SIZE = 200

@@ -1,1 +1,15 @@
-"""The failure detector: probes, suspicion, corroboration, and how healthy this node itself is."""
+"""The failure detector: SWIM's probes and suspicions, with Lifeguard's extensions.
+
+Read in this order:
+
+    probe            the probe cycle; probe_ring chooses its targets, and probe_attempt tracks one probe
+    suspicion        the formulas for the suspicion timeout
+    suspicion_table  from accusation to failure
+    awareness        local health, which scales every timeout; stall detects pauses of this process
+    ping             pings outside the probe cycle, including those relayed for other members
+    corroboration    checking another member's accusation directly
+    relayed_ack      checking a member that answers only through relays
+    datagram_check   detecting blocked UDP
+    evidence         the reasons that `shoal explain` shows
+    peer_times       round-trip times
+"""

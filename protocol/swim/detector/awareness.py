@@ -1,8 +1,8 @@
-"""Awareness, or local health: how much a node doubts itself (Lifeguard section 4.1; memberlist awareness.go)."""
+"""Awareness, or local health: how likely this node is to be the slow one (Lifeguard 4.1; memberlist awareness.go)."""
 
 
 class Awareness:
-    """A score of 0 (healthy) to `largest - 1`; every probe interval and timeout stretches with it."""
+    """A score from 0 (healthy) to `largest - 1`. Probe intervals and timeouts are multiplied by score + 1."""
 
     def __init__(self, largest: int, *, enabled: bool = True) -> None:
         self._largest = largest
@@ -10,10 +10,10 @@ class Awareness:
         self.score = 0
 
     def apply_delta(self, delta: int) -> None:
-        """Move the score: -1 for a probe that succeeded, +1 or more for signs that we are the slow one."""
+        """Adjust the score: -1 after a successful probe, +1 or more after a sign that this node is slow."""
         if self._enabled and (delta > 0 or self.score):
             self.score = min(max(self.score + delta, 0), self._largest - 1)
 
     def scale(self, seconds: float) -> float:
-        """Stretch a time by score + 1."""
+        """Multiply a duration by score + 1."""
         return seconds * (self.score + 1)

@@ -1,27 +1,28 @@
-"""Corroboration: a member that receives an accusation asks the suspect itself, at once.
+"""Corroboration: a member that receives an accusation probes the suspect itself.
 
-The accusations of others shorten a suspicion to the shortest wait, never below: identities cost nothing to an insider.
-Only what a member has seen itself shortens it further. So it asks the suspect on the three ways of a probe:
+Accusations from others can shorten a suspicion only to its minimum, because an insider can create any number of
+identities. Going below the minimum takes first-hand evidence, so the member runs a full probe:
 
 0            probe timeout                              interval
 |-- ping ----|-- ping again, ping-req to k relays, -----|
                  and a stream
 
-An answer ends it; the ping carried the accusation, so the refutation comes with it. If nothing answers, a relay has no
-answer either, and the port itself refuses, then the system of that host is well and the process is gone
-(`evidence.is_gone`): this member, and it alone, then waits a share of the shortest suspicion. A silent host, a paused
-process and a cut network refuse nothing, and their suspicion lasts as ever. Two others do refuse: a firewall that
-rejects instead of dropping, and an attacker on the path who drops what both send and forges a refusal. Both make a
-member fail that much sooner than silence does.
+Any response ends the corroboration. The ping carries the accusation, so the ack carries the refutation. If nothing
+responds, a relay sends a nack and the TCP connection is refused, then the host is up and the process has exited
+(`evidence.is_gone`). This member then waits only a fraction of the minimum suspicion timeout.
 
-Where no relay says anything, either, others are asked: a whole rack may have died. So does an accuser whose own relays
-were silent.
+A dead host, a paused process and a partition refuse no connections, so they get the normal timeout. A firewall that
+rejects packets instead of dropping them does look like an exited process, and so does an on-path attacker who drops the
+traffic and forges a reset. Either one makes a member fail sooner than silence would.
 
-In a large cluster 64 members ask at once. The others ask later, each at another moment, and only if nobody has
-refuted by then: a suspect that lives is so asked by few, and all see for themselves that a process is gone.
+If the port is closed and every relay is silent, other relays are tried, since a whole rack may have failed. An accuser
+whose own relays were silent does the same.
 
-Ours beyond SWIM and Lifeguard; `Settings.corroborate` switches it off. It costs each member some ten datagrams and a
-connection per failure, and 64 of them one datagram and its answer per wrong accusation.
+In a large cluster about 64 members corroborate immediately. The rest wait for a random delay and go ahead only if there
+has been no refutation. A live suspect therefore sees little traffic, and every member still confirms an exit.
+
+This is an extension to SWIM and Lifeguard, controlled by `Settings.corroborate`. A failure costs each member about ten
+datagrams and one connection. A false accusation costs 64 members one ping and ack each.
 """
 
 from dataclasses import dataclass
@@ -37,28 +38,28 @@ from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 
 CORROBORATORS = 64
-"""Members that corroborate one accusation, on average, however many there are: a suspect that lives answers each, and a
-thousand connections at once would end one that is merely slow."""
+"""Average number of members that corroborate immediately, whatever the cluster size. A thousand simultaneous
+connections would overwhelm a suspect that is only slow."""
 LATE_FIRST, LATE_LAST = 1.5, 5.0
-"""Probe intervals after the accusation in which the others ask: a refutation is everywhere within one."""
+"""Range of the other members' delay, in probe intervals. A refutation spreads within one interval."""
 ROUNDS_MAX = 4
-"""Rounds of relays, while none says anything: when a third of 60 members died at once, some observers drew dead relays
-alone, and held the dead alive for 45 s instead of 9."""
+"""Sets of relays to try while all are silent. If a third of 60 members fail together, some observers pick only dead
+relays, and with a single round they would need 45 s instead of 9 s."""
 CORROBORATIONS_MAX = 32
-"""Under way at once; further suspects wait for their suspicion alone."""
+"""Concurrent corroborations. Further suspects get the normal suspicion timeout."""
 
 
 @dataclass(slots=True)
 class Corroboration(ProbeAttempt):
-    """One under way."""
+    """The state of one corroboration."""
 
     answered: bool = False
     round_count: int = 0
-    """How often relays were asked."""
+    """Number of relay sets tried so far."""
 
     @property
     def has_no_witness(self) -> bool:
-        """Whether the port refuses, and no relay has said anything: they may be gone, too."""
+        """Whether the port is closed and every relay is silent, so the relays may have failed too."""
         return (
             self.stream_result is PathResult.REFUSED
             and bool(self.relays)
@@ -67,7 +68,7 @@ class Corroboration(ProbeAttempt):
 
 
 class Corroborator:
-    """Corroborates accusations, and reports to the suspicion table."""
+    """Probes accused members and reports the results to the suspicion table."""
 
     def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, suspicion_table: SuspicionTable) -> None:
         self._context = context
@@ -77,17 +78,17 @@ class Corroborator:
         self._in_flight: dict[int, Corroboration] = {}
         """By number."""
         self._streams: dict[int, int] = {}
-        """The number of the corroboration that dialled, by stream, until the shell reports how that ended."""
+        """The corroboration that owns each pending dial, by stream number."""
 
     def __len__(self) -> int:
         return len(self._in_flight)
 
     def begin(self, now: float, id: MemberId) -> None:
-        """Corroborate the accusation of a member, at once or later."""
+        """Corroborate an accusation, immediately or after a random delay."""
         context, settings = self._context, self._context.settings
         live_count = context.membership.live_count
         if settings.corroborate and live_count > CORROBORATORS and context.rng.random() * live_count >= CORROBORATORS:
-            span = min(LATE_LAST - LATE_FIRST, live_count / CORROBORATORS - 1.0)  # as many an interval as at once
+            span = min(LATE_LAST - LATE_FIRST, live_count / CORROBORATORS - 1.0)  # about CORROBORATORS per interval
             wait_s = (LATE_FIRST + span * context.rng.random()) * settings.probe_interval_s
             context.timers.arm(now + wait_s, Timer.CORROBORATION, id)
         else:
@@ -105,7 +106,7 @@ class Corroborator:
             return
         if len(self._in_flight) >= CORROBORATIONS_MAX:
             return
-        number = context.number()  # its pings have others
+        number = context.number()  # for the relays; direct pings use their own numbers
         attempt = Corroboration(number, member.id, member.record.incarnation, relay_number=number)
         if number in self._in_flight:
             return
@@ -138,7 +139,7 @@ class Corroborator:
                 self._probe_indirectly(at, attempt)
                 return
             del self._in_flight[attempt.number]
-            if attempt.stream in self._streams:  # a host that is silent holds up no other stream until that times out
+            if attempt.stream in self._streams:  # don't let a pending dial block other streams
                 context.emit(StreamClose(attempt.stream))
             if is_open:
                 self._suspicion_table.handle_corroborated(at, attempt.subject, attempt.paths())
@@ -150,10 +151,10 @@ class Corroborator:
             self._streams[stream] = attempt.number
         self._pinger.ask(now, attempt.subject, wait_s, done, introduce=True, is_brief=True)
 
-    # --- what comes back ------------------------------------------------------------------------
+    # --- responses ------------------------------------------------------------------------------
 
     def handle_ack(self, sender: MemberId, number: int) -> bool:
-        """Handle a relay's ack for the suspect; return False if that relay was not asked."""
+        """Handle an ack forwarded by a relay. Return False if no corroboration is waiting for it."""
         attempt = self._in_flight.get(number)
         if attempt is None or sender not in attempt.relays:
             return False
@@ -168,7 +169,7 @@ class Corroborator:
             attempt.handle_nack(sender)
 
     def handle_stream_opened(self, stream: int) -> bool:
-        """Return whether a stream that opened was dialled for a corroboration, which ends well with that."""
+        """Return whether a corroboration dialed this stream. If so, the suspect is alive."""
         number = self._streams.pop(stream, None)
         if number is None:
             return False
@@ -177,7 +178,7 @@ class Corroborator:
         return True
 
     def handle_stream_failed(self, stream: int, reason: str, *, refused: bool) -> None:
-        """Note that a stream gave no answer; `refused`: nobody listens at that port, by the host's system."""
+        """Record a failed dial. `refused` means that the host reported the port as closed."""
         attempt = self._in_flight.get(self._streams.pop(stream, -1))
         if attempt is not None:
             attempt.handle_stream_failed(reason, refused=refused)

@@ -1,17 +1,17 @@
-"""Finds members that answer on streams while datagrams between them and this node are lost.
+"""Detects members that are reachable over TCP but not over UDP.
 
-SWIM hides it: the stream of a probe, or a relay, keeps such a member alive, and only the probes take longer. The cause
-is a firewall that lets TCP through alone, or a wrong advertised address, and an operator wants to know.
+SWIM hides this condition: relays and the TCP fallback keep the member alive, and probes only get slower. The usual
+cause is a firewall that allows only TCP, or a wrong advertised address, and operators want to know about both.
 
-One lost ping proves nothing. So a member that was reached by a stream, or reports at a join that our datagrams do not
-arrive, is asked again: three pings, a probe timeout each, a stream once more, for it may be gone by now, and a last
-ping:
+One lost ping proves nothing. A member is checked when only a stream reached it, or when it reports during a join that
+our datagrams don't arrive. The check sends three pings with one probe timeout each, opens another stream to confirm
+that the member is still running, and sends a final ping:
 
 |-- ping --|-- ping --|-- ping --|-- stream --|-- ping --|  DatagramsBlocked
 
-Any ack of the member's ends the check, a late one too. So a process that stood still is not taken for one behind a
-firewall: before it shook hands it answered the pings that waited in its socket, and the last ping leaves those answers
-the time to arrive. At 5 % loss each way one check in ten thousand is wrong.
+Any ack from the member ends the check, even a late one. This distinguishes a paused process from a firewall: after
+resuming, it answers the queued pings before it completes the handshake, and the final ping gives those acks time to
+arrive. With 5 % loss in each direction, one check in ten thousand gives a false positive.
 """
 
 from dataclasses import dataclass
@@ -24,38 +24,38 @@ from shoal.protocol.ulid import MemberId
 
 PINGS_EACH = 3
 CHECKS_MAX = 8
-"""Under way at once; where more members are cut off, the others have their turn with the next probe."""
+"""Concurrent checks. Further members are checked after their next probe."""
 PAUSE_S = 60.0
-"""Between two checks of one member that was found cut off."""
+"""Minimum time between two reports about the same member."""
 
 
 @dataclass(slots=True, eq=False)
 class _Check:
-    """One check under way."""
+    """The state of one check."""
 
     id: MemberId
     pings_left: int = PINGS_EACH
     is_awake: bool = False
-    """Whether the second stream has reached it."""
+    """Whether the second stream reached the member."""
 
 
 class DatagramCheck:
-    """Checks members that a stream has reached."""
+    """Runs the checks and emits `DatagramsBlocked`."""
 
     def __init__(self, context: Context, pinger: Pinger) -> None:
         self._context = context
         self._pinger = pinger
         self._underway: dict[MemberId, _Check] = {}
         self._streams: dict[int, _Check] = {}
-        """Those dialled by a check, until the shell reports how that ended."""
+        """The check that owns each pending dial."""
         self._found_at: dict[MemberId, float] = {}
-        """When a member was found cut off, within the last minute."""
+        """When each member was last reported, for reports within `PAUSE_S`."""
 
     def __len__(self) -> int:
         return len(self._underway)
 
     def begin(self, now: float, id: MemberId) -> None:
-        """Check a member, unless that is under way, or was just done."""
+        """Start a check, unless one is running or the member was reported recently."""
         self._found_at = {found: at for found, at in self._found_at.items() if now < at + PAUSE_S}
         if id in self._underway or id in self._found_at or id == self._context.own_id:
             return
@@ -75,7 +75,7 @@ class DatagramCheck:
             elif not self._dial(check):
                 del self._underway[check.id]
 
-        if self._pinger.is_busy:  # a ping that is not sent is not answered either
+        if self._pinger.is_busy:  # an unsent ping must not count as lost
             del self._underway[check.id]
             return
         check.pings_left -= 1
@@ -92,14 +92,14 @@ class DatagramCheck:
         context.emit(Dial(stream, check.id, address, Purpose.PING))
         return True
 
-    # --- what comes back ------------------------------------------------------------------------
+    # --- responses ------------------------------------------------------------------------------
 
     def handle_ack(self, sender: MemberId) -> None:
-        """Note that a datagram went to a member, and its answer came back."""
+        """End a member's check: a datagram made the round trip."""
         self._underway.pop(sender, None)
 
     def handle_stream_opened(self, now: float, stream: int) -> bool:
-        """Return whether a stream that opened was dialled by a check, which then sends its last ping."""
+        """Return whether a check dialed this stream. If so, send its final ping."""
         check = self._streams.pop(stream, None)
         if check is None:
             return False
@@ -116,7 +116,7 @@ class DatagramCheck:
         self._context.emit(DatagramsBlocked(check.id))
 
     def handle_stream_failed(self, stream: int) -> None:
-        """Note that a member is not reached by a stream either: it is gone, and the failure detector finds that."""
+        """End the check of a member that TCP can't reach either, and leave it to the failure detector."""
         check = self._streams.pop(stream, None)
         if check is not None and self._underway.get(check.id) is check:
             del self._underway[check.id]

@@ -1,6 +1,5 @@
-"""Why a verdict was reached: kept for each member, bounded, shown by `shoal explain`."""
+"""The evidence behind a member's status, as shown by `shoal explain`."""
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import Enum
 
@@ -10,12 +9,9 @@ from shoal.protocol.ulid import MemberId
 LISTED_ACCUSED = "it was accused already when this node met it"
 GONE = "its port refuses connections: the process is gone"
 
-EVIDENCE_MAX = 32
-"""Entries kept per member: several rounds of suspicion, failure and return."""
-
 
 class PathKind(Enum):
-    """Ways on which a member was asked for a sign of life."""
+    """A way to reach a member during a probe."""
 
     DIRECT = "direct"
     RELAY = "relay"
@@ -23,18 +19,18 @@ class PathKind(Enum):
 
 
 class PathResult(Enum):
-    """What came of asking."""
+    """The outcome of probing over one path."""
 
     ACK = "ack"
     NACK = "nack"
     SILENCE = "silence"
     REFUSED = "refused"
-    """Nobody listens at that port, by the system of its host."""
+    """The host reported the port as closed."""
 
 
 @dataclass(frozen=True, slots=True)
 class PathTried:
-    """One way on which a probe went."""
+    """One path that a probe used, with its outcome."""
 
     kind: PathKind
     result: PathResult
@@ -44,10 +40,10 @@ class PathTried:
 
 
 def is_gone(paths: tuple[PathTried, ...]) -> bool:
-    """Return whether a member's process has ended, as far as one can see from elsewhere.
+    """Return whether a probe's results show that the member's process has exited.
 
-    Its port refuses a connection, so its host runs and can be reached; and a relay, which is well, had no answer from
-    it either. Silence alone, on however many ways, is no such proof.
+    A refused connection shows that the host is up and reachable, and a nack shows that a healthy relay got no response
+    either. Silence alone is never enough, however many paths were tried.
     """
     results = {(path.kind, path.result) for path in paths}
     return (
@@ -59,7 +55,7 @@ def is_gone(paths: tuple[PathTried, ...]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """One change, and what led to it."""
+    """One event in a member's history, with its cause."""
 
     at: float
     """Seconds of the engine's clock."""
@@ -67,39 +63,15 @@ class Evidence:
     """The change's kind, or `accused`, `confirmed`, `probe-failed`, `hearsay`, `corroborated`, `evicted`."""
     incarnation: int
     status: Status
-    """Of the member, after it."""
+    """The member's status after the event."""
     rtt_s: float | None = None
-    """Smoothed round trip of this node's probes of it, as far as measured."""
+    """Smoothed round-trip time to the member, if measured."""
     by: MemberId | None = None
-    """Who accused, confirmed, evicted; the subject itself where it spoke."""
+    """The member that accused, confirmed or evicted, or the subject itself for its own statements."""
     paths: tuple[PathTried, ...] = ()
     awareness: int = 0
-    """This node's own score at that moment: how much it doubted itself."""
+    """This node's local health score at the time."""
     stall_s: float = 0.0
-    """How long this node itself had last been stalled, if within the last probe interval."""
+    """Length of this node's last stall, if it was within the last probe interval."""
     confirmations: int = 0
     note: str = ""
-
-
-class EvidenceLog:
-    """The last 32 pieces of evidence about one member. A list: most members have one, and a deque takes 760 bytes."""
-
-    __slots__ = ("_entries", "dropped")
-
-    def __init__(self) -> None:
-        self._entries: list[Evidence] = []
-        self.dropped = 0
-        """How many older entries had to go."""
-
-    def add(self, evidence: Evidence) -> None:
-        """Append, dropping the oldest beyond the bound."""
-        if len(self._entries) == EVIDENCE_MAX:
-            self.dropped += 1
-            del self._entries[0]
-        self._entries.append(evidence)
-
-    def __iter__(self) -> Iterator[Evidence]:
-        return iter(self._entries)
-
-    def __len__(self) -> int:
-        return len(self._entries)

@@ -1,6 +1,6 @@
-"""What this node's own probes and acks showed about each member in time: round trips, and when it last agreed.
+"""Per-member measurements: round-trip times, and when the member's view last matched ours.
 
-One record for each pair of members: in a cluster of a thousand a node's work is mostly to wait for its memory.
+They share one object per member because cache misses dominate the cost of a probe in a large cluster.
 """
 
 from collections.abc import Callable, Iterator
@@ -9,11 +9,11 @@ from math import inf
 from shoal.protocol.ulid import MemberId
 
 RTT_WEIGHT = 0.25
-"""Share of a new round trip in the smoothed one."""
+"""Weight of a new sample in the moving average."""
 
 
 class PeerTimes:
-    """Times of one member, as this node measured them."""
+    """This node's measurements of one member."""
 
     __slots__ = ("agreed_at", "differs", "is_silent", "latest_s", "rtt_s")
 
@@ -21,23 +21,23 @@ class PeerTimes:
         self.rtt_s: float | None = None
         """Smoothed round trip of this node's probes, in seconds; None before the first."""
         self.latest_s: tuple[float, ...] = ()
-        """The newest round trips that count for coordinates, oldest first."""
+        """The most recent samples for network coordinates, oldest first."""
         self.agreed_at = -inf
-        """When it last showed the view hash that was ours at that moment."""
+        """When the member last reported the same view hash as ours."""
         self.differs = False
-        """Whether it showed another view while no news was on its way, and no sync has brought them together since."""
+        """Whether its view hash differed while gossip was quiet, and no sync has reconciled the views since."""
         self.is_silent = False
-        """Whether the last probe of it failed, and none was answered in time since."""
+        """Whether its last probe failed and it has not answered one in time since."""
 
     def add(self, rtt_s: float) -> None:
-        """Add a round trip to the average; the first is the average."""
+        """Add a sample to the moving average."""
         self.is_silent = False
         held = self.rtt_s
         self.rtt_s = rtt_s if held is None else held + RTT_WEIGHT * (rtt_s - held)
 
 
 class TimesTable:
-    """The times of all members that were probed, or have answered."""
+    """`PeerTimes` by member id, for the members that were probed or have responded."""
 
     __slots__ = ("_held", "find")
 
@@ -53,17 +53,17 @@ class TimesTable:
         return iter(self._held)
 
     def of(self, id: MemberId) -> PeerTimes:
-        """Return a member's times, to be written."""
+        """Return a member's entry, creating it if necessary."""
         held = self._held.get(id)
         if held is None:
             held = self._held[id] = PeerTimes()
         return held
 
     def rtt_s(self, id: MemberId) -> float | None:
-        """Return a member's smoothed round trip, where it was measured."""
+        """Return a member's smoothed round-trip time, if measured."""
         held = self._held.get(id)
         return None if held is None else held.rtt_s
 
     def forget(self, id: MemberId) -> None:
-        """Forget a member that is off the list."""
+        """Drop the entry of a member that was removed from the list."""
         self._held.pop(id, None)

@@ -1,6 +1,6 @@
-"""Pings outside the probe: for others (ping-req), to old contacts, to newcomers, for a leave.
+"""Pings outside the probe cycle: relayed pings, reconnect attempts, join checks and leave notices.
 
-They feed no awareness: their silence is no evidence about this node.
+An unanswered ping of this kind says nothing about local health, so it does not affect awareness.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,27 +16,27 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Message, Nack, Packet, Ping, PingReq, RecordReq
 
 PINGS_MAX = 512
-"""Pings outstanding at once; beyond it the newest counts as unanswered, and relays answer nack."""
+"""Outstanding pings. Beyond this, a new ping fails immediately and a ping-req gets a nack."""
 RELAYS_EACH_MAX = 4
-"""Pings relayed at once for one asker: an honest one has a single probe under way."""
+"""Concurrent relayed pings per requester. An honest member runs one probe at a time."""
 RELAYS_BURST = 8
 RELAYS_PERIOD = 0.25
-"""Pings relayed for one asker at once, and the probe intervals between two after that. An honest one asks the same
-relay about its own probe, and about some suspects. (One that gave each ping a millisecond had its relays send 6.8 times
-the bytes that it sent, to any address it liked.)"""
+"""Rate limit per requester: a burst, then one ping per this many probe intervals. An honest member needs a relay for
+its own probe and a few suspects. Without the limit, relays amplify a requester's traffic 6.8 times toward any
+address."""
 RELAYS_MAX = PINGS_MAX // 2
-"""Pings relayed at once for all: however many ask, half is left for this node's own questions."""
+"""Concurrent relayed pings in total. The other half of `PINGS_MAX` is reserved for this node's own pings."""
 NACK_SHARE = 0.8
-"""A relay waits this share of the budget it was given, and of a probe timeout at most, so that its nack is back before
-the prober's time is up. (Go memberlist's relay waits its own probe timeout: at default timing its nack comes too
-late, and 25 of 44 healthy probers of a dead member blamed themselves.)"""
+"""A relay waits this fraction of the requester's budget, capped at one probe timeout, so that its nack arrives in time.
+A nack sent after the full timeout, as in memberlist, comes too late, and healthy probers raise their awareness
+score."""
 
 Answered = Callable[[float, bool], None]
-"""What to do when the answer, or the end of the wait, has come: (now, whether it was answered)."""
+"""Called with (now, whether an ack arrived) when a ping is answered or times out."""
 
 
 def ignore_answer(now: float, answered: bool) -> None:
-    """Do nothing: for a ping whose ack counts as any other member's."""
+    """Do nothing. The callback for pings that need no handling beyond that of any ack."""
     del now, answered
 
 
@@ -46,9 +46,9 @@ class _Outstanding:
     done: Answered
     send: Callable[[float], None]
     wait_s: float
-    """After each time that it is sent."""
+    """Time to wait after each transmission."""
     left: int
-    """How often it is still sent."""
+    """Remaining transmissions."""
 
 
 class Pinger:
@@ -64,7 +64,7 @@ class Pinger:
 
     @property
     def is_busy(self) -> bool:
-        """Whether one more ping would count as unanswered without having been sent."""
+        """Whether a new ping would fail without being sent."""
         return len(self._outstanding) >= PINGS_MAX
 
     def ask(
@@ -81,13 +81,21 @@ class Pinger:
         message: Callable[[int], Message] = Ping,
         times: int = 1,
     ) -> None:
-        """Ping a peer; `done` is called once, with the answer or at the end of the wait.
+        """Ping a peer.
 
-        The ping is sent so many `times`, spread over the wait; an answer to any of them counts until its end. The last
-        of several is never brief: the peer may not know this node.
-        `message` makes the question of the number that its ack repeats. With `is_brief` an address that is not proven
-        gets this alone, in fewer bytes than any request had: where the question may be another member's idea. `at` is
-        where the peer says that it listens now, if the list has another address; that gets no more either.
+        Args:
+            now: The engine's clock.
+            target: The peer.
+            wait_s: How long to wait for an ack.
+            done: Called exactly once, on the ack or the timeout.
+            claims: Claims to send with the ping.
+            introduce: Whether to attach this node's record.
+            is_brief: Send only the bare ping if the address is unproven. This prevents amplification when another
+                member triggered the ping.
+            at: An address to use in place of the listed one. It gets only the bare ping.
+            message: Builds the request from the sequence number that the ack will echo.
+            times: Number of transmissions, spread over `wait_s`. The last of several is never brief, because the peer
+                may not know this node.
         """
         context = self._context
         address = at or context.address(target)
@@ -127,7 +135,7 @@ class Pinger:
         ping.send(now)
 
     def handle_timer(self, now: float, number: int) -> None:
-        """Send a ping again, or report to its caller that it had no answer."""
+        """Retransmit a ping, or report that it timed out."""
         ping = self._outstanding.get(number)
         if ping is None:
             return
@@ -138,7 +146,7 @@ class Pinger:
             ping.done(now, False)
 
     def relay(self, now: float, origin: MemberId, request: PingReq) -> None:
-        """Ping the target for another member, and answer it with an ack or a nack while that still helps it."""
+        """Handle a ping-req: ping the target, and send the requester an ack or a nack within its budget."""
         context = self._context
 
         def answer(at: float, answered: bool) -> None:
@@ -166,7 +174,7 @@ class Pinger:
         self.ask(now, request.target, wait_s, done, claims=claims, is_brief=True)
 
     def relay_record_req(self, now: float, origin: MemberId, request: RecordReq) -> None:
-        """Pass a request for a record on to its target, in as many bytes; or answer it with a newer record."""
+        """Forward a record request to its target, or answer it if a newer record is already known."""
         member = self._context.membership.get(request.target)
         if member is None or self._context.silent or not self._askers.take(now, origin):
             return

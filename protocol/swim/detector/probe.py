@@ -1,15 +1,16 @@
-"""Probes: the failure detector asks one member after the other (SWIM section 3.1 and 4.3, Lifeguard 4.1).
+"""The probe cycle: one member is probed per interval (SWIM sections 3.1 and 4.3, Lifeguard 4.1).
 
 0            probe timeout                              interval
 |-- ping ----|-- ping again, ping-req to k relays, -----|
                  and a stream
 
-Both times stretch with awareness. An ack from the target or from an asked relay, or a pong on the stream, ends the
-probe well; silence until the interval ends it with an accusation. A relay's ack alone is checked (`hearsay`).
+Both durations are scaled by awareness. The probe succeeds on an ack from the target or one of the relays, or on a pong
+over the stream. Otherwise the target is accused at the end of the interval. A probe that only a relay answered gets a
+follow-up check (`relayed_ack`).
 
-Each interval has one probe. It begins at the interval's end at the latest, and earlier where the node is awake anyway,
-because another has just pinged it (`piggyback_probe`, ours): to wake up costs an idle process more than the probe. So a
-member is asked as often as before; between two probes of one node pass up to two intervals.
+With `piggyback_probe`, a probe starts early if an incoming ping has just woken the node, because waking an idle process
+costs more than the probe does. The average rate stays at one probe per interval, but two consecutive probes can be up
+to two intervals apart.
 """
 
 from collections.abc import Callable
@@ -27,27 +28,27 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ping
 
 ANSWERED_INTERVALS = 3
-"""Probe intervals within which somebody must have answered, for one that did not to be taken for silent itself."""
+"""A member counts as unresponsive only if some other member responded within this many probe intervals."""
 
 Measure = Callable[[float, MemberId, float], None]
 SettleProbe = Callable[[float, MemberId], float | None]
-"""Returns the round trip of a probe whose answer a simulated world knows; None: send it."""
+"""Simulator hook: returns the round-trip time if the probe's outcome is already known, or None to send it."""
 
 
 @dataclass(slots=True)
 class Probe(ProbeAttempt):
-    """The one probe under way."""
+    """The probe in progress."""
 
     began_at: float = 0.0
     timed_out: bool = False
     early_s: float = 0.0
-    """By how much it began before its time, to which the next one keeps."""
+    """How far ahead of schedule it started. The next probe keeps the original schedule."""
     is_retry: bool = False
-    """Whether it was begun anew after a stall."""
+    """Whether it was restarted after a stall."""
 
 
 class Prober:
-    """Runs probes while there is anybody to probe; its timer is armed only then."""
+    """Runs the probe cycle. Its timer is armed only while there is a member to probe."""
 
     def __init__(
         self,
@@ -68,15 +69,15 @@ class Prober:
         self._ring = ProbeRing(context.rng, context.shared_view, context.own_id)
         self._probe: Probe | None = None
         self._dialled: dict[int, Probe] = {}
-        """Streams dialled for probes, until the shell reports how that ended: a probe may be over sooner."""
+        """The probe that owns each pending dial. A dial can outlast its probe."""
 
     @property
     def current(self) -> Probe | None:
-        """The probe under way."""
+        """The probe in progress, if any."""
         return self._probe
 
     def watch(self, now: float, id: MemberId) -> None:
-        """Put a live member on the ring, and begin to probe if nothing was going on."""
+        """Add a live member to the probe ring, and start the cycle if it was idle."""
         if id == self._context.own_id:
             return
         if id not in self._ring:
@@ -84,20 +85,20 @@ class Prober:
         self.wake(now)
 
     def wake(self, now: float) -> None:
-        """Arm the first probe, at a random moment of the interval so that nodes do not march in step."""
+        """Schedule the first probe at a random offset, so that nodes do not probe in lockstep."""
         context = self._context
         if context.silent or context.timers.deadline(Timer.PROBE) is not None:
             return
         context.timers.arm(now + context.rng.random() * context.settings.probe_interval_s, Timer.PROBE)
 
     def stop(self) -> None:
-        """Stop probing; the probe under way is dropped."""
+        """Stop probing and abandon the current probe."""
         self._probe = None
         self._context.timers.disarm(Timer.PROBE)
         self._context.timers.disarm(Timer.PROBE_TIMEOUT)
 
     def handle_timer(self, now: float) -> None:
-        """End the present probe and begin the next."""
+        """Fail the current probe if it is still unanswered, and start the next."""
         context, probe = self._context, self._probe
         self._probe = None
         if probe is not None:
@@ -107,10 +108,7 @@ class Prober:
             self._begin_next(now)
 
     def begin_early(self, now: float) -> None:
-        """Begin this interval's probe, as this node is awake; not where one is under way, or was already.
-
-        Nor while this node's awareness is raised: then it is to do less, and its intervals are longer.
-        """
+        """Start this interval's probe now, unless it has already started or the awareness score is raised."""
         context = self._context
         due = context.timers.deadline(Timer.PROBE)
         if self._probe is not None or due is None or context.awareness.score or not context.settings.piggyback_probe:
@@ -120,10 +118,10 @@ class Prober:
             self._begin_next(now, early_s)
 
     def begin_anew(self, now: float) -> None:
-        """Ping the same member again after a stall of this process: an answer may have come while it did not run.
+        """Restart the current probe after a stall, during which its ack may have been missed.
 
-        Under the same number, so that an answer to the first ping still counts. Once: a process that stands still every
-        few seconds would else ask one dead member for ever.
+        The sequence number is reused, so an ack for the first ping still counts. A probe is restarted only once;
+        otherwise a process that stalls regularly would probe the same dead member forever.
         """
         probe = self._probe
         if probe is None or probe.is_retry:
@@ -159,13 +157,13 @@ class Prober:
         self._gossip.send(now, target, (Ping(number),), self._gossip.buddy_claims(now, target))
 
     def handle_timeout(self, now: float) -> None:
-        """Ask in every other way: relays, a stream, and the same ping again with an introduction."""
+        """Fall back to relays and a stream, and repeat the ping with an introduction."""
         context, probe = self._context, self._probe
         if probe is None:
             return
         probe.timed_out = True
         left_s = context.awareness.scale(context.settings.probe_interval_s - context.settings.probe_timeout_s)
-        context.timers.arm(now + left_s, Timer.PROBE)  # from now on: a stall may have brought both deadlines together
+        context.timers.arm(now + left_s, Timer.PROBE)  # a stall may have made both timers due at once
         self._gossip.send(
             now, probe.subject, (Ping(probe.number),), self._gossip.buddy_claims(now, probe.subject), introduce=True
         )
@@ -174,13 +172,13 @@ class Prober:
             self._dialled[probe.stream] = probe
 
     def handle_ack(self, now: float, sender: MemberId, number: int) -> bool:
-        """Handle an ack of the target itself or of a relay that was asked."""
+        """Handle an ack from the target or a relay. Return False if it does not belong to the current probe."""
         probe = self._probe
         if probe is None or number not in (probe.number, probe.relay_number):
             return False
         if sender == probe.subject and number == probe.number:
             self._record_rtt(now, probe)
-            if self._context.traces:  # the usual end of a probe: not even the call
+            if self._context.traces:  # hot path: skip building the arguments
                 self._context.trace("probe", sender, result="answered", rtt_s=now - probe.began_at)
             self._succeed(probe, -1 if not probe.timed_out else 0)
             return True
@@ -195,13 +193,13 @@ class Prober:
         return False
 
     def handle_nack(self, sender: MemberId, number: int) -> None:
-        """Note that a relay is well but could not reach the target."""
+        """Record that a relay is healthy but could not reach the target."""
         probe = self._probe
         if probe is not None and probe.relay_number == number:
             probe.handle_nack(sender)
 
     def handle_pong(self, sender: MemberId, number: int) -> None:
-        """Handle the stream's answer: alive, though datagrams do not come through."""
+        """Handle a pong over the stream: the target is alive even if datagrams don't reach it."""
         probe = self._probe
         if probe is not None and probe.number == number and sender == probe.subject:
             self._context.counters.answered_by_stream += 1
@@ -209,7 +207,7 @@ class Prober:
             self._succeed(probe, 0)
 
     def handle_stream_opened(self, stream: int) -> bool:
-        """Return whether a stream that opened was dialled for a probe; its subject has then signed the handshake."""
+        """Return whether a probe dialed this stream. If so, the handshake proves that its target is alive."""
         probe = self._dialled.pop(stream, None)
         if probe is None:
             return False
@@ -218,7 +216,7 @@ class Prober:
         return True
 
     def handle_stream_failed(self, stream: int, reason: str, *, refused: bool) -> None:
-        """Note why the stream gave no answer; the datagrams may still. `refused`: nobody listens at that port."""
+        """Record why the dial failed. `refused` means that the host reported the port as closed."""
         probe = self._dialled.pop(stream, self._probe)
         if probe is not None and probe.stream == stream:
             probe.handle_stream_failed(reason, refused=refused)
@@ -240,10 +238,10 @@ class Prober:
         self._context.awareness.apply_delta(awareness)
 
     def _count_missed(self, now: float, probe: Probe) -> int:
-        """Return how many relays should have sent a nack, and did not (Lifeguard 4.1).
+        """Return how many relays failed to send the expected nack (Lifeguard 4.1).
 
-        In a crowd an old acquaintance's nack shows that this node is well. (Among 3,000 silent members all five real
-        ones doubted themselves, and probed seven times as slowly.)
+        A nack from a long-lived peer shows that this node is healthy. Without that rule, thousands of silent fake
+        identities would raise every real member's score and slow its probes sevenfold.
         """
         long_lived = self._context.long_lived_peers
         if long_lived.is_active and any(
@@ -253,10 +251,11 @@ class Prober:
         return sum(result is not PathResult.NACK and self._is_proven(now, id) for id, result in probe.relays.items())
 
     def _is_proven(self, now: float, relay: MemberId) -> bool:
-        """Return whether a relay's silence is evidence about this node: it was probed in turn, or would be failed.
+        """Return whether a relay's silence counts against this node's health.
 
-        An insider makes identities that answer nobody, as many as it likes, and may refute what they are accused of. So
-        one that was silent to this node's own probe, while others answered it, is no witness.
+        An insider can create identities that never respond but refute every accusation. A relay therefore counts only
+        if it has answered a probe or has outlasted the longest suspicion, and never if it ignored its last probe while
+        others responded.
         """
         member, times = self._context.membership.get(relay), self._context.times.find(relay)
         settings = self._context.settings
@@ -270,9 +269,7 @@ class Prober:
 
     def _fail(self, now: float, probe: Probe) -> None:
         context = self._context
-        if (
-            context.membership.get(probe.subject) is None
-        ):  # revoked, or reaped, while it was probed: nobody was to answer
+        if context.membership.get(probe.subject) is None:  # revoked or reaped during the probe
             return
         context.counters.probe_failures += 1
         context.trace("probe", probe.subject, result="no answer", relays=len(probe.relays), stream=probe.stream_detail)

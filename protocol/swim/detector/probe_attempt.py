@@ -1,7 +1,6 @@
-"""An inquiry: is a member alive? Asked directly, through relays (SWIM's indirect probe), and by a stream.
+"""One attempt to reach a member: directly, through relays (SWIM section 3.1) and over TCP (memberlist's fallback).
 
-A probe and the corroboration of another member's accusation are both such an inquiry. What came back on each way is the
-evidence for what follows (SWIM section 3.1; the stream is memberlist's TCP fallback).
+Regular probes and corroborations both use it. The outcome on each path becomes the evidence for an accusation.
 """
 
 from dataclasses import dataclass, field
@@ -17,24 +16,25 @@ from shoal.protocol.wire.message import PingReq
 
 @dataclass(slots=True)
 class ProbeAttempt:
-    """One under way."""
+    """The paths tried so far, and their outcomes."""
 
     number: int
-    """Of the pings that this node sends itself."""
+    """Sequence number of the direct pings."""
     subject: MemberId
     incarnation: int
-    """The subject's, when the inquiry began: silence is evidence about that one alone."""
+    """The subject's incarnation at the start. Silence is evidence against that incarnation only."""
     relays: dict[MemberId, PathResult] = field(default_factory=dict)
     relay_number: int | None = None
-    """What relays answer with. Another one: an address is proven by the echo of a number that was sent there alone."""
+    """Sequence number for the relays. It differs from `number`, which proves an address only if nobody else has seen
+    it."""
     stream: int | None = None
     stream_result: PathResult = PathResult.SILENCE
     stream_detail: str = "no answer"
 
     def ask_relays(self, now: float, context: Context, gossip: Gossiper, wait_s: float) -> None:
-        """Have some members ping the subject (SWIM's ping-req), each with so many seconds to answer.
+        """Send SWIM's ping-req to random members, allowing them `wait_s` seconds.
 
-        In a crowd one of them is an old acquaintance: the others may all be made up.
+        In a large cluster one relay is a long-lived peer, in case the others are fake identities.
         """
         without = frozenset((context.own_id, self.subject))
         if self.relay_number is None:
@@ -48,7 +48,7 @@ class ProbeAttempt:
             gossip.send(now, relay, (PingReq(self.relay_number, self.subject, max(1, int(wait_s * 1000))),))
 
     def dial(self, context: Context) -> int | None:
-        """Open a stream to the subject; return its number, or None where no address is known."""
+        """Open a stream to the subject. Return its number, or None if the address is unknown."""
         address = context.address(self.subject)
         if address is not None:
             self.stream = context.new_stream()
@@ -56,12 +56,12 @@ class ProbeAttempt:
         return self.stream
 
     def handle_nack(self, sender: MemberId) -> None:
-        """Note that a relay is well but could not reach the subject."""
+        """Record that a relay is healthy but could not reach the subject."""
         if self.relays.get(sender) is PathResult.SILENCE:
             self.relays[sender] = PathResult.NACK
 
     def handle_stream_failed(self, reason: str, *, refused: bool) -> None:
-        """Note why the stream gave no answer; `refused`: nobody listens at that port, by the subject's host."""
+        """Record why the dial failed. `refused` means that the host reported the port as closed."""
         self.stream_detail = reason
         if refused:
             self.stream_result = PathResult.REFUSED

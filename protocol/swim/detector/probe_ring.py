@@ -1,10 +1,10 @@
-"""The order of probing: round-robin over a shuffled ring (SWIM section 4.3).
+"""Probe order: round-robin over a shuffled ring (SWIM section 4.3).
 
-Every member is probed once per round, so the first detection takes at most 2n - 1 intervals.
+Every member is probed once per round, so a failure is first detected within 2n - 1 intervals.
 
-The members stand on numbered slots: those of the shared view, which engines share, then this node's own. A round is a
-random permutation of the slots, drawn one by one as it is needed (Fisher and Yates's shuffle, of which only the
-exchanges are kept), so a ring costs what was asked in this round, not all it has.
+Members occupy numbered slots: first those of the shared view, then those that this node added. A round is a random
+permutation of the slots, produced lazily by a Fisher-Yates shuffle that stores only the swaps. Memory use thus grows
+with the probes made in this round, not with the size of the shared view.
 """
 
 from collections.abc import Callable
@@ -15,26 +15,26 @@ from shoal.protocol.ulid import MemberId
 
 
 class ProbeRing:
-    """Members, each probed once per round, in a new random order each round."""
+    """Yields each member once per round, in a new random order every round."""
 
     __slots__ = ("_asked", "_base", "_count", "_exchanged", "_off", "_own", "_own_ids", "_rng", "_shared", "_slots")
 
     def __init__(self, rng: Random, shared_view: SharedView = EMPTY_VIEW, without: MemberId | None = None) -> None:
-        """Begin with the members of a shared view, without `without`: this node itself."""
+        """Start with the members of a shared view, except `without` (this node)."""
         self._rng = rng
         self._base = shared_view
         self._shared = self._slots = len(shared_view.ids)
-        """How many slots belong to the shared view, and how many there are in all."""
+        """Number of slots in the shared view, and in total."""
         self._off: set[MemberId] = {without} & shared_view.rows.keys() if without is not None else set()
-        """Of the shared view, not on its slot: a member that returns gets one of this node's own."""
+        """Members of the shared view that were removed. One that returns gets a new slot."""
         self._own: list[MemberId | None] = []
-        """None where one was taken off within this round."""
+        """None marks a member that was removed during this round."""
         self._own_ids: set[MemberId] = set()
         self._count = len(shared_view.ids) - len(self._off)
         self._asked = 0
-        """Slots drawn in this round."""
+        """Number of slots visited in this round."""
         self._exchanged: dict[int, int] = {}
-        """Places from `_asked` on, by the slot that stands there, where that is another than its own."""
+        """The shuffle's swaps: the slot at each unvisited position, if it differs from the position."""
 
     def __len__(self) -> int:
         return self._count
@@ -43,14 +43,14 @@ class ProbeRing:
         return id in self._own_ids or (id in self._base.rows and id not in self._off)
 
     def add(self, id: MemberId) -> None:
-        """Insert a member at a random place of the round, so that joining together is not being probed together."""
+        """Insert a member at a random position, so that members that join together are not probed together."""
         slot = self._slots
         self._slots += 1
         position = int(self._rng.random() * self._slots)
         self._own.append(id)
         self._own_ids.add(id)
         self._count += 1
-        if position < self._asked:  # its turn in this round is over
+        if position < self._asked:  # skip it until the next round
             head = self._exchanged.pop(self._asked, self._asked)
             if head != slot:
                 self._exchanged[slot] = head
@@ -70,7 +70,7 @@ class ProbeRing:
         return None
 
     def _next_slot(self) -> int:
-        """Draw one of the slots not asked yet, and put the first of them where it stood."""
+        """Run one step of the shuffle, and return a random unvisited slot."""
         first = self._asked
         position = first + int(self._rng.random() * (self._slots - first))
         head = self._exchanged.pop(first, first)
@@ -82,7 +82,6 @@ class ProbeRing:
         return slot
 
     def _member_at(self, slot: int) -> MemberId | None:
-        """Return who stands on a slot."""
         if slot >= self._shared:
             return self._own[slot - self._shared]
         id = self._base.ids[slot]
@@ -97,7 +96,7 @@ class ProbeRing:
             self._own_ids.discard(id)
 
     def _end_round(self) -> None:
-        """Begin a new round; slots without a member are dropped."""
+        """Start a new round, dropping empty slots."""
         self._asked = 0
         self._exchanged = {}
         if len(self._own) > len(self._own_ids):

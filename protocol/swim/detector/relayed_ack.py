@@ -1,15 +1,16 @@
-"""Hearsay: a relay's ack is the relay's word, and a relay may lie that a dead member has answered it.
+"""Checks members that respond only through relays.
 
-Among four members each probe asks the same relays, and among a crowd of made-up members nearly all relays are the
-insider's. So a member that only relays vouch for has to prove that it lives, by what nobody else can sign:
+A relay can forge an indirect ack for a dead member. In a four-member cluster every probe uses the same relays, and
+during a Sybil attack nearly all relays belong to the attacker. A member that is reachable only indirectly must
+therefore publish a freshly signed record:
 
 0            1 interval         2                  3                  4
 |-- ping ----|-- ping, and record-req through relays, each interval --|  accusation
 
-Its own ack ends the check, and so does the probe's stream, or a record with a higher incarnation. So a member behind a
-cut link is never suspected: it publishes a record each half minute, which is no change that anybody is shown.
+A direct ack, the probe's stream or a record with a higher incarnation ends the check. A member behind a broken link is
+thus never suspected. It publishes a new record about every 30 probe intervals, which raises no event.
 
-Ours beyond SWIM and Lifeguard; `Settings.corroborate` switches it off.
+This is an extension to SWIM and Lifeguard, controlled by `Settings.corroborate`.
 """
 
 from collections.abc import Callable
@@ -26,26 +27,26 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import RecordReq
 
 TRUSTED_INTERVALS = 30
-"""Probe intervals after a member's last record in which relays are believed. All who cannot reach it share one record
-in that time; a death that follows a record can be hidden for so long."""
+"""Probe intervals after a member's last record during which relayed acks are trusted. One record per period serves all
+observers. A lying relay can hide a failure for this long."""
 ROUNDS = 4
-"""Probe intervals of one check. Each probe begins one check at most, so some four are under way at most."""
+"""Duration of a check in probe intervals. Each probe starts at most one, so this also bounds concurrent checks."""
 
 Accuse = Callable[[float, Member, tuple[PathTried, ...]], None]
 
 
 @dataclass(slots=True)
 class _Check:
-    """One under way."""
+    """The state of one check."""
 
     probe: ProbeAttempt
     relay: MemberId
-    """The one that vouched for the subject."""
+    """The relay that forwarded the ack."""
     round_count: int = 0
 
 
 class RelayedAckCheck:
-    """Checks members whose probes only a relay has answered."""
+    """Requests a fresh record from such members, and accuses those that don't provide one."""
 
     def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, accuse: Accuse) -> None:
         self._context = context
@@ -58,7 +59,7 @@ class RelayedAckCheck:
         return len(self._in_flight)
 
     def begin(self, now: float, probe: ProbeAttempt, relay: MemberId) -> None:
-        """Check the subject of a probe, unless that is under way, or its last record is recent."""
+        """Start a check, unless one is running or the member's last record is recent."""
         settings, member = self._context.settings, self._context.membership.get(probe.subject)
         if member is None or not settings.corroborate or probe.subject in self._in_flight:
             return
@@ -72,7 +73,7 @@ class RelayedAckCheck:
             self._context.timers.disarm(Timer.RELAYED_ACK, id)
 
     def handle_timer(self, now: float, id: MemberId) -> None:
-        """Ask the member once more, or accuse it after the last round."""
+        """Run the next round, or accuse the member after the last one."""
         context, check = self._context, self._in_flight[id]
         member = context.membership.get(id)
         if context.silent or member is None or not member.is_live:
@@ -98,7 +99,7 @@ class RelayedAckCheck:
         wait_s = context.awareness.scale(context.settings.probe_interval_s)
         context.timers.arm(now + wait_s, Timer.RELAYED_ACK, id)
         self._pinger.ask(now, id, wait_s, done, is_brief=True)
-        if check.round_count:  # after a lost datagram the first round is enough
+        if check.round_count:  # the first round only pings, which covers a lost datagram
             without = frozenset((context.own_id, id, check.relay))
             others = context.membership.sample_live(context.rng, context.settings.indirect_probes, without)
             for relay in (check.relay, *others):

@@ -1,26 +1,25 @@
-"""Stalls: this process itself did not run, so the silence of others in that time is no evidence about them.
+"""Stall detection: while this process is not running, silence from other members is no evidence against them.
 
-A deadline that passed unserved by more than a tenth of the probe timeout means that the process did not run. All
-deadlines move by that much, and at first at least one probe timeout into the future, so that what waits in the sockets
-is read before; not again at once, for a process that is stopped half of the time would else never serve a timer.
+A timer that is overdue by more than a tenth of the probe timeout indicates a stall. All deadlines are then postponed by
+the length of the stall. They also get a grace period of one probe timeout, so that queued datagrams are read first.
+Grace periods are rate-limited, or a process that is paused half the time would never run a timer.
 """
 
 from shoal.protocol.swim.context import Context
 
 STALL_SHARE = 0.1
-"""A timer this share of the probe timeout late is a stall: 50 ms at lan, more than scheduling noise."""
+"""Lateness that counts as a stall, as a fraction of the probe timeout: 50 ms in the lan profile."""
 DOUBT_SHARE = 0.5
-"""A stall of more than this share of the probe timeout could have cost an answer: it feeds awareness, and the probe
-under way begins anew. (When each stall began it anew, a process that stood still for 0.12 s of each 1.1 probed one dead
-member for half a minute, and nobody else.)"""
+"""A stall longer than this fraction of the probe timeout could have hidden an ack, so it raises the awareness score and
+restarts the current probe. Restarting after shorter stalls would starve the probe cycle."""
 LATE_WEIGHT = 0.25
-"""Share of a new timer's lateness in the smoothed one."""
+"""Weight of a new sample in the moving average of timer lateness."""
 GRACE_PAUSE = 2
-"""Probe intervals between two stalls after which deadlines wait for a whole probe timeout."""
+"""Minimum number of probe intervals between two grace periods."""
 
 
 class StallDetector:
-    """Asked at the head of every input, before anything is concluded from silence."""
+    """Runs at the start of every engine input, before any timeout is acted on."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -28,13 +27,13 @@ class StallDetector:
         self._last_grace_at = float("-inf")
 
     def check(self, now: float) -> bool:
-        """Postpone deadlines if the process was stalled until now; return whether that could have cost an answer."""
+        """Postpone all deadlines if the process has just stalled. Return whether the stall could have hidden an ack."""
         context = self._context
         due = context.timers.next_at()
         if due is None or now < due:
             return False
         if now - context.timers.cut_at <= context.settings.probe_timeout_s * DOUBT_SHARE:
-            return False  # the timers wait for their turns, and datagrams are read in between
+            return False  # a backlog of timers, with datagrams read between batches
         context.late_s += LATE_WEIGHT * (now - due - context.late_s)
         if now - due <= self._shortest_s:
             return False

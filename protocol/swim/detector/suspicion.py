@@ -1,12 +1,12 @@
-"""Suspicion: how long an accused member has to refute (SWIM section 4.2, Lifeguard section 4.2).
+"""Suspicion timeouts: how long an accused member has to refute (SWIM section 4.2, Lifeguard section 4.2).
 
 shortest = alpha * max(1, log10 n) * probe interval        longest = beta * shortest
 expected = alpha - 2: the further accusers that are waited for; 0 if the cluster is too small to have them
 timeout  = max(shortest, longest - (longest - shortest) * ln(C + 1) / ln(expected + 1))
 
-Distinct accusers shorten the wait to the shortest, never below: identities cost nothing to an insider. A member that
-has seen by itself that the process is gone (`evidence.is_gone`) waits 0.55 alpha probe intervals, however large the
-cluster is and however many others accuse.
+C is the number of confirmations. They never push the timeout below `shortest`, because an insider can create any number
+of identities. A member that has seen for itself that the process exited (`evidence.is_gone`) waits 0.55 * alpha probe
+intervals, regardless of cluster size and confirmations.
 """
 
 from dataclasses import dataclass, field
@@ -16,9 +16,9 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 
 GONE_SHARE = 0.55
-"""Of the shortest wait in the smallest cluster, once this node has seen that a process is gone: 2.2 s at lan. That
-leaves time to one that is started again: systemd waits 2 s by the shipped unit, and the probe before has taken 1 s. The
-shortest wait grows with the cluster because a refutation has to reach all; here nobody is left to refute."""
+"""Timeout for an exited process, as a fraction of the shortest timeout in a small cluster: 2.2 s in the lan profile.
+With the preceding 1 s probe, that covers the 2 s restart delay of the shipped systemd unit. It does not grow with the
+cluster, because no refutation has to spread."""
 
 
 def suspicion_shortest_s(alpha: int, live_count: int, probe_interval_s: float) -> float:
@@ -42,7 +42,7 @@ def suspicion_timeout_s(shortest_s: float, longest_s: float, expected: int, conf
 
 @dataclass(slots=True)
 class Suspicion:
-    """One member's running suspicion at one incarnation."""
+    """The suspicion timer for one member at one incarnation."""
 
     incarnation: int
     started_at: float
@@ -50,10 +50,10 @@ class Suspicion:
     longest_s: float
     expected: int
     gone_s: float
-    """The wait, once this node has seen that the process is gone."""
+    """The timeout if `seen_gone`."""
     accusers: set[MemberId] = field(default_factory=set)
     seen_gone: bool = False
-    """Whether this node has seen by itself that the process is gone."""
+    """Whether this node has first-hand evidence that the process exited."""
 
     @classmethod
     def begin(cls, now: float, incarnation: int, live_count: int, settings: Settings) -> "Suspicion":
@@ -73,17 +73,17 @@ class Suspicion:
         return True
 
     def shorten_to_minimum(self) -> None:
-        """Wait for the shortest time only: others have waited for the longest already."""
+        """Use the shortest timeout, because other members have already waited for the longest."""
         self.longest_s = self.shortest_s
 
     @property
     def timeout_s(self) -> float:
-        """The wait as it stands: the first accuser opens the suspicion, the others confirm it."""
+        """The current timeout. The first accuser opens the suspicion, and the others confirm it."""
         if self.seen_gone:
             return self.gone_s
         return suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, max(0, len(self.accusers) - 1))
 
     @property
     def deadline(self) -> float:
-        """When the member is held failed unless it refutes."""
+        """When the member is declared failed unless it refutes."""
         return self.started_at + self.timeout_s

@@ -1,6 +1,7 @@
-"""From accusation to verdict: who is suspect, and when this node holds a member failed.
+"""Tracks suspects from their first accusation until they refute or are declared failed.
 
-Before a suspicion ends, a final probe asks the suspect, three times: a member that answers is not held failed.
+Just before a suspicion expires, the suspect gets a final probe of three pings. If it responds, it is not declared
+failed.
 """
 
 from collections import deque
@@ -26,19 +27,18 @@ from shoal.protocol.wire.statement import (
 )
 
 CHECKS_PER_ROUND = 16
-"""Old accusations learned at once (a newcomer's first sync) are checked so many at a time."""
+"""Batch size for checking old accusations, which a newcomer receives in bulk in its first sync."""
 FINAL_PROBES_MAX = 128
-"""Final probes under way at once, a quarter of all pings: a mass of suspects must not keep other pings from being sent.
-The others wait for a probe timeout."""
+"""Concurrent final probes: a quarter of `PINGS_MAX`, so that many suspects cannot starve other pings. The rest wait for
+one probe timeout."""
 FINAL_PINGS = 3
-"""Of one final probe: where 14 % of datagrams are lost, one ping in four has no answer, and three in 57 cases. (When it
-was one, a member that had been cut off for 3 s, and whose refutation was late, was held failed by one of 21.)"""
+"""Pings per final probe. At 14 % packet loss, one ping fails one time in 4, and three fail one time in 57."""
 CHECKS_MAX = 16_384
-"""As many as the list can hold."""
+"""The capacity of the member list."""
 
 
 class SuspicionTable:
-    """Suspicions by member, and their timers."""
+    """The open suspicions by member, with their timers."""
 
     def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, sign: Sign) -> None:
         self._context = context
@@ -57,7 +57,7 @@ class SuspicionTable:
     # --- accusing -------------------------------------------------------------------------------
 
     def accuse(self, now: float, member: Member, paths: tuple[PathTried, ...]) -> None:
-        """Sign that a member did not answer us, and act on it as on anybody's accusation."""
+        """Sign an accusation against an unresponsive member, and handle it like any other accusation."""
         context = self._context
         member = context.membership.writable(member.id)
         context.record_evidence(now, member, "probe-failed", by=context.own_id, paths=paths)
@@ -71,11 +71,11 @@ class SuspicionTable:
             self._shorten_if_gone(now, member.id, paths)
             suspicion = self._suspicions.get(member.id)
             is_refused = any(path.result is PathResult.REFUSED for path in paths)
-            if suspicion is not None and not suspicion.seen_gone and is_refused:  # no relay was a witness: ask others
+            if suspicion is not None and not suspicion.seen_gone and is_refused:  # no nack: try other relays
                 context.publish(now, MemberEvent.SUSPECTED, member.id)
 
     def handle_corroborated(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
-        """Handle that a suspect did not answer this node's corroboration."""
+        """Record that a suspect did not respond to this node's corroboration."""
         self._context.record_evidence(
             now, self._context.membership.writable(id), "corroborated", by=self._context.own_id, paths=paths
         )
@@ -83,21 +83,21 @@ class SuspicionTable:
         self._shorten_if_gone(now, id, paths)
 
     def _shorten_if_gone(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
-        """Wait no longer than need be for one whose process is gone, as this node has seen."""
+        """Shorten the suspicion if `paths` show that the process has exited."""
         suspicion = self._suspicions.get(id)
         if suspicion is not None and not suspicion.seen_gone and is_gone(paths):
             suspicion.seen_gone = True
             self._arm(now, id, suspicion)
 
     def evict(self, now: float, member: Member, *, prune: bool) -> Claim:
-        """Sign that a member, once failed, shall be left; the caller applies and spreads it."""
+        """Sign an eviction, which turns a member's failure into a leave. The caller applies and broadcasts it."""
         own = self._context.own_id
         body = encode_eviction(own, member.id, member.record.incarnation, prune)
         eviction = Eviction(self._sign(body) + body, own, member.id, member.record.incarnation, prune)
         return Claim(eviction, member.age_s(now) if not member.is_live else 0)
 
     def handle_accused(self, now: float, member: Member, claim: Claim, status_before: Status) -> None:
-        """Open or confirm a suspicion; pass on what is still wanted."""
+        """Open or confirm a suspicion, and rebroadcast the accusation if confirmations are still needed."""
         accusation = claim.statement
         if not isinstance(accusation, Accusation) or member.status is not Status.SUSPECT:
             return
@@ -133,13 +133,13 @@ class SuspicionTable:
     # --- verdicts -------------------------------------------------------------------------------
 
     def clear(self, id: MemberId) -> None:
-        """End a suspicion: refuted, or overtaken by a leave."""
+        """End a suspicion after a refutation or a leave."""
         self._paths.pop(id, None)
         if self._suspicions.pop(id, None) is not None:
             self._context.timers.disarm(Timer.SUSPICION, id)
 
     def handle_timer(self, now: float, id: MemberId) -> None:
-        """Send the final probe to a suspect, or, where that is switched off, hold it failed."""
+        """Start a suspect's final probe, or declare it failed if final probes are disabled."""
         suspicion = self._suspicions.get(id)
         if suspicion is not None and self._context.settings.final_probe:
             self._probe_finally(now, id, suspicion)
@@ -147,21 +147,20 @@ class SuspicionTable:
             self._declare_failed(now, id)
 
     def _arm(self, now: float, id: MemberId, suspicion: Suspicion) -> None:
-        """Arm the verdict; with a final probe, as much earlier as that may take."""
+        """Arm the suspicion timer, early enough for the final probe to finish by the deadline."""
         at = suspicion.deadline
         if self._context.settings.final_probe:
             at -= self._final_probe_s()
-        self._context.timers.arm(max(now, at), Timer.SUSPICION, id)  # never late by itself
+        self._context.timers.arm(max(now, at), Timer.SUSPICION, id)  # a past deadline would look like a stall
 
     def _final_probe_s(self) -> float:
         return self._context.awareness.scale(self._context.settings.probe_timeout_s)
 
     def _probe_finally(self, now: float, id: MemberId, suspicion: Suspicion) -> None:
-        """Ping a suspect with what it is accused of; its refutation comes with its answer, past all queues.
+        """Ping a suspect with the accusations against it, so that its ack carries the refutation.
 
-        So nobody holds a member failed that answers it, however many accuse it and however late the
-        refutation is in the queues. (Before, one who held the cluster key and made 110 identities a second
-        had a healthy member of 24 held failed by all; and eight identities had one of five, for two seconds.)
+        This bypasses the broadcast queues. A responsive member is therefore never declared failed, even if a flood of
+        accusations or fake identities delays its refutation.
         """
         context = self._context
 
@@ -169,7 +168,7 @@ class SuspicionTable:
             self._final_probe_count -= 1
             if self._suspicions.get(id) is not suspicion:
                 return
-            if answered:  # it lives, and refutes at a bounded pace, if it can read its accusations
+            if answered:  # alive, but its refutations are rate-limited
                 self._gossip.request_refutation(at, id)
                 context.timers.arm(at + context.settings.probe_interval_s, Timer.SUSPICION, id)
             else:
@@ -214,12 +213,11 @@ class SuspicionTable:
             self._context.timers.arm(now, Timer.CHECK)
 
     def handle_check_timer(self, now: float) -> None:
-        """Ping some members that came on the list accused, so that this node finds out for itself.
+        """Ping a batch of members that were already accused when this node learned of them.
 
-        A subject whose accusation is older than the longest suspicion had its time to refute. If it does not answer
-        this node either, it fails after the shortest suspicion, not at once: the age is only claimed by the sender, and
-        the ping may be lost. (When one ping was enough, an insider and 5 % loss had a newcomer hold one healthy member
-        in ten failed.)
+        If the accusation is older than the longest suspicion, the subject has had time to refute. If it does not answer
+        this ping either, it fails after the shortest timeout. It does not fail immediately, because the sender could
+        have lied about the age and the ping could have been lost.
         """
         context = self._context
         for _ in range(min(CHECKS_PER_ROUND, len(self._checks))):

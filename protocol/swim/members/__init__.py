@@ -1,1 +1,15 @@
-"""The member list: how statements merge, who is live, who is admitted, and the digest of it all."""
+"""The member list.
+
+Read in this order:
+
+    merge             how signed statements about one member combine
+    member            one row of the list, and its derived status
+    membership        the list itself; live_set and name_index are its indexes
+    view_hash         the digest that nodes compare to detect differences
+    admission         license and seat checks for newcomers
+    revocations       banned ids
+    address_book      every peer ever seen, for reconnecting
+    address_proof     which addresses are verified
+    long_lived_peers  protection against eclipse attacks
+    shared_view       an initial list shared by simulated nodes, through overlay_dict
+"""

@@ -1,6 +1,6 @@
-"""The address book: all peers that were ever members. It outlives the list, so that a partition of any length heals.
+"""The address book: every peer that was ever a member, so that a partition of any length can heal.
 
-Failed members and those reaped are tried again for ever, with decay. A leave, a prune or a revocation removes a
+Failed and reaped members are retried forever with exponential backoff. A leave, a prune or a revocation removes the
 contact.
 """
 
@@ -8,23 +8,23 @@ from collections.abc import Callable, Mapping
 from math import inf
 
 from shoal.protocol.swim.effects import Contact
-from shoal.protocol.swim.members.overlay_dict import OverlayDict
+from shoal.protocol.swim.members.overlay_dict import copy_on_write
 from shoal.protocol.swim.timers import Timer, TimerQueue
 from shoal.protocol.ulid import MemberId
 
 CONTACTS_MAX = 32_768
-"""Twice the members one node is sized for. Beyond it those go that are not live, the shortest acquaintance first:
-identities that an insider makes and drops displace those alone."""
+"""Twice the supported cluster size. Beyond it, the contact that was a member for the shortest time and is not live is
+evicted, so short-lived fake identities only displace each other."""
 RETRY_FIRST_INTERVALS = 2
-"""Probe intervals until a member that failed is tried again; doubles with each attempt."""
+"""Probe intervals before the first retry. The delay doubles with each attempt."""
 RETRY_LONGEST_INTERVALS = 60
-"""The decay ends here (a minute at lan), so that two nodes alone heal within that after any partition."""
+"""Maximum backoff: a minute in the lan profile, which bounds how long two nodes take to find each other again."""
 RETRY_LONGEST_ON_LIST_INTERVALS = 10
-"""The decay of members still on the list as failed: most partitions are short."""
+"""Maximum backoff for members that are still listed as failed, since most partitions are short."""
 SHORT_QUEUE = 8
-"""Contacts that wait and are tried one after the other, without a turn for who failed last."""
+"""Up to this many due contacts are retried in plain FIFO order."""
 ENQUEUE_BATCH = 2_048
-"""Contacts that join the line before one attempt, some 15 ms. After a start all of a full book are due at once."""
+"""Contacts queued per call (about 15 ms). After a start, the whole book is due at once."""
 NO_CONTACTS: Mapping[MemberId, Contact] = {}
 IsLive = Callable[[MemberId], bool]
 
@@ -35,30 +35,30 @@ def _never(id: MemberId) -> bool:
 
 
 class AddressBook:
-    """Contacts by id, and when each of those not live is tried next (seconds, engine's clock)."""
+    """Contacts by id, with a retry schedule for those that are not live. Times are on the engine's clock."""
 
     def __init__(self, base: Mapping[MemberId, Contact] = NO_CONTACTS, is_live: IsLive = _never) -> None:
-        """Begin with contacts that others may begin with too, the least recent first.
+        """Start with the contacts of a shared view, least recent first.
 
         `is_live` returns whether a member is live on this node's list.
         """
         self._is_live = is_live
-        self._contacts: OverlayDict[MemberId, Contact] = OverlayDict(base)
-        """The most recent at the end."""
+        self._contacts = copy_on_write(base)
+        """Least recent first."""
         self._attempts: dict[MemberId, int] = {}
         self._failed_at: dict[MemberId, float] = {}
         self._due = TimerQueue()
-        """When each is tried next."""
+        """The next retry of each contact."""
         self._queue: dict[MemberId, None] = {}
-        """Those whose time has come, the one that waits longest first."""
+        """Contacts that are due, in FIFO order."""
         self._latest = TimerQueue()
-        """The same ones, by when they failed in place of a time: the latest first."""
+        """The same contacts as a priority queue, most recent failure first."""
         self._serials: dict[MemberId, int] = {}
         self._serial = 0
-        """Counts those that fail."""
+        """Counts failures, to order `_latest`."""
         self._is_latest_turn = False
         self._shortest = TimerQueue()
-        """Contacts by how long they were members (s) in place of a time; some that are live are missing."""
+        """Eviction candidates as a priority queue, shortest membership first. Live contacts may be missing."""
 
     def __len__(self) -> int:
         return len(self._contacts)
@@ -72,7 +72,7 @@ class AddressBook:
         return list(self._contacts)
 
     def put(self, contact: Contact) -> MemberId | None:
-        """Store a contact as the most recent; return the id of one that had to go for it."""
+        """Store a contact as the most recent. Return the id of the contact evicted for it, if any."""
         self._contacts.pop(contact.id, None)
         self._contacts[contact.id] = contact
         self._shortest.arm(contact.member_s, Timer.RETRY, contact.id)
@@ -83,7 +83,7 @@ class AddressBook:
         return surplus
 
     def _find_surplus(self) -> MemberId:
-        """Choose who goes; one that is live is passed by, and ranked again when it fails."""
+        """Choose the contact to evict. Live contacts are skipped, and become candidates again when they fail."""
         while (shortest := self._shortest.pop_due(inf)) is not None:
             (_, id), _ = shortest
             if not self._is_live(id):  # type: ignore[arg-type]  # only ids are armed here
@@ -97,7 +97,7 @@ class AddressBook:
         return self._contacts.pop(id, None) is not None
 
     def stop_retrying(self, id: MemberId) -> None:
-        """Stop trying: the contact is live."""
+        """Cancel the retries of a contact that is live again."""
         self._attempts.pop(id, None)
         self._failed_at.pop(id, None)
         self._serials.pop(id, None)
@@ -109,7 +109,7 @@ class AddressBook:
         self._latest.disarm(Timer.RETRY, id)
 
     def try_from(self, id: MemberId, at: float) -> None:
-        """Begin to try a contact at a time, with no decay yet: it is the latest that failed."""
+        """Schedule a retry with the backoff reset, as if the contact were the most recent failure."""
         self._attempts[id] = 0
         self._serial += 1
         self._serials[id] = self._serial
@@ -117,7 +117,7 @@ class AddressBook:
         self._due.arm(at, Timer.RETRY, id)
 
     def mark_failed(self, id: MemberId, now: float, probe_interval_s: float) -> None:
-        """Note that a member failed just now; it is tried again soon, and still gets gossip for a while."""
+        """Record that a member just failed. It is retried soon, and still gets gossip for a while."""
         contact = self._contacts.get(id)
         if contact is not None:
             self._shortest.arm(contact.member_s, Timer.RETRY, id)
@@ -135,17 +135,17 @@ class AddressBook:
         return -inf if self._queue else self._due.next_at()
 
     def pop_due(self, now: float) -> tuple[Contact, int] | None:
-        """Return a contact whose time has come, with how many attempts went before.
+        """Return a contact that is due, with its number of earlier attempts.
 
-        In a long line in turn the one that waits longest, and the one that failed last. (With the first alone a
-        partition of two minutes healed after five among members of which 400 had crashed for good.)
+        A long queue alternates between the longest wait and the most recent failure. Otherwise hundreds of permanently
+        dead members would delay the healing of a new partition by minutes.
         """
         for _ in range(ENQUEUE_BATCH):
             if (due := self._due.pop_due(now)) is None:
                 break
             (_, due_id), _ = due
             if self._contacts.get(due_id) is None:  # type: ignore[arg-type]  # only ids are armed here
-                self.stop_retrying(due_id)  # type: ignore[arg-type]  # it had no room in the book when it failed
+                self.stop_retrying(due_id)  # type: ignore[arg-type]  # evicted before it failed
                 continue
             self._queue[due_id] = None  # type: ignore[index]
             self._latest.arm(-self._serials.get(due_id, 0), Timer.RETRY, due_id)  # type: ignore[arg-type]
@@ -163,7 +163,7 @@ class AddressBook:
         return self._contacts[id], self._attempts.get(id, 0)
 
     def try_again(self, id: MemberId, now: float, probe_interval_s: float, *, on_list: bool) -> None:
-        """Plan the next attempt, twice as far away as the last."""
+        """Schedule the next attempt with twice the delay."""
         attempts = self._attempts.get(id, 0) + 1
         self._attempts[id] = attempts
         longest = RETRY_LONGEST_ON_LIST_INTERVALS if on_list else RETRY_LONGEST_INTERVALS

@@ -1,14 +1,14 @@
-"""Admission: a member is not revoked, has the same license, and a seat.
+"""Admission: a new member must not be revoked, must have the same license, and needs a free seat.
 
-Seats are what a license limits: members that are alive, suspect or failed hold one; those that left, were reaped or
-revoked do not. The join check (the handshake) is strict. Past it there are two ways in beyond the limit, because
-members that see different halves of a cluster must come to one view:
+A license limits the number of seats. Alive, suspect and failed members each take one; members that left or were reaped
+or revoked do not. The handshake enforces the limit strictly. Gossip can exceed it in two cases, because all members
+must converge on one list:
 
-* a seat conflict: two newcomers take the last seat through different members. A member that listed a newcomer of a
-  larger id within the last RACE_INTERVALS admits one of a smaller id beside it, and sends the larger a `NoSeat`.
-* a partition that healed: both halves admitted newcomers while members of the other half had lost their seats. For
-  HEAL_INTERVALS after a member returned, or this node refuted an accusation, newcomers in gossip are admitted, and
-  former members come back at any time. Nobody is removed, and nobody new is admitted until there are seats again.
+* A seat conflict: two newcomers take the last seat through different members. A member that listed the newcomer with
+  the larger id within the last RACE_INTERVALS also admits the one with the smaller id, and sends the first a `NoSeat`.
+* A healed partition: each side reused the seats of the other side's members. Newcomers learned through gossip are
+  admitted for HEAL_INTERVALS after a member returns or this node refutes an accusation, and former members may return
+  at any time. Nobody is removed, but new joins are rejected until a seat is free.
 """
 
 from collections import OrderedDict
@@ -21,27 +21,27 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 
 RACE_INTERVALS = 10
-"""Probe intervals in which two newcomers are rivals: news of one reaches all in one or two."""
+"""Probe intervals within which two joins count as a conflict. News of a join spreads in one or two."""
 RACE_EXCESS_MAX = 8
-"""Members beyond the limit that a race may bring for a moment."""
+"""How far conflicts may temporarily exceed the limit."""
 HEAL_INTERVALS = 30
-"""Probe intervals for which a healed partition admits those of the other half."""
+"""Probe intervals after a partition heals during which the other side's members are admitted."""
 RECENT_MAX = 64
 """Newcomers remembered as possible rivals."""
 
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """A license's terms for the engine. `seats` None: as many as one process was sized for."""
+    """The license terms that the engine enforces. If `seats` is None, only `members_max` applies."""
 
     license_id: str = ""
     seats: int | None = None
     expired: bool = False
-    """No new member is admitted by the join check."""
+    """If true, the handshake rejects new members."""
 
 
 class Admission:
-    """Judges newcomers; owned by Membership, which knows who holds seats."""
+    """Decides whether to admit newcomers. Owned by Membership, which counts the seats."""
 
     def __init__(
         self,
@@ -55,7 +55,8 @@ class Admission:
         self._seats_taken = seats_taken
         self._holds_seat = holds_seat
         self.was_met: Callable[[MemberId], bool] = _never
-        """Whether an id was a member before that neither left nor was revoked: its return heals a partition."""
+        """Returns whether an id is a former member that neither left nor was revoked. Such a member may always
+        return."""
         self._race_s = RACE_INTERVALS * settings.probe_interval_s
         self._heal_s = HEAL_INTERVALS * settings.probe_interval_s
         self._recent: OrderedDict[MemberId, float] = OrderedDict()
@@ -63,15 +64,15 @@ class Admission:
         self._healed_at = float("-inf")
         self._joined_at = float("-inf")
         self._member_since = inf
-        """Since when this node is among others in this run, without a leave; -inf once a join of it has ended."""
+        """When this run first had other members, reset by a leave. -inf once one of its joins has completed."""
         self._was_member = False
-        """Whether it was a member in its last run. It may have been pruned since, which its seed knows."""
+        """Whether this node was a member in its previous run. Only its seed knows whether it was pruned since."""
         self._seed: MemberId | None = None
 
-    # --- what happened --------------------------------------------------------------------------
+    # --- events ---------------------------------------------------------------------------------
 
     def record_newcomer(self, now: float, id: MemberId) -> None:
-        """Remember who came lately."""
+        """Remember a recent newcomer as a possible rival."""
         if self.terms.seats is None:
             return
         self._recent[id] = now
@@ -79,7 +80,7 @@ class Admission:
             self._recent.popitem(last=False)
 
     def record_in_cluster(self, now: float) -> None:
-        """Remember that this node is among other members; the first such time counts."""
+        """Record that this node has other members. Only the first call counts."""
         self._member_since = min(self._member_since, now)
 
     def record_restart(self) -> None:
@@ -87,16 +88,16 @@ class Admission:
         self._was_member = True
 
     def record_return(self) -> None:
-        """Remember that this node had left, and so has given up its seat."""
+        """Record that this node is returning after a leave, which gave up its seat."""
         self._member_since, self._was_member = inf, False
 
     def record_join(self, now: float, own_id: MemberId, began_at: float, seed: MemberId | None) -> None:
-        """Remember that this node itself has just joined: for a while it steps down for a rival.
+        """Record that this node has just joined. For a short time it will give up its seat to a rival.
 
-        A node that was a member before that join began keeps its seat: it joins its seeds again and again, and an
-        insider can make up a rival. `seed` is the member that it asked to join; None for an invitation.
+        A node that was already a member before the join keeps its seat, because it rejoins its seeds regularly and an
+        insider could invent a rival. `seed` is the member that it joined through, or None if it was invited.
         """
-        self._recent.clear()  # all in the lists that it got by joining were there before it
+        self._recent.clear()  # every member learned from the join was there first
         if began_at - self._member_since <= self._race_s:
             self._joined_at, self._seed = now, seed
         self._member_since = -inf
@@ -104,11 +105,11 @@ class Admission:
             self.record_newcomer(now, own_id)
 
     def obeys(self, sender: MemberId) -> bool:
-        """Return whether a member's `NoSeat` counts: at a node that has restarted only that of its seed."""
+        """Return whether to obey a member's `NoSeat`. A restarted node obeys only its seed."""
         return not self._was_member or sender == self._seed
 
     def promise(self, now: float, id: MemberId) -> None:
-        """Remember who passed the door: where another took the seat before its record came, the two are rivals."""
+        """Remember a peer that passed the handshake. If its seat is taken first, it becomes a rival."""
         if self.terms.seats is None:
             return
         self._promised[id] = now
@@ -116,7 +117,7 @@ class Admission:
             self._promised.popitem(last=False)
 
     def change_terms(self, terms: Terms) -> None:
-        """Go by other terms; who was in under the former ones is nobody's rival for the seats of the new."""
+        """Apply new terms. If the number of seats changes, earlier joins no longer count as conflicts."""
         if terms.seats != self.terms.seats:
             self._recent.clear()
             self._promised.clear()
@@ -128,10 +129,10 @@ class Admission:
         self._healed_at = now
 
     def on_probation(self, now: float) -> bool:
-        """Return whether this node joined so lately that others may have been first."""
+        """Return whether this node joined so recently that it could still lose a seat conflict."""
         return now - self._joined_at <= self._race_s
 
-    # --- judging --------------------------------------------------------------------------------
+    # --- checks ---------------------------------------------------------------------------------
 
     @property
     def excess(self) -> int:
@@ -146,10 +147,15 @@ class Admission:
     def check_peer(
         self, now: float, id: MemberId, license_id: str, *, seated: bool, known: bool, lets_in: bool
     ) -> Refusal | None:
-        """Judge who shakes hands: revoked, license, limit, in this order.
+        """Check a peer during its handshake, in this order: revocation, license, seat limit.
 
-        `seated`: it is on the list and holds a seat; `known`: it is on the list, so it is no new member that an expired
-        license keeps out. `lets_in`: it wants to become a member through us.
+        Args:
+            now: The engine's clock.
+            id: The peer.
+            license_id: The license that it runs under.
+            seated: Whether it already has a seat.
+            known: Whether it is on the list, in which case an expired license does not keep it out.
+            lets_in: Whether it is joining the cluster through this node.
         """
         if self._is_revoked(id):
             return Refusal.REVOKED
@@ -164,7 +170,7 @@ class Admission:
         return None
 
     def admits(self, now: float, id: MemberId, license_id: str) -> bool:
-        """Judge a record of an id that holds no seat yet, from whatever sender."""
+        """Return whether to accept the record of an id that has no seat yet, whoever sent it."""
         if self._is_revoked(id) or license_id != self.terms.license_id:
             return False
         if not self.is_full or self._is_healing(now) or self.was_met(id):
@@ -174,11 +180,11 @@ class Admission:
         return self.was_promised(now, id) or any(rival > id for rival in self.rivals(now))
 
     def was_promised(self, now: float, id: MemberId) -> bool:
-        """Return whether an id passed the door so lately that its record may still be on the way."""
+        """Return whether an id passed the handshake so recently that its record may still be in transit."""
         return now - self._promised.get(id, float("-inf")) <= self._race_s
 
     def losers(self, now: float) -> list[MemberId]:
-        """Return the newcomers that have to step down: those of the largest ids, as many as there are too many."""
+        """Return the newcomers that must give up their seats: one per excess member, largest ids first."""
         excess = self.excess
         if not excess or self._is_healing(now):
             return []

@@ -1,6 +1,6 @@
-"""The ids of all live members (alive or suspect), for look-ups and for random draws.
+"""The ids of the live (alive or suspect) members, with constant-time lookup and random sampling.
 
-Some live by the shared view that this node began with: those ids are shared, and only who is missing is kept here.
+Ids from a shared view are not copied. The set stores only which of them are absent.
 """
 
 from collections.abc import Iterator, Mapping
@@ -10,23 +10,23 @@ from random import Random
 from shoal.protocol.ulid import MemberId
 
 ABSENT_SHARE_MAX = 0.5
-"""Beyond it half of all draws would miss; the shared ids are then copied, less the absent."""
+"""Above this fraction of absent shared ids most samples would miss, so the remaining ids are copied."""
 
 
 class LiveSet:
-    """A set of ids that can be drawn from, in an order that depends on nothing but what was done."""
+    """A set of ids whose order depends only on the operations applied, which keeps simulations deterministic."""
 
     __slots__ = ("_absent", "_base", "_ids", "_index", "_own", "count")
 
     def __init__(self, base: Mapping[MemberId, object], ids: tuple[MemberId, ...]) -> None:
-        """Begin with `ids`, the keys of `base`; both stay as they are."""
+        """Start with `ids`, which are the keys of `base`. Neither is modified."""
         self._base = base
         self._ids = ids
         self._absent: set[MemberId] = set()
-        """Of the base."""
+        """Ids of the base that were removed."""
         self._own: list[MemberId] = []
         self._index: dict[MemberId, int] = {}
-        """Where each of `_own` stands there."""
+        """The position of each id in `_own`."""
         self.count = len(ids)
 
     def __len__(self) -> int:
@@ -50,7 +50,7 @@ class LiveSet:
             self._own.append(id)
 
     def remove(self, id: MemberId) -> None:
-        """Remove an id; the last takes its place."""
+        """Remove an id by swapping the last one into its position."""
         self.count -= 1
         index = self._index.pop(id, None)
         if index is None:

@@ -1,15 +1,15 @@
-"""Old acquaintances: up to 64 members that this node has known for long: no crowd of newcomers hides them.
+"""Long-lived peers: up to 64 members known for ten minutes or more, as a defense against Sybil attacks.
 
-An insider can make up members, as many as it likes. Among three thousand of them chance finds the real
-ones too rarely: news of a change reached one of five within ten minutes, and a crash was known to all after 25. So each
-node keeps some that it has known for ten minutes, drawn by chance. They get one of its targets of gossip, one of its
-relays, half of its probes and half of its slow syncs. Below 64 members there is no crowd, and nothing of this.
+An insider can create any number of fake identities. Among 3,000 of them, random selection rarely picks a real member,
+and news of a crash takes 25 minutes to spread. Each node therefore keeps a random sample of members that it has known
+for a while. They get one gossip target, one relay, half of the probes and half of the periodic syncs. None of this
+applies to clusters of up to 64 members.
 
-A crowd that stays is drawn, too, in time; it displaces nobody who is there. The eight that came first have half of the
-turns: among five members and a crowd that had stayed for 25 minutes, the other places were all the crowd's.
+Fake identities that stay long enough are sampled too, but they never displace an existing entry. The eight oldest
+entries get half of the long-lived peers' share, so a few real members stay visible even if all other slots are fake.
 
-Who is in nobody's set is still probed by everybody's ring, at half the pace: the first detection takes at most 4n - 2
-intervals, not 2n - 1.
+Other members are still probed through the ring, at half the rate: first detection takes at most 4n - 2 intervals
+instead of 2n - 1.
 """
 
 from collections.abc import Callable
@@ -21,19 +21,20 @@ from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
 
 LONG_LIVED_MAX = 64
-"""Also the members beyond which they count: each is then in some 64 sets, so the load stays even."""
+"""Size of the sample, and the cluster size above which it is used. Each member is in about 64 samples, so load is
+even."""
 KEPT_MAX = 2 * LONG_LIVED_MAX
-"""With those that failed, of whom the first to be drawn go."""
+"""Size including failed peers, of which the oldest entries are dropped first."""
 LONG_LIVED_MIN_S = 600.0
-"""For how long a member must have been on the list. Tests of real clusters end before."""
+"""How long a member must have been on the list."""
 OLDEST_COUNT = 8
-"""Drawn by chance like all others, so that the load stays even where there is no crowd."""
+"""Number of preferred entries. They are sampled at random like the rest, so load stays even without an attack."""
 PROBE_PHASES = (0, OLDEST_COUNT, 0, LONG_LIVED_MAX)
-"""Among how many of them each probe in turn chooses; 0 is the ring's turn."""
+"""For each probe in a cycle of four, how many of the oldest entries it chooses from. 0 means the probe ring."""
 
 
 class LongLivedPeers:
-    """Owned by one Engine; renewed with each slow sync."""
+    """One engine's sample, refreshed at every periodic sync."""
 
     def __init__(
         self,
@@ -42,7 +43,7 @@ class LongLivedPeers:
         rng: Random,
         member_s: Callable[[float, MemberId], float | None],
     ) -> None:
-        """Begin without any; `member_s` returns for how long a member has been on this node's list."""
+        """Start empty. `member_s` returns how long a member has been on this node's list."""
         self._membership = membership
         self._book = book
         self._rng = rng
@@ -50,7 +51,7 @@ class LongLivedPeers:
         self._ids: list[MemberId] = []
         self._phase = 0
         self._last_probed = {OLDEST_COUNT: 0, LONG_LIVED_MAX: 0}
-        """Who was probed last of the first ones, and of all."""
+        """Round-robin positions among the oldest entries and among all entries."""
 
     def __len__(self) -> int:
         return len(self._ids)
@@ -60,17 +61,17 @@ class LongLivedPeers:
 
     @property
     def is_active(self) -> bool:
-        """Whether there is a crowd, and somebody known from before it."""
+        """Whether the cluster is large enough to use the sample, and the sample is not empty."""
         return bool(self._ids) and self._membership.live_count > LONG_LIVED_MAX
 
     def refresh(self, now: float) -> list[MemberId]:
-        """Remove members that left or were revoked, and draw others for free places. Return them all.
+        """Drop peers that left or were revoked, fill the free slots, and return all entries.
 
-        Failed ones stay, and hold no place: a partition may have taken them. Of those drawn at once the ones known for
-        twice as long come first: after a restart these are known by the disk.
+        Failed peers stay without taking up a slot, because they may be behind a partition. New entries are ordered by
+        the binary logarithm of their age, so after a restart the peers known from disk come first.
 
-        All members are looked at while a place is free, some 10 ms for 16,000: among some drawn by chance a node that
-        started again in a crowd found nobody for hours.
+        Filling a slot scans every member (about 10 ms for 16,000). A node restarted during an attack could sample for
+        hours without finding an old member.
         """
         membership = self._membership
         self._ids = [id for id in self._ids if self._may_return(id)]
@@ -93,14 +94,14 @@ class LongLivedPeers:
         return [id for id in self._ids if self._membership.is_live(id)]
 
     def sample(self) -> MemberId | None:
-        """Return one that is live, by chance; None where there is no crowd, or none lives."""
+        """Return a random live entry, or None if the sample is inactive or has no live entry."""
         live = self._live() if self.is_active else []
         if not live:
             return None
         return self._rng.choice(live[:OLDEST_COUNT] if self._rng.random() < 0.5 else live)
 
     def next_probe_target(self) -> MemberId | None:
-        """Return the member to probe next, each second time; None where it is the ring's turn."""
+        """Return a peer for every second probe, and None when the probe ring should choose."""
         if not self.is_active:
             return None
         self._phase = (self._phase + 1) % len(PROBE_PHASES)

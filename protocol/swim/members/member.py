@@ -1,10 +1,11 @@
-"""One row of the list: what is signed about a member, and what this node alone makes of it."""
+"""One row of the member list: the signed statements about a member, and this node's local state for it."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import EvidenceLog
+from shoal.protocol.swim.detector.evidence import Evidence
 from shoal.protocol.swim.members.merge import MemberState
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.claim import AGE_S_MAX
@@ -12,55 +13,81 @@ from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Record
 
 NEVER = -1
+EVIDENCE_MAX = 32
+"""Entries kept per member: several rounds of suspicion, failure and return."""
+
+
+class EvidenceLog:
+    """The last 32 evidence entries for one member. Most have only one, so this uses a list, not a 760-byte deque."""
+
+    __slots__ = ("_entries", "dropped")
+
+    def __init__(self) -> None:
+        self._entries: list[Evidence] = []
+        self.dropped = 0
+        """Number of older entries that were discarded."""
+
+    def add(self, evidence: Evidence) -> None:
+        """Append, dropping the oldest beyond the bound."""
+        if len(self._entries) == EVIDENCE_MAX:
+            self.dropped += 1
+            del self._entries[0]
+        self._entries.append(evidence)
+
+    def __iter__(self) -> Iterator[Evidence]:
+        return iter(self._entries)
+
+    def __len__(self) -> int:
+        return len(self._entries)
 
 
 @dataclass(slots=True)
 class Member:
-    """Mutable, and owned by Membership alone: others read it. A row of a shared view is shared: `copy` it to write.
+    """A member as this node sees it. Only Membership may modify it, and it copies a shared view's row first.
 
-    Times are seconds of the engine's clock; a learned age can put them before the engine's start.
+    Times are seconds on the engine's clock. An age learned from another member can put them before the engine's start.
     """
 
     entry: MemberState
     since: float
     """When the status last changed here."""
     gone_at: float
-    """When the accusation, or the leave, first stood anywhere, as far as this node knows."""
+    """The earliest known time of the accusation or leave, anywhere in the cluster."""
     first_seen: float
     record_at: float = 0.0
-    """When the record of its present incarnation came."""
+    """When the record for the current incarnation arrived."""
     failed_incarnation: int = NEVER
-    """The incarnation at which this node's own suspicion ran out."""
+    """The incarnation at which this node's suspicion expired."""
     listed_accused_incarnation: int = NEVER
-    """The incarnation at which it came on the list, accused already: this node has not found it alive at that one."""
+    """The incarnation at which the member was added while already accused, and not seen alive by this node."""
     claims_name: bool = True
-    """Whether the index of names ranks it among the live: that of the list, kept by Membership."""
+    """Whether the name index currently ranks the member as live. Maintained by Membership."""
     mark: bytes = b""
-    """The entry's mark in the view hash."""
+    """The entry's fingerprint in the view hash."""
     evidence: EvidenceLog = field(default_factory=EvidenceLog)
 
     def copy(self) -> "Member":
-        """Return a copy that can be written, with a separate evidence log; nothing was logged in this row yet."""
+        """Return a writable copy with an empty evidence log."""
         return replace(self, evidence=EvidenceLog())
 
     @property
     def record(self) -> Record:
-        """The subject's own record."""
+        """The member's own signed record."""
         return self.entry.record
 
     @property
     def id(self) -> MemberId:
-        """The subject."""
+        """The member's id."""
         return self.entry.record.id
 
     @property
     def address(self) -> Address:
-        """Where the subject listens, by its record."""
+        """The address in the member's record."""
         return self.entry.record.address
 
     @property
     def status(self) -> Status:
-        """Derive the status; never merged, never sent."""
+        """The status, derived locally from the statements and this node's timer. It is never sent."""
         record = self.entry.record
         if record.has_left:
             return Status.LEFT
@@ -70,16 +97,15 @@ class Member:
 
     @property
     def listed_accused(self) -> bool:
-        """Whether the member came on the list as a suspect, and this node's own check has not ended."""
+        """Whether the member was already a suspect when it was added, and this node has not finished checking it."""
         return self.listed_accused_incarnation == self.record.incarnation and self.status is Status.SUSPECT
 
     @property
     def serf_status(self) -> Status:
-        """Return the status as Serf, Nomad and Consul list it: alive, failed or left.
+        """The status as Serf, Nomad and Consul report it: alive, failed or left.
 
-        A suspect is alive there. One that was accused before this node met it is listed as its accusers have it, as
-        long as this node knows no better: a newcomer would else publish each member that failed lately as one that
-        joined.
+        A suspect counts as alive, unless it was already accused when this node learned of it. Otherwise a newcomer
+        would report every recently failed member as having joined.
         """
         status = self.status
         if status is not Status.SUSPECT:
@@ -90,11 +116,11 @@ class Member:
 
     @property
     def is_live(self) -> bool:
-        """Whether the member counts: alive or suspect."""
+        """Whether the member is alive or suspect."""
         return self.status in (Status.ALIVE, Status.SUSPECT)
 
     def accusations_against(self, now: float) -> tuple[Claim, ...]:
-        """Return the claims against the member, with their age: what it must refute."""
+        """Return the accusations and the eviction that the member must refute, with their age."""
         age_s = self.age_s(now)
         claims = [Claim(accusation, age_s) for accusation in self.entry.accusations]
         if self.entry.eviction:
@@ -105,7 +131,7 @@ class Member:
     """Deprecated name."""
 
     def claims(self, now: float) -> tuple[Claim, ...]:
-        """Return all that is signed about the member, as a sync sends it."""
+        """Return every signed statement about the member, as sent in a sync."""
         age_s = self.age_s(now) if self.record.has_left else 0
         return (Claim(self.record, age_s), *self.accusations_against(now))
 
@@ -115,5 +141,5 @@ class Member:
 
 
 def bounded_age_s(age_s: float) -> int:
-    """Return an age in whole seconds that every decoder accepts, however old a sender claims it is."""
+    """Clamp an age to the range of whole seconds that the wire format allows."""
     return min(max(0, int(age_s)), AGE_S_MAX)

@@ -1,6 +1,6 @@
-"""Membership: the member list, merged from claims, with derived statuses and the view hash over it.
+"""The member list: merges claims, derives statuses and maintains the view hash.
 
-It decides whether a claim is news; what follows from news (timers, broadcasts, events) is the engine's.
+Membership only decides whether a claim is new. The engine takes care of the resulting timers, broadcasts and events.
 
 Not every change raises an event: a member may be first seen as left, refute a claim that never arrived here, or inherit
 a name. Caches and copies of the list therefore follow `generation` and `changed_since`, which cover every change.
@@ -19,8 +19,8 @@ from shoal.protocol.swim.members.admission import Admission
 from shoal.protocol.swim.members.live_set import LiveSet
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.merge import MemberState, add_statement, record_rank
-from shoal.protocol.swim.members.name_index import NameIndex
-from shoal.protocol.swim.members.overlay_dict import OverlayDict
+from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
+from shoal.protocol.swim.members.overlay_dict import copy_on_write
 from shoal.protocol.swim.members.revocations import Revocations
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
 from shoal.protocol.swim.members.view_hash import NO_FINGERPRINT, ViewHash, entry_fingerprint
@@ -32,9 +32,9 @@ from shoal.protocol.wire.message import Claim, light_value
 from shoal.protocol.wire.statement import Record, Revocation, statement_subject
 
 FORGOTTEN_MAX = 4_096
-"""How many reaped or pruned members are remembered. Old gossip may list one that is not remembered once more."""
+"""Number of tombstones for reaped or pruned members. Without its tombstone, old gossip can add a member back once."""
 LIST_FACTOR_MAX = 2
-"""Failed and left members on the list, as a multiple of members_max: they never keep a live one out."""
+"""Limit on failed and left members, as a multiple of members_max. They don't count against live members."""
 CHANGED_MAX = 4_096
 """Changes that `changed_since` can report. A reader that is further behind reads the whole list again."""
 
@@ -45,20 +45,20 @@ class MergeOutcome(Enum):
     NEWS = auto()
     """The entry changed."""
     KNOWN = auto()
-    """It was held already (its age may have been news)."""
+    """The claim was already known, though its age may have been updated."""
     STALE = auto()
-    """Something that beats it is held: the sender should get that."""
+    """A newer statement is known, and should be sent back to the sender."""
     FORGOTTEN = auto()
     """Reaped or pruned here at this incarnation or above."""
     UNFOUNDED = auto()
-    """About nobody we know, at an incarnation nobody signed, or too old to matter."""
+    """The subject or its incarnation is unknown, or the claim is too old to matter."""
     REFUSED = auto()
-    """The rules of admission keep the subject out."""
+    """Admission rejected the subject."""
 
 
 @light_value
 class MergeResult:
-    """What became of one claim: the member (None if not on the list) and what it was before."""
+    """The outcome of a merge, with the member (None if it is not listed) and its previous state."""
 
     outcome: MergeOutcome
     member: Member | None = None
@@ -67,33 +67,34 @@ class MergeResult:
 
 
 class Membership:
-    """Members by id, this node included. Times are seconds of the engine's clock.
+    """Members by id, including this node. Times are seconds on the engine's clock.
 
-    The rows of the shared view are shared with other nodes: code that writes to a row calls `writable` first.
+    Rows from a shared view belong to many nodes, so call `writable` before modifying a row.
     """
 
     def __init__(self, own_id: MemberId, settings: Settings, shared_view: SharedView = EMPTY_VIEW) -> None:
-        """Begin with the members of a shared view.
+        """Start with the members of a shared view.
 
         Raises:
-            InvalidRequest: `settings` do not admit them.
+            InvalidRequest: `settings` do not admit those members.
         """
         shared_view.check(settings)
         self.own_id = own_id
         self.settings = settings
         self.hash = ViewHash(shared_view.view)
         self.names = NameIndex(shared_view.names)
-        self._members: OverlayDict[MemberId, Member] = OverlayDict(shared_view.rows)
+        self._shared_rows = shared_view.rows
+        self._members = copy_on_write(shared_view.rows)
         self._live = LiveSet(shared_view.rows, shared_view.ids)
-        self.get: Callable[[MemberId], Member | None] = self._members.finder
-        """Find a member on the list. The mapping's own method: nothing is asked more often."""
+        self.get: Callable[[MemberId], Member | None] = self._members.get
+        """Look up a member by id. The mapping's own method, because this is the engine's most frequent call."""
         self.is_live: Callable[[MemberId], bool] = self._live.__contains__
         """Return whether a member is alive or suspect."""
         self._gone: OrderedDict[MemberId, None] = OrderedDict()
-        """Others that are failed or left, in the order in which they became so here."""
+        """Other members that have failed or left, in the order this node learned of it."""
         self._failed: set[MemberId] = set()
         self._evicted_suspects: set[MemberId] = set()
-        """Suspects that were force-left: a newcomer would else count them until its own suspicion runs out."""
+        """Suspects that were forced to leave. A newcomer must not count their seats while its own suspicion runs."""
         self._forgotten: OrderedDict[MemberId, tuple[int, float]] = OrderedDict()
         self.generation = 0
         """Grows whenever a member is added or removed, or its record, status or shown name changes."""
@@ -103,13 +104,13 @@ class Membership:
         self.facts = Facts(self.hash, own_id)
         self.admission = Admission(settings, self.revocations.is_revoked, lambda: self.seats_taken, self._holds_seat)
 
-    # --- asking ---------------------------------------------------------------------------------
+    # --- queries --------------------------------------------------------------------------------
 
     def __len__(self) -> int:
         return len(self._members)
 
     def __iter__(self) -> Iterator[Member]:
-        return self._members.each()
+        return iter(self._members.values())
 
     @property
     def live_count(self) -> int:
@@ -118,7 +119,7 @@ class Membership:
 
     @property
     def seats_taken(self) -> int:
-        """How many count for a license: alive, suspect and failed, but for suspects that were evicted already."""
+        """The number of license seats in use: alive, suspect and failed members, except evicted suspects."""
         return self._live.count + len(self._failed) - len(self._evicted_suspects)
 
     def _holds_seat(self, id: MemberId) -> bool:
@@ -133,7 +134,7 @@ class Membership:
         return self._live.sample(rng, count, without)
 
     def surplus(self) -> Member | None:
-        """Find who has been gone for longest, where more are than the list may hold."""
+        """Return the member that has been gone longest if the list is over its limit, and None otherwise."""
         if len(self._gone) <= LIST_FACTOR_MAX * self.settings.members_max:
             return None
         return self._members[next(iter(self._gone))]
@@ -152,12 +153,12 @@ class Membership:
     def in_buckets(self, buckets: bytes) -> list[Member]:
         """Return the members whose id ends in one of the bytes, in order of id."""
         wanted = frozenset(buckets)
-        return sorted((m for m in self._members.each() if m.id[-1] in wanted), key=lambda m: m.id)
+        return sorted((m for m in self._members.values() if m.id[-1] in wanted), key=lambda m: m.id)
 
-    # --- changing -------------------------------------------------------------------------------
+    # --- updates --------------------------------------------------------------------------------
 
     def check_peer(self, now: float, id: MemberId, license_id: str, *, lets_in: bool) -> Refusal | None:
-        """Judge a peer that shakes hands; a listed member keeps its place unless it has left."""
+        """Check a peer during its handshake. A listed member keeps its seat unless it has left."""
         member = self._members.get(id)
         seated = member is not None and not member.record.has_left
         refusal = self.admission.check_peer(
@@ -168,12 +169,12 @@ class Membership:
         return refusal
 
     def writable(self, id: MemberId) -> Member:
-        """Return the row of a member on the list as this node's own; one of the shared view is copied first.
+        """Return a member's row for modification, copying it first if it belongs to the shared view.
 
-        What held the row before does not see what is written to the copy.
+        Existing references to a shared row do not see changes to the copy.
         """
         member = self._members[id]
-        if self._members.is_shared(id):
+        if self._shared_rows.get(id) is member:
             member = self._members[id] = member.copy()
         return member
 
@@ -197,7 +198,7 @@ class Membership:
         return self._merge(now, member, add_statement(member.entry, statement), claim.age_s)
 
     def restore_revocation(self, revocation: Revocation, member_s: float | None) -> None:
-        """Merge a revocation from the disk; `member_s` is for how long its subject was on this node's list, if ever."""
+        """Merge a stored revocation. `member_s` is how long its subject was a member here, or None if it never was."""
         self.revocations.merge(revocation, member_s)
         member = self._members.get(revocation.subject)
         if member is not None and self.revocations.is_revoked(member.id):  # the shared view had it
@@ -232,14 +233,14 @@ class Membership:
         )
         self._members[record.id] = member
         self._forgotten.pop(record.id, None)
-        self._add_name(record.name, record.id, live=False)  # `_refresh` works it out
+        self._add_name(record.name, record.id, live=False)  # `_refresh` sets the real rank
         self._refresh(member)
         if member.is_live:
             self.admission.record_newcomer(now, record.id)
         return MergeResult(MergeOutcome.NEWS, member)
 
     def _rejects_new(self, now: float, record: Record) -> bool:
-        """Return whether a record of an id that is not on the list is kept off it."""
+        """Return whether to reject the record of an id that is not listed."""
         if record.id == self.own_id:
             return False
         if record.has_left:
@@ -251,7 +252,7 @@ class Membership:
         return not self.admission.admits(now, record.id, record.license_id)
 
     def _rejects_update(self, now: float, member: Member, record: Record) -> bool:
-        """Return whether a member's new record is refused: of another license, or it left and its seat is gone."""
+        """Return whether to reject a listed member's record: another license, or a return without a free seat."""
         if member.id == self.own_id or record.has_left:
             return False
         if record.license_id != self.admission.terms.license_id:
@@ -284,19 +285,19 @@ class Membership:
         return MergeResult(MergeOutcome.NEWS, member, status, record)
 
     def mark_failed(self, now: float, member: Member) -> None:
-        """Record this node's own verdict on the member's present incarnation."""
+        """Declare the member's current incarnation failed."""
         member = self.writable(member.id)
         member.failed_incarnation = member.record.incarnation
         member.since = now
         self._refresh(member)
 
     def set_gone_at(self, member: Member, at: float) -> None:
-        """Set a larger age of a failed or left member."""
+        """Move the time of a member's failure or leave earlier."""
         member = self.writable(member.id)
         member.gone_at = min(member.gone_at, at)
 
     def forget(self, member: Member, gone_at: float) -> None:
-        """Remove a member; remember at which incarnation, and since when it was gone."""
+        """Remove a member, leaving a tombstone with its incarnation and the time it went away."""
         id = member.id
         self.drop(member)
         self._forgotten.pop(id, None)
@@ -322,7 +323,7 @@ class Membership:
         self._changed.append(id)
 
     def _refresh(self, member: Member) -> None:
-        """Bring view hash and live list up to date with a changed row."""
+        """Update the view hash and the indexes after a row has changed."""
         self._record_change(member.id)
         mark = entry_fingerprint(member.entry)
         self.hash.replace(member.id, member.mark, mark)
@@ -355,7 +356,7 @@ class Membership:
     # --- names ----------------------------------------------------------------------------------
 
     def _rank_name(self, member: Member) -> None:
-        """Rank a member's claim to its name; one that came accused keeps no name from a member found alive."""
+        """Update a member's rank for its name. One that was added as a suspect ranks below members seen alive."""
         claims = member.is_live and not member.listed_accused
         if claims != member.claims_name:
             self._discard_name(member.record.name, member.id, live=member.claims_name)
@@ -377,8 +378,10 @@ class Membership:
             self._record_change(heir)
 
     def shown_name(self, member: Member) -> str:
-        """Return the name people see: the record's, or `name~last4` where another has the better right."""
-        return self.names.shown(member)
+        """Return the name to display: the record's name, or `name~last4` if another member owns that name."""
+        record = member.entry.record
+        claimants = self.names.claimants(record.name)
+        return record.name if claimants and claimants[0][1] == record.id else suffixed_name(member)
 
     def name_holder(self, name: str) -> Member | None:
         """Find the live member that a name belongs to."""
@@ -386,13 +389,13 @@ class Membership:
         return self._members[holder] if holder is not None and self.is_live(holder) else None
 
     def find(self, text: str) -> Member | None:
-        """Find a member by shown name, name, "name.region" or id (26 letters)."""
+        """Find a member by shown name, name, "name.region" or id."""
         return self.names.find(text, self.get)
 
     def find_in_any_case(self, text: str) -> Member | None:
-        """Find as `find`, else the name in another case, else one that left: for what shows a member, not for changes.
+        """Find a member like `find`, falling back to a case-insensitive match and then to members that left.
 
-        Two names that differ in case are two members, so what changes one must be given its very name.
+        Use this for reads only. Names that differ in case belong to different members, so commands need the exact name.
         """
         exact = self.find(text)
         if exact is not None and exact.serf_status is not Status.LEFT:

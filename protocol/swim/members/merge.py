@@ -1,10 +1,11 @@
-"""The merge: what two members' statements about a third make together, in whatever order they arrive.
+"""Merging the signed statements about one member, with the same result in any order.
 
-A state is a subject's record of the largest incarnation (ties: a leave beats alive, then the larger digest), and for
-that incarnation the accusations (one per accuser, at most 8, the smallest by digest) and at most one eviction, the
-signature of a force leave (prune beats plain, then the smaller digest). A larger incarnation drops both. `merge` is
-commutative, associative and idempotent, even against a subject who signs two records with one incarnation, and never
-moves down: property tests prove it.
+A state consists of the subject's record with the highest incarnation (on a tie, a leave wins, then the larger digest).
+For that incarnation it also has up to 8 accusations (one per accuser, lowest hash first) and at most one eviction, the
+statement behind a force-leave (a prune wins, then the smaller digest). A higher incarnation discards both.
+
+`merge` is commutative, associative, idempotent and monotonic, even if the subject signs two records with the same
+incarnation. Property tests check this.
 """
 
 from bisect import bisect_left
@@ -14,12 +15,12 @@ from hashlib import blake2b
 from shoal.protocol.wire.statement import Accusation, Eviction, MemberStatement, Record, statement_digest
 
 ACCUSATIONS_MAX = 8
-"""More than any profile needs (alpha - 1); it limits the cost, however many accuse."""
+"""More than any profile needs (alpha - 1). It bounds the cost however many members accuse."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberState:
-    """All that is signed and current about one member."""
+    """The current signed statements about one member."""
 
     record: Record
     accusations: tuple[Accusation, ...] = ()
@@ -27,12 +28,12 @@ class MemberState:
 
     @property
     def is_left_or_evicted(self) -> bool:
-        """Whether the subject has left, or an eviction is held (which shows only once failed)."""
+        """Whether the subject has left or has an eviction, which takes effect once it fails."""
         return self.record.has_left or self.eviction is not None
 
 
 def record_rank(record: Record) -> tuple[int, bool, bytes]:
-    """Return the order of a subject's records: the larger supersedes."""
+    """Return the sort key for a subject's records. The highest one wins."""
     return (record.incarnation, record.has_left, statement_digest(record))
 
 
@@ -70,7 +71,7 @@ def add_statement(entry: MemberState, statement: MemberStatement) -> MemberState
 
 
 def _add_accusation(entry: MemberState, accusation: Accusation) -> MemberState:
-    """Return what `merge` would, with four or five hashes in place of eighteen: the accusations held are in order."""
+    """Return the same result as `merge`, using the sort order to compute about five hashes instead of eighteen."""
     held = entry.accusations
     index = bisect_left(held, _accuser_rank(accusation), key=_accuser_rank)
     replaces = index < len(held) and held[index].accuser == accusation.accuser
@@ -92,7 +93,7 @@ def _smallest(accusations: list[Accusation]) -> tuple[Accusation, ...]:
 
 
 def _accuser_rank(accusation: Accusation) -> bytes:
-    """Order accusers by a hash of accuser, subject and incarnation: no accuser can vary it to get a better place."""
+    """Rank an accuser by a hash of accuser, subject and incarnation, none of which it can vary to rank higher."""
     text = accusation.accuser + accusation.subject + accusation.incarnation.to_bytes(8, "big")
     return blake2b(text, digest_size=16).digest()
 

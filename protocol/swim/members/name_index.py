@@ -1,42 +1,49 @@
-"""Names people use for members. Membership is keyed by id; a name only points at one.
+"""The index from names to member ids.
 
-Of several members with one name the live one keeps it, then the one with the smaller (older) id; the
-others are shown as `name~last4`, the last four letters of their id.
+When several members use the same name, a live member owns it, and among those the one with the smaller (older) id. The
+others are shown as `name~last4`, with the last four characters of their id.
 """
 
 from bisect import bisect_left, insort
 from collections.abc import Callable, Mapping, Sequence
 
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.members.overlay_dict import OverlayDict
+from shoal.protocol.swim.members.overlay_dict import copy_on_write
 from shoal.protocol.ulid import ULID_TEXT_LENGTH, MemberId, format_ulid, parse_ulid
 
 SUFFIX_LENGTH = 4
 
 Rank = tuple[bool, MemberId]
-"""To a name: whether its bearer is gone, then its id. The smallest is the best."""
+"""(whether the member is gone, its id). The member with the smallest rank owns the name."""
 NO_NAMES: Mapping[str, Sequence[Rank]] = {}
 
 Lookup = Callable[[MemberId], Member | None]
 """Returns a member on the list."""
 
 
-class NameIndex:
-    """Ids by the name in their record, the one with the best right to it first.
+def suffixed_name(member: Member) -> str:
+    """Return `name~last4`, the name shown for a member when another member owns its name."""
+    return f"{member.record.name}~{format_ulid(member.id)[-SUFFIX_LENGTH:]}"
 
-    Kept in order as members come and change, because nothing keeps ten thousand identities from bearing one name: to
-    search the best among them at each change or listing would stop the node for minutes.
+
+class NameIndex:
+    """Member ids by name, sorted by rank.
+
+    The lists are kept sorted because thousands of identities can share one name, and searching them on every change or
+    listing would stall the node.
     """
 
-    __slots__ = ("_claimants", "_spellings")
+    __slots__ = ("_claimants", "_spellings", "claimants")
 
     def __init__(self, base: Mapping[str, Sequence[Rank]] = NO_NAMES) -> None:
-        """Begin with names that others may begin with too."""
-        self._claimants: OverlayDict[str, Sequence[Rank]] = OverlayDict(base)
-        """In order of right; a tuple is shared, and copied before the first change."""
+        """Start with the names of a shared view."""
+        self._claimants = copy_on_write(base)
+        """Sorted by rank. A tuple belongs to the shared view, and is copied before its first change."""
+        self.claimants: Callable[[str], Sequence[Rank] | None] = self._claimants.get
+        """Return the members that use a name, the one that owns it first."""
         self._spellings: dict[str, dict[str, None]] | None = None
-        """Names borne by their lower case, where that is another. None until it is needed: ten thousand engines that
-        begin with one shared view need not each go through its names."""
+        """Names that contain uppercase, by their lowercase form. Built on first use, so that simulated nodes don't each
+        scan the shared view."""
 
     def _writable(self, name: str) -> list[Rank]:
         claimants = self._claimants.get(name, ())
@@ -61,11 +68,11 @@ class NameIndex:
             del self._spellings[lower]
 
     def add(self, name: str, id: MemberId, *, live: bool) -> None:
-        """Note that a member bears a name."""
+        """Add a member under a name."""
         insort(self._writable(name), (not live, id))
 
     def discard(self, name: str, id: MemberId, *, live: bool) -> None:
-        """Note that a member, which was noted as live or not, no longer bears a name."""
+        """Remove a member from a name. `live` must be the value that it was added with."""
         rank = (not live, id)
         claimants = self._claimants.get(name, ())
         index = bisect_left(claimants, rank)
@@ -78,28 +85,21 @@ class NameIndex:
             del self._writable(name)[index]
 
     def ids(self, name: str) -> tuple[MemberId, ...]:
-        """Return all who bear a name."""
+        """Return the ids of all members that use a name."""
         return tuple(id for _, id in self._claimants.get(name, ()))
 
     def holder(self, name: str) -> MemberId | None:
-        """Return the id with the best right to a name, live or not."""
+        """Return the id of the member that owns a name, live or not."""
         claimants = self._claimants.get(name)
         return claimants[0][1] if claimants else None
 
     def is_disputed(self, name: str) -> bool:
-        """Return whether more than one live member bears a name."""
+        """Return whether more than one live member uses a name."""
         claimants = self._claimants.get(name, ())
         return len(claimants) > 1 and not claimants[1][0]
 
-    def shown(self, member: Member) -> str:
-        """Return the member's name as it is shown beside its rivals."""
-        name = member.record.name
-        if self.holder(name) == member.id:
-            return name
-        return f"{name}~{format_ulid(member.id)[-SUFFIX_LENGTH:]}"
-
     def find(self, text: str, get: Lookup) -> Member | None:
-        """Find by id, name, `name~last4` or "name.region"; of rivals, the one that keeps the name."""
+        """Find a member by id, name, `name~last4` or "name.region". A shared name finds its owner."""
         if len(text) == ULID_TEXT_LENGTH:
             try:
                 member = get(MemberId(parse_ulid(text)))
@@ -110,11 +110,11 @@ class NameIndex:
         return self._find_spelled(text, get, lambda name: (name,))
 
     def find_in_any_case(self, text: str, get: Lookup) -> Member | None:
-        """Find as `find`, the name in upper or lower case: of several spellings, the best right decides."""
+        """Find a member like `find`, ignoring case. If several names match, the best rank wins."""
         return self._find_spelled(text, get, self._spelled)
 
     def _spelled(self, name: str) -> Sequence[str]:
-        """List the names borne that differ from this one in case at most, the best right first."""
+        """Return the names in use that match this one ignoring case, best rank first."""
         if self._spellings is None:
             self._spellings = {}
             for known in self._claimants:
@@ -146,7 +146,7 @@ class NameIndex:
         except ValueError:
             return None
         for id in (id for one in spelled(name) for id in self.ids(one)):
-            if id.endswith(end) and format_ulid(id)[-SUFFIX_LENGTH:] == suffix.upper():  # few ids are written out
+            if id.endswith(end) and format_ulid(id)[-SUFFIX_LENGTH:] == suffix.upper():  # formats only likely matches
                 return get(id)
         return None
 

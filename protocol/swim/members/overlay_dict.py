@@ -1,9 +1,9 @@
-"""A dict over a base that others share: what is written or removed is kept apart, the base stays as it is.
+"""A copy-on-write dict over a shared, read-only base.
 
-Ten thousand engines that begin with one view hold its rows once; each pays for what it changed.
+It lets ten thousand simulated engines share one member list, each storing only its own changes.
 """
 
-from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from collections.abc import Iterator, Mapping, MutableMapping, ValuesView
 from itertools import chain
 from typing import Generic, TypeVar, overload
 
@@ -13,23 +13,16 @@ D = TypeVar("D")
 
 
 class OverlayDict(MutableMapping[K, V], Generic[K, V]):
-    """Behaves as a dict filled from `base`, but for one thing: a key of the base that is written goes to the end.
-
-    So the order is that of the base, less what was written or removed, then that of the first writing.
-    """
+    """Behaves like a dict initialized from `base`, except that overwriting a base key moves it to the end."""
 
     __slots__ = ("_base", "_hidden", "_own")
 
     def __init__(self, base: Mapping[K, V]) -> None:
-        """Begin equal to `base`, which must not change any more."""
+        """Start out equal to `base`, which must not change afterward."""
         self._base = base
         self._own: dict[K, V] = {}
         self._hidden: set[K] = set()
         """Keys of the base that were written or removed here."""
-
-    def is_shared(self, key: K) -> bool:
-        """Return whether a key's value is the base's: not to be changed, but replaced."""
-        return key not in self._own and key in self._base and key not in self._hidden
 
     @overload
     def get(self, key: K, /) -> V | None: ...
@@ -39,15 +32,10 @@ class OverlayDict(MutableMapping[K, V], Generic[K, V]):
     def get(self, key: K, /, default: D) -> V | D: ...
 
     def get(self, key: K, /, default: V | D | None = None) -> V | D | None:
-        """Return a value; written out, for Mapping's own raises and catches for each absent key."""
+        """Return a value or the default, without the exception that `Mapping.get` raises and catches."""
         if key in self._own:
             return self._own[key]
         return default if key in self._hidden else self._base.get(key, default)
-
-    @property
-    def finder(self) -> Callable[[K], V | None]:
-        """`get` of one argument; that of a plain dict where there is no base."""
-        return self.get if self._base else self._own.get
 
     def __getitem__(self, key: K) -> V:
         if key in self._own:
@@ -72,11 +60,9 @@ class OverlayDict(MutableMapping[K, V], Generic[K, V]):
     def __contains__(self, key: object) -> bool:
         return key in self._own or (key in self._base and key not in self._hidden)
 
-    def each(self) -> Iterator[V]:
-        """Go through the values, in order of the keys, without looking each key up."""
-        if not self._hidden:
-            return chain(self._base.values(), self._own.values())
-        return chain((value for key, value in self._base.items() if key not in self._hidden), self._own.values())
+    def values(self) -> ValuesView[V]:
+        """Return a view of the values that iterates without looking up each key."""
+        return _Values(self)
 
     def __len__(self) -> int:
         return len(self._base) - len(self._hidden) + len(self._own)
@@ -85,3 +71,19 @@ class OverlayDict(MutableMapping[K, V], Generic[K, V]):
         if not self._hidden:
             return chain(self._base, self._own)
         return chain((key for key in self._base if key not in self._hidden), self._own)
+
+
+class _Values(ValuesView[V]):
+    __slots__ = ()
+    _mapping: OverlayDict[object, V]
+
+    def __iter__(self) -> Iterator[V]:
+        base, hidden, own = self._mapping._base, self._mapping._hidden, self._mapping._own
+        if not hidden:
+            return chain(base.values(), own.values())
+        return chain((value for key, value in base.items() if key not in hidden), own.values())
+
+
+def copy_on_write(base: Mapping[K, V]) -> MutableMapping[K, V]:
+    """Return a mutable mapping that starts out equal to `base`. An empty base, as on a real node, gives a dict."""
+    return OverlayDict(base) if base else {}

@@ -1,20 +1,19 @@
-"""Revocations: who was revoked, or reinstated: the newest signed revocation of each id.
+"""The latest signed revocation or reinstatement of each id.
 
-The newest is the one of the largest version; of two with one version revoked beats reinstated, then the larger digest
-of the bytes. A revocation outlives both its subject's membership and its issuer's: it is kept until a newer one
-replaces it.
+The highest version wins. On a tie, revoked beats reinstated, and then the larger digest wins. A revocation outlives the
+membership of both its subject and its issuer, and is kept until a newer one replaces it.
 
-An insider can sign revocations without end, of ids that nobody has. So there are two stores:
+An insider can sign unlimited revocations of made-up ids, so there are two bounded stores:
 
-* the shared one has REVOCATIONS_MAX, the same on every member. Each issuer has a share of it: beyond the bound the one
-  of the smallest version goes of the issuer that has most. What is kept follows from the revocations alone, in whatever
-  order they came.
-* beside it each node keeps the revocations of ids that were on its own list, outside the view hash and the listings of
-  a sync: a former member stays revoked, whatever the shared store had to drop. Of those the ones go first that were on
-  the list for the shortest time.
+* The shared store holds up to REVOCATIONS_MAX and is the same on every member, whatever the order of arrival. When it
+  is full, the issuer with the most revocations loses its oldest.
+* The local store holds revocations of ids that were on this node's own list, so a former member stays revoked even if
+  the shared store evicts the entry. It is not part of the view hash or of sync listings. When it is full, the id with
+  the shortest membership is evicted.
 """
 
 from bisect import bisect_left, insort
+from collections.abc import Callable
 from hashlib import blake2b
 from heapq import heapify, heappop, heappush
 
@@ -24,33 +23,33 @@ from shoal.protocol.wire.message import Summary, Topic
 from shoal.protocol.wire.statement import Revocation, statement_digest
 
 REVOCATIONS_MAX = 4_096
-"""In the shared store: some 200 bytes each, on every member's disk, and in every newcomer's first sync."""
+"""Capacity of the shared store. Each entry takes about 200 bytes on disk and in a newcomer's first sync."""
 FORMER_MEMBERS_MAX = 4_096
-"""Revocations of ids that were on this node's own list."""
+"""Capacity of the local store."""
 
 _FINGERPRINT_PERSON = b"shoal-revocation"
 _Rank = tuple[int, bool, bytes, bytes]
 
 
 def revocation_rank(revocation: Revocation) -> _Rank:
-    """Return the order of the revocations of one id: the larger supersedes."""
+    """Return the sort key for the revocations of one id. The highest one wins."""
     return (revocation.version, revocation.revoked, statement_digest(revocation), revocation.raw)
 
 
 class SharedRevocations:
-    """At most REVOCATIONS_MAX revocations, the newest of each id, with a fair share for each issuer."""
+    """The shared store: the latest revocation of each id, with capacity divided fairly among issuers."""
 
     def __init__(self, hash: ViewHash) -> None:
         self._hash = hash
         self.held: dict[MemberId, Revocation] = {}
         self.fingerprints: dict[MemberId, bytes] = {}
         self._ranks: dict[MemberId, list[tuple[_Rank, MemberId]]] = {}
-        """By issuer, in rising order: rank and subject."""
+        """Sorted (rank, subject) pairs by issuer."""
         self._fullest: list[tuple[int, _Rank, MemberId]] = []
-        """A heap of issuers: less the number of their revocations, the smallest rank, the issuer; some out of date."""
+        """A heap of (-count, lowest rank, issuer). Stale entries are removed lazily."""
 
     def put(self, revocation: Revocation) -> list[MemberId]:
-        """Store a revocation in place of the one of its subject; return the subjects whose revocations went for it."""
+        """Store a revocation, replacing any for the same subject. Return the subjects that were evicted."""
         self.remove(revocation.subject)
         fingerprint = blake2b(revocation.raw, digest_size=DIGEST_SIZE, person=_FINGERPRINT_PERSON).digest()
         self.held[revocation.subject], self.fingerprints[revocation.subject] = revocation, fingerprint
@@ -78,7 +77,7 @@ class SharedRevocations:
             del self._ranks[revocation.issuer]
 
     def _push_issuer(self, issuer: MemberId) -> None:
-        """Note how many revocations an issuer has now."""
+        """Update the heap after an issuer's revocations have changed."""
         heappush(self._fullest, self._heap_entry(issuer))
         if len(self._fullest) > 4 * REVOCATIONS_MAX:
             self._fullest = [self._heap_entry(issuer) for issuer in self._ranks]
@@ -89,7 +88,7 @@ class SharedRevocations:
         return -len(ranks), ranks[0][0], issuer
 
     def _surplus(self) -> MemberId:
-        """Return the revocation that goes first; places that are out of date are dropped on the way."""
+        """Return the subject to evict next."""
         while True:
             entry = self._fullest[0]
             issuer = entry[2]
@@ -99,15 +98,18 @@ class SharedRevocations:
 
 
 class Revocations:
-    """The newest revocation by id, of both stores."""
+    """The latest revocation of each id, across the shared and local stores."""
 
     def __init__(self, hash: ViewHash) -> None:
         self._shared = SharedRevocations(hash)
         self._held: dict[MemberId, Revocation] = {}
+        self._revoked: set[MemberId] = set()
+        self.is_revoked: Callable[[MemberId], bool] = self._revoked.__contains__
+        """Return whether an id is revoked. The set's own method, because it runs for every datagram."""
         self._former: dict[MemberId, float] = {}
         """Ids that were on this node's list, and for how many seconds."""
         self._shortest: list[tuple[float, MemberId]] = []
-        """The same in rising order of time."""
+        """The same entries, sorted by duration."""
         self._dropped: list[MemberId] = []
 
     def __len__(self) -> int:
@@ -117,13 +119,8 @@ class Revocations:
         """Return the newest revocation or reinstatement of an id."""
         return self._held.get(id)
 
-    def is_revoked(self, id: MemberId) -> bool:
-        """Return whether an id is revoked."""
-        held = self._held.get(id)
-        return held is not None and held.revoked
-
     def get_unshared(self, id: MemberId) -> Revocation | None:
-        """Return a revocation that is kept beside the shared ones, and is in no listing."""
+        """Return a revocation that is only in the local store, and so appears in no sync listing."""
         return None if id in self._shared.held else self._held.get(id)
 
     def member_s(self, id: MemberId) -> float | None:
@@ -144,9 +141,9 @@ class Revocations:
         return unix_ms if held is None else max(unix_ms, held.version + 1)
 
     def merge(self, revocation: Revocation, member_s: float | None = None) -> bool:
-        """Merge a verified revocation; return whether it is news, and kept.
+        """Merge a verified revocation. Return whether it was new and was stored.
 
-        `member_s`: for how long its subject was on this node's list; None if it never was.
+        `member_s` is how long its subject was on this node's list, or None if it never was.
         """
         subject = revocation.subject
         held = self._held.get(subject)
@@ -161,13 +158,17 @@ class Revocations:
             self._record_former(subject, member_s or 0.0)
         if subject not in self._former and subject not in self._shared.held:
             self._dropped.append(subject)
-            self._held.pop(subject, None)
+            self._discard(subject)
             return False
         self._held[subject] = revocation
+        if revocation.revoked:
+            self._revoked.add(subject)
+        else:
+            self._revoked.discard(subject)
         return is_news
 
     def pop_dropped(self) -> list[MemberId]:
-        """Return the ids of which nothing is kept any more, each once."""
+        """Return the ids that have been evicted from both stores since the last call."""
         dropped, self._dropped = self._dropped, []
         return [id for id in dict.fromkeys(dropped) if id not in self._held]
 
@@ -180,10 +181,14 @@ class Revocations:
             if id[-1] in wanted
         ]
 
+    def _discard(self, subject: MemberId) -> None:
+        self._held.pop(subject, None)
+        self._revoked.discard(subject)
+
     def _forget(self, subject: MemberId) -> None:
         """Drop what the shared store dropped, unless its subject was a member here."""
         if subject not in self._former:
-            self._held.pop(subject, None)
+            self._discard(subject)
             self._dropped.append(subject)
 
     def _record_former(self, subject: MemberId, member_s: float) -> None:
@@ -196,5 +201,5 @@ class Revocations:
             _, shortest = self._shortest.pop(0)
             del self._former[shortest]
             if shortest not in self._shared.held:
-                self._held.pop(shortest, None)
+                self._discard(shortest)
                 self._dropped.append(shortest)

@@ -1,8 +1,8 @@
-"""A view to begin with, made once and shared by every engine that begins with it.
+"""An initial member list that is built once and shared by many engines.
 
-A program that knows its cluster beforehand starts its node with it, instead of having each record sent to each node.
-All its members are alive from the first moment; nothing about them is news, so there is no event and no broadcast. What
-a node then learns it stores for itself (overlay_dict.py): the shared view never changes.
+The simulator uses it to start a large cluster without sending every record to every node. Its members are alive from
+the start and cause no events or broadcasts. The view is immutable: each node stores its own changes in an overlay
+(`overlay_dict`).
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,26 +26,24 @@ from shoal.protocol.wire.statement import Record
 
 @dataclass(frozen=True, slots=True, eq=False)
 class SharedView:
-    """Some members' records, and all that a list derives from them, ready to be shared."""
+    """A set of records, with the indexes that Membership would derive from them."""
 
     ids: tuple[MemberId, ...]
     """In the order in which the records were given."""
     rows: Mapping[MemberId, Member]
     contacts: Mapping[MemberId, Contact]
     names: Mapping[str, tuple[tuple[bool, MemberId], ...]]
-    """Who bears a name, as NameIndex keeps it."""
+    """Ranked ids by name, in NameIndex's format."""
     view: SharedFingerprints
-    """What the view hash is made of."""
+    """The initial state of the view hash."""
     license_id: str | None
 
     @classmethod
     def of(cls, records: Sequence[Record], settings: Settings, *, since: float = 0.0) -> "SharedView":
-        """Make a view of verified records; `since` is when they became known, by the engine's clock.
-
-        The node's own record may be among them, or not.
+        """Build a view from verified records, which may include the node's own. `since` is when they became known.
 
         Raises:
-            InvalidRequest: two records of one member, a leave, or what `settings` do not admit.
+            InvalidRequest: a member has two records or has left, or `settings` do not admit the members.
         """
         rows: dict[MemberId, Member] = {}
         names: dict[str, list[tuple[bool, MemberId]]] = {}
@@ -53,7 +51,7 @@ class SharedView:
         for record in records:
             if record.has_left or record.id in rows:
                 raise InvalidRequest(
-                    f"a census has one record of {format_ulid(record.id)}, and it is of no member that left"
+                    f"{format_ulid(record.id)} has left or has two records, which a shared view does not allow"
                 )
             mark = entry_fingerprint(MemberState(record))
             rows[record.id] = Member(MemberState(record), since=since, gone_at=since, first_seen=since, mark=mark)
@@ -72,16 +70,16 @@ class SharedView:
         return shared_view
 
     def check(self, settings: Settings) -> None:
-        """See that a list with these settings would admit every member.
+        """Check that a list with these settings would admit every member.
 
         Raises:
-            InvalidRequest: another license, or more members than may be alive at once.
+            InvalidRequest: the license differs, or there are more than `members_max` members.
         """
         if self.ids and self.license_id != settings.license_id:
-            raise InvalidRequest("a census of records under another license")
+            raise InvalidRequest("a shared view of records under another license")
         if len(self.ids) > settings.members_max:
-            raise InvalidRequest(f"a census of {len(self.ids)} members, at most {settings.members_max}")
+            raise InvalidRequest(f"a shared view of {len(self.ids)} members, at most {settings.members_max}")
 
 
 EMPTY_VIEW = SharedView((), {}, {}, {}, EMPTY_FINGERPRINTS, None)
-"""What a node begins with that knows nobody."""
+"""The view that a real node starts with."""

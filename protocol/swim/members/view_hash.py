@@ -1,12 +1,12 @@
-"""The view hash: one digest for all that a member list holds, made when it is needed.
+"""The view hash: a two-level Merkle digest of the member list, computed lazily.
 
-Each member, revocation and fact has a mark: 16 bytes of BLAKE2b over what all must agree on. A mark lies in the bucket
-of its id's last byte (the first bytes are time, and cluster). A bucket's digest is BLAKE2b-16 over its marks in rising
-order, and the digest of the list is BLAKE2b-16 over the 256 digests of the buckets: so neither depends on the order in
-which anything arrived, and nobody can choose marks that make up for others, as they could where marks were added up.
+Each member, revocation and fact has a fingerprint: 16 bytes of BLAKE2b over the state that all nodes must agree on.
+Fingerprints are bucketed by the last byte of the id, since the first bytes are a timestamp. A bucket's digest is
+BLAKE2b-16 over its sorted fingerprints, and the view's digest is BLAKE2b-16 over the 256 bucket digests. The result
+does not depend on arrival order, and unlike with a sum, an attacker cannot pick fingerprints that cancel out.
 
-A change costs a search in its bucket; digests are made when they are next needed. Local verdicts are not in them: two
-nodes that hold the same statements agree even while their timers do not.
+A change costs one binary search. Local failure verdicts are not included, so two nodes with the same statements agree
+even if their timers differ.
 """
 
 from bisect import bisect_left, insort
@@ -21,15 +21,15 @@ from shoal.protocol.wire.statement import statement_digest
 BUCKET_COUNT = 256
 DIGEST_SIZE = 16
 NO_FINGERPRINT = b""
-"""Of what is not held."""
+"""Stands for an absent entry."""
 _BUCKET_PERSON = b"shoal-bucket"
 _VIEW_PERSON = b"shoal-view"
 
 
 def entry_fingerprint(entry: MemberState) -> bytes:
-    """Return an entry's mark: (id, incarnation, digest of its record, accused?, left?).
+    """Return the hash of (id, incarnation, record digest, accused?, left?).
 
-    Without the digest two records that an equivocator signed with one incarnation would stay apart for ever.
+    The record digest lets nodes converge when a member signs two different records with the same incarnation.
     """
     record = entry.record
     flags = (1 if entry.accusations else 0) | (2 if entry.is_left_or_evicted else 0)
@@ -38,12 +38,12 @@ def entry_fingerprint(entry: MemberState) -> bytes:
 
 
 def bucket_digest(fingerprints: Sequence[bytes]) -> bytes:
-    """Return the digest of a bucket that holds these marks, in rising order."""
+    """Return the digest of a bucket's sorted fingerprints."""
     return blake2b(b"".join(fingerprints), digest_size=DIGEST_SIZE, person=_BUCKET_PERSON).digest()
 
 
 class SharedFingerprints(NamedTuple):
-    """The marks and digests of a list, for others to begin with; never changed."""
+    """An immutable snapshot of a ViewHash, from which others can start."""
 
     fingerprints: tuple[tuple[bytes, ...], ...]
     digests: tuple[bytes, ...]
@@ -56,17 +56,17 @@ _NO_FINGERPRINTS: frozenset[bytes] = frozenset()
 
 
 class ViewHash:
-    """The marks of one list, and their digests."""
+    """The fingerprints of one member list, and their digests."""
 
     __slots__ = ("_changed", "_digest", "_digests", "_fingerprints", "_gone", "_hint")
 
     def __init__(self, view: SharedFingerprints = EMPTY_FINGERPRINTS) -> None:
-        """Begin with the marks of a list that others may begin with too."""
+        """Start from a snapshot."""
         self._fingerprints: list[list[bytes] | tuple[bytes, ...]] = list(view.fingerprints)
-        """By bucket, in rising order. A tuple is shared, and copied before the first change."""
+        """Sorted, by bucket. A tuple belongs to the snapshot, and is copied before its first change."""
         self._digests = view.digests
         self._gone: dict[int, set[bytes]] = {}
-        """Marks that were removed and are still in their buckets: thousands go at once."""
+        """Fingerprints awaiting removal from their buckets, which is batched because thousands can go at once."""
         self._changed: set[int] = set()
         """Buckets whose digests are out of date."""
         self._digest = b""
@@ -75,25 +75,25 @@ class ViewHash:
 
     @property
     def digest(self) -> bytes:
-        """16 bytes, the same on two lists if and only if they hold the same."""
+        """The 16-byte digest. Two lists have the same digest exactly when they have the same content."""
         if not self._digest:
             self._refresh()
         return self._digest
 
     @property
     def hint(self) -> int:
-        """The first 8 bytes of it, as acks show them: enough to see that a sync is worth it, proof of nothing."""
+        """The first 8 bytes of the digest, as sent in acks. Only used to decide whether to sync."""
         if not self._digest:
             self._refresh()
         return self._hint
 
     def share(self) -> SharedFingerprints:
-        """Return the marks as another may begin with them."""
+        """Return an immutable snapshot."""
         self._refresh()
         return SharedFingerprints(tuple(tuple(fingerprints) for fingerprints in self._fingerprints), self._digests)
 
     def replace(self, id: MemberId, old: bytes, new: bytes) -> None:
-        """Exchange a mark; NO_FINGERPRINT stands for not being held."""
+        """Replace a fingerprint. Pass NO_FINGERPRINT to insert or delete one."""
         if old == new:
             return
         bucket = id[-1]
@@ -110,7 +110,7 @@ class ViewHash:
         self._digest = b""
 
     def remove(self, fingerprints: Mapping[int, Set[bytes]]) -> None:
-        """Remove many marks, by their buckets."""
+        """Remove many fingerprints, given by bucket."""
         for bucket, gone in fingerprints.items():
             self._gone.setdefault(bucket, set()).update(gone)
             self._changed.add(bucket)

@@ -1,1 +1,9 @@
-"""Streams: joins, push-pull syncs, and who is let in by them."""
+"""What members do over TCP after the handshake: joins, push-pull syncs and the fallback ping.
+
+Read in this order:
+
+    push_pull     the sync protocol; listing defines the order of its entries
+    join_check    whether to accept a peer during its handshake
+    streams       routes each stream's messages, using the state in stream_state
+    sync_limiter  when to start a sync, and with whom
+"""

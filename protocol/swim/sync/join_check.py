@@ -1,4 +1,4 @@
-"""A peer that shakes hands: may it come in? The handshake asks here, once it knows who it is."""
+"""Decides whether to accept a peer, once the handshake has authenticated it."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -21,13 +21,13 @@ from shoal.protocol.wire.message import Ack, Claim, Message
 from shoal.protocol.wire.statement import Process, Record
 
 INTRODUCTIONS_BURST = 2
-"""Introductions of one id for which its holder is asked at once, before one per probe interval: a recorded one can be
-sent again without end."""
+"""Introductions per id that trigger a duplicate check immediately. After that the limit is one per probe interval,
+because a recorded introduction can be replayed forever."""
 
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """What a peer proved and claimed in its hello."""
+    """An authenticated peer, as described by its hello."""
 
     id: MemberId
     public_key: bytes
@@ -39,7 +39,7 @@ class Candidate:
 
 
 class JoinCheck:
-    """Judges candidates by license, limit, id and name, in this order; revocation comes before them."""
+    """Checks revocation, license, seat limit, duplicate id and duplicate name, in that order."""
 
     def __init__(
         self,
@@ -60,18 +60,18 @@ class JoinCheck:
         self._keys = keys
         self._introductions = Budget(context.settings.probe_interval_s, INTRODUCTIONS_BURST)
         self._silent: dict[MemberId, int] = {}
-        """Ids whose process did not answer, with the start of the newcomer that is asked now; its pings end each."""
+        """Ids whose listed process did not respond, with the start token of the new process that is being pinged."""
 
     def check(self, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> None:
-        """Emit a StreamVerdict, at once or when the holder of a used id or name has had time to answer.
+        """Emit a StreamVerdict, either immediately or after pinging the member that already uses the id or name.
 
-        Who wants to come in does not refuse for a name: it is who dialled to join, or who was invited.
+        Only the admitting side checks names. The newcomer, which dialed to join or was invited, never rejects for one.
         """
         context = self._context
         lets_in = candidate.purpose is (Purpose.INVITE if dialled else Purpose.JOIN)
         refusal = context.membership.check_peer(now, candidate.id, candidate.license_id, lets_in=lets_in)
         if refusal is Refusal.NODE_LIMIT and candidate.purpose is Purpose.INVITE and context.silent:
-            refusal = None  # this node left: it has no seats to give, and its list may be old
+            refusal = None  # this node left: its seat count may be stale
         if context.silent and candidate.purpose is Purpose.JOIN and not dialled and refusal is not Refusal.REVOKED:
             refusal = Refusal.LEFT
         is_new = lets_in and context.membership.get(candidate.id) is None and context.book.get(candidate.id) is None
@@ -80,9 +80,8 @@ class JoinCheck:
         if refusal is not None:
             context.emit(StreamVerdict(stream, refusal))
             held = context.membership.revocations.get(candidate.id)
-            if (
-                refusal is Refusal.REVOKED and held is not None and candidate.id != context.own_id
-            ):  # it may have been down when the revocation was sent
+            if refusal is Refusal.REVOKED and held is not None and candidate.id != context.own_id:
+                # The peer may have been down when its revocation was sent.
                 self._gossip.send_to_former(candidate.id, candidate.public_key, candidate.address, Claim(held))
             return
         if candidate.purpose in (Purpose.JOIN, Purpose.INVITE):
@@ -93,7 +92,7 @@ class JoinCheck:
             self._check_name(now, stream, candidate, lets_in=lets_in)
 
     def _ask_twin(self, now: float, stream: int, candidate: Candidate, *, lets_in: bool) -> None:
-        """Refuse a process whose id is that of another one that runs; the older of two is let in, and then ends."""
+        """Reject a process if an older one with the same id is running. If the candidate is older, accept it."""
         context = self._context
 
         def done(at: float, holder: Holder) -> None:
@@ -109,9 +108,9 @@ class JoinCheck:
             self._twins.ask(now, candidate.id, candidate.process, candidate.address, done)
 
     def hold_back(self, now: float, introduction: Record, messages: Sequence[Message]) -> None:
-        """Merge the record of a process that introduced itself only if the one that has its id does not answer.
+        """Delay an introduction from a new process until the listed process with its id has failed to respond.
 
-        After silence the newcomer has to answer itself: a node that is cut off hears neither.
+        After a timeout the new process must answer a ping too, because silence may only mean that this node is cut off.
         """
         id, start = introduction.id, introduction.process.start
 
@@ -123,14 +122,14 @@ class JoinCheck:
                 self._ask_newcomer(at, introduction, ASKS)
 
         if self._silent.get(id) == start:
-            for message in messages:  # its answer brings its record again; a recorded introduction brings no answer
+            for message in messages:  # a live process sends an ack with its record; a replay does not
                 if isinstance(message, Ack):
                     self._pinger.handle_ack(now, id, message.number)
         elif not self._twins.is_busy and self._introductions.take(now, id):
             self._twins.ask(now, id, introduction.process, introduction.address, done)
 
     def _ask_newcomer(self, now: float, introduction: Record, asks_left: int) -> None:
-        """Ping the address that a newcomer names, up to so many times, and let it in once it answers."""
+        """Ping a new process at its own address up to `asks_left` times, and accept it once it responds."""
         id, start = introduction.id, introduction.process.start
 
         def heard(at: float, answered: bool) -> None:
@@ -158,15 +157,15 @@ class JoinCheck:
             context.emit(StreamVerdict(stream, None))
         elif holder.id == context.own_id:
             context.emit(StreamVerdict(stream, Refusal.NAME_IN_USE))
-        elif self._pinger.is_busy:  # who was not asked has not been silent
+        elif self._pinger.is_busy:  # an unsent ping must not count as lost
             context.emit(StreamVerdict(stream, Refusal.BUSY))
         else:
             self._ask_holder(now, stream, holder, candidate)
 
     def _ask_holder(self, now: float, stream: int, holder: Member, candidate: Candidate) -> None:
-        """Ask the holder first, even where the newcomer claims to listen at its address.
+        """Ping the name's owner, even if the newcomer claims the same address.
 
-        Only the holder itself can open the ping; where a newcomer took its place nobody does.
+        Only the owner can decrypt the ping, so there is no response if the newcomer has replaced it.
         """
         context = self._context
         why = "did not answer when a newcomer of the same name asked to join"
@@ -177,7 +176,7 @@ class JoinCheck:
             if answered:
                 context.emit(StreamVerdict(stream, Refusal.NAME_IN_USE))
                 return
-            if context.silent:  # it left while the holder was asked: a node that has left accuses nobody
+            if context.silent:  # this node left in the meantime, and must not accuse anyone
                 context.emit(StreamVerdict(stream, Refusal.LEFT))
                 return
             held = context.membership.get(holder.id)
@@ -186,13 +185,12 @@ class JoinCheck:
             context.emit(StreamVerdict(stream, None))
 
         settings = context.settings
-        wait_s = min(
-            context.awareness.scale(settings.probe_timeout_s), settings.stream_timeout_s / 2
-        )  # a newcomer waits
+        # Finish well before the newcomer's stream times out.
+        wait_s = min(context.awareness.scale(settings.probe_timeout_s), settings.stream_timeout_s / 2)
         self._pinger.ask(now, holder.id, wait_s, done, introduce=True)
 
     def _supersede(self, now: float, holder: Member, why: str) -> None:
-        """Accuse the former holder, and see that it is left, not failed, if it does not refute."""
+        """Accuse and evict the name's previous owner, so that it ends up left, not failed, unless it refutes."""
         context = self._context
         holder = context.membership.writable(holder.id)
         context.record_evidence(now, holder, "superseded", by=context.own_id, note=why)

@@ -1,7 +1,7 @@
-"""What a sync compares: the lines of a list, in an order that both sides know, so that it can be cut anywhere.
+"""The listing that a sync compares: one summary per entry, in an order both sides agree on, so it can be paged.
 
-Each line has a place of 18 bytes: topic, last byte of the id (the bucket of the view hash), id. A stretch of the
-listing lies behind one place, and goes as far as another.
+An entry's position is 18 bytes: topic, last byte of the id (its view hash bucket), id. A page covers the positions
+after one bound, up to and including another.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -11,24 +11,24 @@ from shoal.protocol.wire.message import Claim, Summary, SyncKey, Topic
 from shoal.protocol.wire.sync import POSITION_SIZE
 
 TOPICS = (Topic.REVOCATION, Topic.MEMBER, Topic.FACT, Topic.WATERMARK)
-"""The order of a listing: a revocation before the record it excludes, a record before its facts, and a watermark
-after the facts that were written anew for it."""
+"""Listing order. A revocation precedes the record that it excludes, a record precedes its facts, and a watermark
+follows the facts that were rewritten for it."""
 START = b""
 END = b"\xff" * POSITION_SIZE
 MEMBERS_END = bytes((TOPICS.index(Topic.MEMBER),)) + b"\xff" * (POSITION_SIZE - 1)
-"""Behind the last member, and before all facts."""
+"""The position after the last member and before the first fact."""
 
 
 def position_of(key: SyncKey) -> bytes:
-    """Return where a line stands."""
+    """Return an entry's position in the listing."""
     topic, id = key
     return bytes((TOPICS.index(topic), id[-1])) + id
 
 
 def iterate_summaries(context: Context, buckets: bytes, after: bytes, until: bytes) -> Iterator[Summary]:
-    """List what is held in some buckets behind a place and up to another, in order of places.
+    """Yield the summaries in the given buckets with `after < position <= until`, in order.
 
-    A bucket of facts is looked at when its turn comes, so that a long list is never sorted whole.
+    Facts are read one bucket at a time, so a long listing is never sorted as a whole.
     """
     wanted = bytes(sorted(frozenset(buckets)))
     for rank, topic in enumerate(TOPICS):
@@ -51,7 +51,7 @@ def _parts(context: Context, topic: Topic, buckets: bytes) -> Iterator[Iterable[
         case Topic.REVOCATION:
             yield sorted(membership.revocations.summaries(buckets), key=_bucket)
         case Topic.MEMBER:
-            rows = sorted(membership.in_buckets(buckets), key=lambda row: row.id[-1])  # a line is made in its turn
+            rows = sorted(membership.in_buckets(buckets), key=lambda row: row.id[-1])  # summaries are built lazily
             yield (Summary(topic, row.id, row.record.incarnation, row.mark) for row in rows)
         case _:
             for bucket in buckets:
@@ -63,9 +63,9 @@ def _bucket(summary: Summary) -> int:
 
 
 def claims_about(context: Context, now: float, key: SyncKey, *, to_newcomer: bool = False) -> Sequence[Claim]:
-    """Return the signed statements about one line of a listing; nothing where it is not held.
+    """Return the signed statements for one entry, or nothing if it is unknown.
 
-    A newcomer is sent no facts of owners that are not live: it has to know who is there, and those facts do not count.
+    A newcomer does not get the facts of members that are not live, since it has no use for them.
     """
     topic, id = key
     if topic is Topic.REVOCATION:

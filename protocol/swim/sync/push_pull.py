@@ -1,21 +1,21 @@
-"""Push-pull sync: anti-entropy over one stream, as many bytes as there are differences, one bounded frame at a time.
+"""Push-pull sync: anti-entropy over one stream, with traffic proportional to the differences.
 
 initiator                                         responder
 SyncRoot ---------------------------------------->  same view, same keyring: SyncEnd
          <----------------------------------------  SyncBuckets (256 digests)
-SyncSummaries (a stretch of the listing) -------->
+SyncSummaries (a page of the listing) ----------->
          <----------------------------------------  SyncClaims ... (what you lack in it, what I want)
 SyncClaims ... (what was wanted)
-SyncSummaries (the next stretch), or SyncEnd ---->
+SyncSummaries (the next page), or SyncEnd ------->
          <----------------------------------------  SyncClaims ..., or SyncEnd
 
-Where the keyrings differ, each side sends a KeyringOffer when both know the same revocations and members: before the
-first stretch of facts, or the end. So nobody holds a new key without the revocation of those it is kept from.
+If the keyrings differ, each side sends a KeyringOffer after revocations and members have been exchanged, that is,
+before the first page of facts or the end. A node therefore never gets a new key without the revocations of those who
+must not have it.
 
-A stretch has at most SUMMARIES_MAX lines, and none goes from members on to facts: a newcomer is in when it knows the
-members, however many facts there are. A side composes its next frame when the last is on its way (`take`), so a peer
-that asks for much, or reads slowly, holds no more here than one stretch. What does not fit the table of stages below is
-MalformedMessage.
+A page has at most SUMMARIES_MAX entries and never spans both members and facts, so a join completes as soon as the
+members are known. Each frame is built only after the previous one was sent (`next_message`), so a greedy or slow peer
+ties up at most one page of memory. A message that `EXPECTED` does not allow raises MalformedMessage.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -51,22 +51,22 @@ from shoal.protocol.wire.sync import CLAIMS_MAX, CLAIMS_SIZE_MAX, SUMMARIES_MAX
 Gone = tuple[MemberId, int, int]
 """Id, incarnation and age (s) of one that was reaped or pruned."""
 GONE_SIZE_MAX = 34
-"""Bytes of one in a frame; of one that is wanted 20."""
+"""Encoded size of a `Gone`. A wanted key is smaller (20 bytes)."""
 LINES_MAX = 2_048
-"""Lines that are looked at for one frame, some 10 ms: a newcomer is sent none of 64,000 facts whose owners left."""
+"""Entries examined per frame (about 10 ms). It bounds the work when thousands of entries in a row are skipped."""
 
 
 class SyncStage(Enum):
     """What a side waits for."""
 
     ROOT = auto()
-    """Responder: the other's root."""
+    """Responder: the initiator's SyncRoot."""
     ANSWER = auto()
-    """Initiator: end, or buckets."""
+    """Initiator: SyncEnd or SyncBuckets."""
     PAGE = auto()
-    """Responder: the next stretch, what it wanted of the last, or the end."""
+    """Responder: the next page, the claims that it requested, or the end."""
     CLAIMS = auto()
-    """Initiator: the answer to a stretch."""
+    """Initiator: the response to a page."""
     KEYS = auto()
     """Initiator: the other's keyring."""
     END = auto()
@@ -86,17 +86,17 @@ EXPECTED: dict[SyncStage, tuple[type, ...]] = {
 
 
 class SyncListener(Protocol):
-    """Who merges what a sync brings."""
+    """Merges what a sync receives."""
 
     def accept_all(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> list[Claim]:
         """Merge claims that came together; return those whose subjects were forgotten here at their incarnations."""
 
     def handle_forgotten(self, now: float, id: MemberId, incarnation: int, age_s: int) -> None:
-        """Handle that the sender reaped or pruned a member."""
+        """Handle the sender's tombstone for a reaped or pruned member."""
 
 
 class PushPullSync:
-    """One side of one sync."""
+    """The state machine for one side of a sync."""
 
     def __init__(
         self,
@@ -116,17 +116,17 @@ class PushPullSync:
         self._to_newcomer = to_newcomer
         self.stage = stage
         self.knows_members = False
-        """Whether both sides have sent each other all members that they lacked."""
+        """Whether both sides have exchanged all members."""
         self._now = 0.0
         self._offers_keys = False
         """Whether the keyrings differ, and this side has not sent its own yet."""
         self._buckets = b""
         self._until = START
-        """Where the last stretch ended."""
+        """The end of the previous page."""
         self._wanted: dict[SyncKey, None] = {}
         self._forgotten: dict[Gone, None] = {}
         self._beaten: dict[SyncKey, None] = {}
-        """Revocations of which this side holds a newer one than the responder sent."""
+        """Revocations for which this side has a newer version than the responder sent."""
         self._outgoing: Iterator[StreamMessage] = iter(())
         self._next: StreamMessage | None = None
         if stage is SyncStage.ANSWER:
@@ -139,11 +139,11 @@ class PushPullSync:
 
     @property
     def has_more(self) -> bool:
-        """Whether it is still this side's turn."""
+        """Whether this side has another message to send."""
         return self._next is not None
 
     def next_message(self, now: float) -> StreamMessage | None:
-        """Return the next message to send; None while it is the other's turn."""
+        """Return the next message to send, or None while waiting for the peer."""
         self._now = now
         message = self._next
         if message is not None:
@@ -155,10 +155,10 @@ class PushPullSync:
         self._next = next(self._outgoing, None)
 
     def receive(self, now: float, message: StreamMessage) -> None:
-        """Handle the other side's next message; `take` returns the answers.
+        """Handle the peer's next message. Call `next_message` for the responses.
 
         Raises:
-            MalformedMessage: a message that this stage does not expect, or before this side has finished.
+            MalformedMessage: the message is not allowed in this stage, or this side has not finished sending.
         """
         if self._next is not None or not isinstance(message, EXPECTED[self.stage]):
             raise MalformedMessage(f"{type(message).__name__} in stage {self.stage.name} of a sync")
@@ -180,7 +180,7 @@ class PushPullSync:
                 self._handle_end()
 
     def _handle_keys(self, now: float, message: KeyringOffer) -> None:
-        """Merge the other's changes of keys; the responder answers with its own, once."""
+        """Merge the peer's key changes. The responder replies with its own, once."""
         if self.stage is SyncStage.PAGE and not self._offers_keys:
             raise MalformedMessage("a keyring offered twice, or where both are the same")
         self._listener.accept_all(now, self._peer, [Claim(change) for change in message.changes])
@@ -208,12 +208,12 @@ class PushPullSync:
         self._queue((SyncBuckets(self._context.membership.hash.encode_buckets(), self._keys.digest),))
 
     def _check_page(self, message: SyncSummaries) -> dict[SyncKey, Summary]:
-        """Check a stretch, which follows the last, has its lines in order, and is as long as it may be.
+        """Check that a page follows the previous one, is sorted, and is full unless it is the last.
 
-        For each all members are looked at: of stretches as short as it likes a peer could send 200,000.
+        Every page costs a scan of all members, so a peer must not be able to send many short ones.
 
         Raises:
-            MalformedMessage: it is not so.
+            MalformedMessage: the page breaks one of these rules.
         """
         if not self._until <= message.after < message.until:
             raise MalformedMessage("a stretch of a listing that does not follow the last")
@@ -230,7 +230,7 @@ class PushPullSync:
         return {(summary.topic, summary.id): summary for summary in message.summaries}
 
     def _compare(self, page: SyncSummaries, listed: dict[SyncKey, Summary]) -> Iterator[StreamMessage]:
-        """Compose what the other lacks in a stretch, then what this side wants of it."""
+        """Generate the claims that the peer lacks in a page, followed by this side's requests."""
         return self._send_claims(self._lacking(page, listed), lambda: self._want(listed))
 
     def _lacking(self, page: SyncSummaries, listed: dict[SyncKey, Summary]) -> Iterator[SyncKey]:
@@ -247,17 +247,17 @@ class PushPullSync:
         yield from [(Topic.REVOCATION, summary.id) for summary in listed.values() if self._is_superseded(summary)]
 
     def _is_superseded(self, summary: Summary) -> bool:
-        """Return whether a revocation that is in no listing beats a line."""
+        """Return whether a revocation in the local store supersedes a summary."""
         held = self._context.membership.revocations.get_unshared(summary.id)
         if held is None:
             return False
         return held.revoked if summary.topic is Topic.MEMBER else held.version >= summary.version
 
     def _want(self, listed: dict[SyncKey, Summary]) -> None:
-        """Note what the other listed and this side lacks, or forgot."""
+        """Request the entries that only the peer has, or queue tombstones for them."""
         context = self._context
         for key, theirs in listed.items():
-            if context.silent and theirs.topic is not Topic.REVOCATION:  # it left, and keeps no list of others
+            if context.silent and theirs.topic is not Topic.REVOCATION:  # a node that left tracks no members
                 continue
             gone = self._gone(theirs.id, theirs.version) if theirs.topic is Topic.MEMBER else None
             if gone is not None:
@@ -274,7 +274,7 @@ class PushPullSync:
     # --- initiator ------------------------------------------------------------------------------
 
     def _continue(self) -> Iterator[StreamMessage]:
-        """Compose what was wanted of the last stretch, then the keyring, the next stretch, or the end."""
+        """Generate the claims requested for the previous page, then the keyring, the next page or the end."""
         if self._wanted or self._forgotten or self._beaten:
             wanted = sorted(self._wanted | self._beaten, key=position_of)
             self._wanted.clear()
@@ -312,7 +312,7 @@ class PushPullSync:
                     self._forgotten[gone] = None
         for id, incarnation, age_s in message.forgotten:
             self._listener.handle_forgotten(now, id, incarnation, age_s)
-        if self.stage is SyncStage.PAGE:  # what this side wanted of the last stretch
+        if self.stage is SyncStage.PAGE:  # the claims that this side requested
             return
         self._beaten |= dict.fromkeys(self._find_beaten(message))
         self._wanted |= dict.fromkeys(message.wanted)
@@ -334,10 +334,10 @@ class PushPullSync:
                     yield Topic.REVOCATION, held.subject
 
     def _send_claims(self, keys: Iterable[SyncKey], then: Callable[[], None] | None = None) -> Iterator[SyncClaims]:
-        """Compose frames of bounded size with the signed statements about some lines; `then` is called behind the last.
+        """Generate bounded frames with the statements for some entries. `then` runs before the last frame is built.
 
-        A record and the accusations of its subject go together: a newcomer must not read one without the other. Members
-        and facts do not: a frame is verified before any of it is merged.
+        A record and its accusations share a frame, so a newcomer never sees one without the other. Members and facts
+        never share one, because a frame is verified as a whole before any of it is merged.
         """
         part: list[Claim] = []
         size = 0

@@ -1,4 +1,4 @@
-"""The state of each stream in conversation: its purpose, which side sends next, and who is let in by it."""
+"""The state of one stream: its purpose, its peer and the message it expects next."""
 
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -15,29 +15,29 @@ FIRST_MESSAGES: dict[type, tuple[Purpose, ...]] = {
     SyncRoot: (Purpose.SYNC,),
     Join: JOINS,
 }
-"""What each purpose begins with."""
+"""The purposes for which each message may open a stream."""
 
 
 class Expecting(Enum):
     """What a stream waits for."""
 
     DIALLED = auto()
-    """We dialled; it is not open yet."""
+    """The dial has not completed yet."""
     REQUEST = auto()
-    """Accepted: the other side's first message."""
+    """The first message on an accepted stream."""
     JOIN_CHECK = auto()
-    """Accepted a Join: the newcomer is being pinged."""
+    """The result of pinging a newcomer that sent a Join."""
     JOIN_ANSWER = auto()
-    """We joined: the answer is to come."""
+    """The response to our Join."""
     PONG = auto()
-    """We sent a StreamPing."""
+    """The response to our StreamPing."""
     SYNC = auto()
-    """A sync is under way."""
+    """The next message of a sync."""
 
 
 @dataclass(slots=True)
 class StreamState:
-    """One stream whose hands are shaken, or that this node dials."""
+    """One stream that is being dialed or has completed its handshake."""
 
     purpose: Purpose
     expecting: Expecting
@@ -45,21 +45,21 @@ class StreamState:
     exchange: PushPullSync | None = None
     number: int = 0
     accepted_for: Purpose | None = None
-    """What the peer opened it for; None for one that this node dialled."""
+    """The purpose that the peer declared, or None if this node dialed."""
     datagrams_reach: bool = True
     address: Address | None = None
-    """Where this node dialled."""
+    """The address that this node dialed."""
     met: MemberId | None = None
-    """Who proved itself on a stream that we dialled."""
+    """The peer that authenticated on a stream that this node dialed."""
     was_live: bool = False
     comes_in: bool = False
     """Whether this node is the newcomer: it asked to join, or was alone when it invited or was invited."""
     opened_at: float = 0.0
-    """When hands were shaken."""
+    """When the handshake completed."""
     has_joined: bool = False
-    """Whether the join is over: members are known, and what follows is a sync like any other."""
+    """Whether the member lists have been exchanged. The rest of the stream is an ordinary sync."""
 
 
 def is_own_join(state: StreamState) -> bool:
-    """Return whether this node comes in by a stream: it dialled to join or to invite, or was invited."""
+    """Return whether a stream is an unfinished join or invitation by this node, or an invitation to it."""
     return not state.has_joined and (state.purpose in JOINS or state.accepted_for is Purpose.INVITE)

@@ -1,4 +1,4 @@
-"""Streams once hands are shaken: joins, push-pull syncs, and the stream ping."""
+"""Routes the messages of established streams, and starts joins and syncs."""
 
 from collections import Counter
 from math import ceil, log2
@@ -38,27 +38,27 @@ from shoal.protocol.wire.message import (
 from shoal.protocol.wire.statement import Record
 
 STREAMS_MAX = 256
-"""Streams in conversation at once; one more is closed at once."""
+"""Open streams in total. Further incoming streams are closed immediately."""
 PEER_STREAMS_MAX = 8
-"""Streams in conversation with one peer that it opened: it could else hold all of them for two minutes."""
+"""Incoming streams per peer, so that one peer cannot occupy all of them."""
 AGREED_SKIPS_MAX = 9
-"""Slow syncs left out in a row while every ack shows this node's own view: they would move two roots and a handshake,
-1.6 kB, and be a fifth of what an idle node sends. The tenth goes through, for what no view hash shows: a keyring."""
+"""Consecutive periodic syncs to skip while every ack shows the same view. At 1.6 kB each they would be a fifth of an
+idle node's traffic. Every tenth still runs, because the view hash does not cover the keyring."""
 AGREED_INTERVALS = 3
-"""Probe intervals within which somebody must have agreed, for a slow sync to be left out."""
+"""A periodic sync is skipped only if a matching view hash arrived within this many probe intervals."""
 SYNC_SCALE_THRESHOLD = 32
-"""Up to here the slow sync keeps its base period (memberlist's pushPullScale)."""
+"""Cluster size above which the sync period grows (memberlist's pushPullScale)."""
 
 
 def sync_period_s(base_s: float, member_count: int) -> float:
-    """Return the slow sync's period: base * (ceil(log2 n - 5) + 1) above 32 members."""
+    """Return the time between periodic syncs: base * (ceil(log2 n - 5) + 1) above 32 members."""
     if member_count <= SYNC_SCALE_THRESHOLD:
         return base_s
     return base_s * (ceil(log2(member_count) - log2(SYNC_SCALE_THRESHOLD)) + 1)
 
 
 class Streams:
-    """Conversations by stream number; the shell carries them and enforces their timeouts."""
+    """The state of each stream, by number. The transport does the I/O and enforces timeouts."""
 
     def __init__(
         self,
@@ -86,11 +86,11 @@ class Streams:
         self.push = FactPush(context, self._dial_push)
         self.id_refusal = IdRefusal(context, pinger)
         self._agreed_at = self._disagreed_at = float("-inf")
-        """When an ack last showed this node's own view, and another."""
+        """When an ack last showed a matching view hash, and a different one."""
         self._skipped = context.rng.randrange(AGREED_SKIPS_MAX + 1)
-        """Slow syncs, since the last that ended well; as if some had been before, lest all go through at once."""
+        """Periodic syncs skipped since the last success. It starts at random so that nodes don't all sync together."""
         self._sync_long_lived = False
-        """Whether the last slow sync was with an old acquaintance."""
+        """Whether the last periodic sync preferred a long-lived peer."""
 
     def __len__(self) -> int:
         return len(self._streams)
@@ -98,17 +98,17 @@ class Streams:
     # --- opening --------------------------------------------------------------------------------
 
     def dial_join(self, address: Address, purpose: Purpose = Purpose.JOIN) -> int:
-        """Open a join with the node at an address; to invite is a join in which the other is let in."""
+        """Dial an address to join it, or to invite it into this cluster. Return the stream number."""
         return self._dial(purpose, None, address)
 
     def close_with(self, now: float, peer: MemberId) -> None:
-        """End every conversation with a revoked peer."""
+        """Close every stream with a revoked peer."""
         for stream in [stream for stream, state in self._streams.items() if state.peer == peer]:
             self.handle_closed(now, stream, Refusal.REVOKED, "", own_echo=False)
             self._context.emit(StreamClose(stream))
 
     def cancel_joins(self, now: float) -> None:
-        """End this node's own joins and invitations: it leaves, and each would bring it back."""
+        """Cancel this node's joins and invitations when it leaves, since they would bring it back."""
         for stream in [stream for stream, state in self._streams.items() if is_own_join(state)]:
             self.handle_closed(now, stream, None, "this node leaves", own_echo=False)
             self._context.emit(StreamClose(stream))
@@ -143,7 +143,7 @@ class Streams:
         return stream
 
     def consider_hash(self, now: float, peer: MemberId, view_hash: int) -> None:
-        """Start a sync with a peer whose view differs, once dissemination has had its time, or has too much to do."""
+        """Compare a peer's view hash with ours, and start a sync if they differ and gossip won't fix it soon."""
         context = self._context
         context.answered_at = now
         times = context.times.of(peer)
@@ -166,7 +166,7 @@ class Streams:
         self.arm_slow_sync(now)
 
     def arm_slow_sync(self, now: float) -> None:
-        """Arm the slow sync, once there is somebody to sync with; jittered so that nodes spread out."""
+        """Schedule the next periodic sync, with jitter, if there is a member to sync with."""
         context = self._context
         if context.silent or context.timers.deadline(Timer.SYNC) is not None or context.membership.live_count <= 1:
             return
@@ -174,7 +174,7 @@ class Streams:
         context.timers.arm(now + period_s * (0.5 + context.rng.random()), Timer.SYNC)
 
     def handle_sync_timer(self, now: float) -> None:
-        """Sync with some live member, or, while all show the same view, now and then."""
+        """Run the periodic sync with a random live member. Most are skipped while all views agree."""
         context = self._context
         if self._skipped < AGREED_SKIPS_MAX and self._all_agree(now):
             self._skipped += 1
@@ -184,13 +184,13 @@ class Streams:
             self._dial_sync(now, long_lived or peers[0], None, is_periodic=True)
         for id in context.long_lived_peers.refresh(now):
             context.publish(now, MemberEvent.LONG_LIVED, id)
-        if len(context.times) > len(context.membership):  # some answered when they were off the list already
+        if len(context.times) > len(context.membership):  # some responded after their removal
             for id in [id for id in context.times if context.membership.get(id) is None]:
                 context.times.forget(id)
         self.arm_slow_sync(now)
 
     def _all_agree(self, now: float) -> bool:
-        """Return whether all who answered within half a period showed this node's own view, and somebody just did."""
+        """Return whether a matching view hash arrived recently, and no different one within half a period."""
         settings = self._context.settings
         calm_s = sync_period_s(settings.sync_interval_s, self._context.membership.live_count) / 2
         return (
@@ -200,20 +200,20 @@ class Streams:
     # --- events from the shell ------------------------------------------------------------------
 
     def record_peer(self, stream: int, peer: MemberId) -> None:
-        """Note who proved itself on a stream that we dialled."""
+        """Record which peer authenticated on a stream that this node dialed."""
         state = self._streams.get(stream)
         if state is not None:
             state.met, state.was_live = peer, self._context.membership.is_live(peer)
 
     @property
     def is_joining(self) -> bool:
-        """Whether this node is on its way in: it dialled to join, or was invited, and that is not over."""
+        """Whether a join or invitation involving this node is in progress."""
         return any(is_own_join(state) for state in self._streams.values())
 
     def handle_opened(self, now: float, stream: int, peer: MemberId, purpose: Purpose | None = None) -> None:
         """Send the first message on a stream that we dialled, or wait for it on one that was accepted."""
         context = self._context
-        if context.membership.revocations.is_revoked(peer):  # revoked since it was judged
+        if context.membership.revocations.is_revoked(peer):  # revoked since the handshake
             self.handle_closed(now, stream, Refusal.REVOKED, "", own_echo=False)
             context.emit(StreamClose(stream))
             return
@@ -228,7 +228,7 @@ class Streams:
             return
         state = self._streams.get(stream)
         if state is None:
-            is_given_up = purpose is None  # this node dialled it, and waits for it no more
+            is_given_up = purpose is None  # dialed by this node, then abandoned
             if is_given_up or len(self._streams) >= STREAMS_MAX or self.accepted()[peer] >= PEER_STREAMS_MAX:
                 context.emit(StreamClose(stream))
                 return
@@ -260,12 +260,12 @@ class Streams:
         return self._context.silent or self._context.membership.live_count <= 1
 
     def accepted(self) -> Counter[MemberId | None]:
-        """Count the streams in conversation that each peer opened."""
+        """Count the open incoming streams of each peer."""
         return Counter(state.peer for state in self._streams.values() if state.accepted_for is not None)
 
     def _ask_probed(self, stream: int, peer: MemberId) -> None:
         probe = self._prober.current
-        if probe is None or probe.stream != stream:  # answered otherwise, or over: nothing is left to ask
+        if probe is None or probe.stream != stream:  # the probe has already ended
             self._context.emit(StreamClose(stream))
             return
         self._streams[stream] = StreamState(Purpose.PING, Expecting.PONG, peer, number=probe.number)
@@ -298,13 +298,13 @@ class Streams:
                 raise MalformedMessage(f"{type(message).__name__} out of turn")
 
     def handle_port_refused(self, now: float, stream: int, reason: str) -> None:
-        """Note that nobody listens where a stream was to lead, by the system there."""
+        """Handle a dial that failed because the port is closed."""
         self._prober.handle_stream_failed(stream, reason, refused=True)
         self._corroborator.handle_stream_failed(stream, reason, refused=True)
         self.handle_closed(now, stream, None, reason, own_echo=False)
 
     def handle_closed(self, now: float, stream: int, refusal: Refusal | None, reason: str, *, own_echo: bool) -> None:
-        """Note that a stream ended, or never opened, before its work was done."""
+        """Handle a stream that failed to open or ended early."""
         why = reason or (refusal.sentence if refusal else "")
         self._prober.handle_stream_failed(stream, why, refused=False)
         self._corroborator.handle_stream_failed(stream, why, refused=False)
@@ -362,7 +362,7 @@ class Streams:
             context.emit(StreamSend(stream, JoinAnswer(Claim(self._local.record), answered)))
             del at
 
-        # the newcomer waits for the answer, for a stream timeout at most
+        # Finish well before the newcomer's stream times out.
         wait_s = min(context.awareness.scale(context.settings.probe_timeout_s), context.settings.stream_timeout_s / 2)
         self._pinger.ask(now, record.id, wait_s, done, introduce=True)
 
@@ -392,7 +392,7 @@ class Streams:
         if exchange is None:
             raise MalformedMessage("a sync that was not opened")
         exchange.receive(now, message)
-        if self._streams.get(stream) is state:  # else it brought the peer's revocation
+        if self._streams.get(stream) is state:  # closed if the message revoked the peer
             self._send_next(now, stream, state, exchange)
 
     def handle_sent(self, now: float, stream: int) -> None:
@@ -423,7 +423,7 @@ class Streams:
             self._context.emit(Synced(peer))
 
     def _count_join(self, now: float, stream: int, state: StreamState) -> None:
-        """End a join, as this side knows the members; their facts may still be on the way."""
+        """Complete a join once the members are known. Their facts may still be in transit."""
         state.has_joined = True
         if state.comes_in:
             seed = state.peer if state.purpose is Purpose.JOIN else None
@@ -451,5 +451,5 @@ class Streams:
         self._context.trace("sync", sync.peer, result="done" if finished else "broken off", took_s=now - sync.began_at)
         if finished:
             self._context.counters.sync_times.add(now - sync.began_at)
-        if finished and sync.pair is None:  # one for a differing view comes to many at once: they would keep one rhythm
+        if finished and sync.pair is None:  # a reset after repair syncs would put many nodes in lockstep
             self._skipped = 0

@@ -1,7 +1,7 @@
-"""When this node begins a sync: which differing view is worth one, and with whom it may begin another.
+"""Rate limits for the syncs that this node starts.
 
-An insider can show a view that differs as often as it likes, and draw each sync out. So there are few places, a peer
-that was slow has to wait, and the periodic sync (`Streams`) has a separate place.
+An insider can report a different view hash at will and then drag out every sync. Concurrent syncs are therefore
+limited, slow peers get a backoff, and the periodic sync is exempt from both.
 """
 
 from collections import OrderedDict
@@ -12,36 +12,35 @@ from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.ulid import MemberId
 
 MISMATCH_QUIET_S = 1.0
-"""A differing view hash is given this long after the last broadcast to settle by itself."""
+"""Time after the last broadcast in which a differing view may still converge through gossip."""
 CONGESTED_SIZE = 2_600
-"""Bytes of broadcasts, two datagrams' worth, beyond which a differing view is worth a sync at once. Each is sent 6 to
-16 times, 15 datagrams a second: gossip alone takes 4 s for 50 that start together, and 25 s for 300."""
+"""Queued broadcast bytes (two datagrams) above which a differing view triggers a sync immediately. Gossip alone takes 4
+s to converge when 50 nodes start together, and 25 s for 300."""
 UNQUIET_LONGEST_S = 10.0
-"""A differing view is worth a sync after this time though news is on its way without end: a member that changed its
-record three times a second kept others from ever learning what they had missed."""
+"""Longest wait for gossip to go quiet. Otherwise a member that updates its record constantly would block all
+repairs."""
 FACTS_SYNC_PAUSE_S = 3.0
-"""Between two syncs while facts are broadcast, which alone would explain a differing view."""
+"""Minimum time between syncs while facts are being broadcast, which is enough to make views differ."""
 SYNC_PAUSE_S = 1.0
-"""At most one sync is started per second, whatever views differ."""
+"""Minimum time between the starts of two syncs."""
 SYNCS_MAX = 3
-"""Syncs of our own in flight at once, each with another peer: one that never answers must not stop the repair."""
+"""Concurrent outgoing syncs, each with a different peer, so that one unresponsive peer cannot block repairs."""
 SYNC_LONGEST_S = 30.0
-"""A sync that takes longer goes on, but holds up no other: a peer may draw it out for two minutes."""
+"""A sync that runs longer continues, but no longer takes a slot. A peer can drag one out for two minutes."""
 BACKOFF_LONGEST_S = 64
-"""Seconds, at most, for which a peer that did not finish syncs is no reason to begin another; doubles from 2."""
+"""Maximum backoff. After an unfinished sync the backoff starts at 2 s and doubles."""
 SLOW_MIN_S = 5.0
-"""A sync that takes so long is slow: over a link of 300 ms it takes 4 s."""
+"""Duration at which a sync counts as slow. One over a 300 ms link takes 4 s."""
 BACKOFF_FACTOR = 8
-"""A peer that took at least 5 s for a sync is no reason to begin another for eight times as long: three insiders held
-all three places, and a member that was away learned of a revocation after an hour."""
+"""Backoff after a slow sync, as a multiple of its duration. It keeps a few slow insiders from occupying every slot."""
 RECENT_S = 30.0
-"""The last free place is for old acquaintances; where there are none, for who had no sync for so long."""
+"""The last slot is reserved for long-lived peers or, if there are none, for peers without a sync in this time."""
 RECENT_MAX = 64
-"""Peers remembered with the end of their last sync; beyond it the oldest goes, and counts as one without a sync."""
+"""Peers whose last sync time is remembered."""
 BACKOFFS_MAX = 1_024
-"""Peers remembered as slow or unfinished; beyond it the one that was so the longest ago is asked again."""
+"""Peers whose backoff is remembered. Beyond this the oldest backoff ends early."""
 SETTLED_MAX = 256
-"""Pairs of hashes remembered as settled; each change of a view makes new ones."""
+"""Pairs of view hashes remembered as irreconcilable."""
 
 Pair = tuple[int, int]
 """This node's view hash, and a peer's."""
@@ -49,16 +48,16 @@ Pair = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class OwnSync:
-    """A sync that this node began."""
+    """A sync that this node started."""
 
     peer: MemberId
     pair: Pair | None
-    """The view hashes for which it was begun; None for one begun for another reason."""
+    """The view hashes that triggered it, or None if it had another reason."""
     began_at: float
 
 
 class SyncLimiter:
-    """The syncs that this node began, and those that it does not begin."""
+    """Tracks this node's outgoing syncs, and decides whether to start another."""
 
     def __init__(self, context: Context, gossip: Gossiper) -> None:
         self._context = context
@@ -69,20 +68,20 @@ class SyncLimiter:
         self._ended: OrderedDict[MemberId, float] = OrderedDict()
         """When the last syncs ended, by peer."""
         self._waits_since: float | None = None
-        """Since when a differing view has waited for the news that is on its way."""
+        """When a differing view began waiting for gossip to go quiet."""
         self.settled: OrderedDict[Pair, None] = OrderedDict()
-        """Pairs of view hashes that a sync did not bring together: what one side does not admit stays so."""
+        """Pairs of view hashes that a sync could not reconcile, because one side rejects an entry of the other."""
         self.backoffs: OrderedDict[MemberId, tuple[int, float]] = OrderedDict()
-        """Peers that were slow, or did not finish: how often in a row, and until when their view hash is ignored."""
+        """Slow or failing peers: consecutive failures, and until when their view hash is ignored."""
 
     def may_begin(self, now: float, peer: MemberId, *, is_periodic: bool) -> bool:
-        """Return whether there is a place for a sync with a peer."""
+        """Return whether a sync with a peer may start now."""
         if any(sync.peer == peer for sync in self._under_way.values()):
             return False
         if is_periodic:
             return True
         if now - self._last_at < SYNC_PAUSE_S and self._context.membership.live_count > 1:
-            return False  # a node that is alone tries its contacts one after the other: the first may be gone
+            return False  # a node that is alone is exempt, so it can try its contacts quickly
         count = sum(now - sync.began_at < SYNC_LONGEST_S for sync in self._under_way.values())
         return count < SYNCS_MAX - 1 or (count < SYNCS_MAX and self._may_use_last_slot(now, peer))
 
@@ -93,14 +92,14 @@ class SyncLimiter:
         return now - self._ended.get(peer, float("-inf")) >= RECENT_S
 
     def begin(self, now: float, stream: int, peer: MemberId, pair: Pair | None) -> None:
-        """Note that a sync was begun."""
+        """Record the start of a sync."""
         self._last_at, self._waits_since = now, None
         self._under_way[stream] = OwnSync(peer, pair, now)
 
     def is_due(self, now: float) -> bool:
-        """Return whether dissemination has had its time to bring views together, or has too much to do."""
+        """Return whether to stop waiting for gossip, because it is quiet, congested or has had long enough."""
         quiet = not len(self._gossip.queue) and now - self._gossip.quiet_since >= MISMATCH_QUIET_S
-        if quiet and len(self._gossip.fact_queue):  # facts may change without end: claims about members must not wait
+        if quiet and len(self._gossip.fact_queue):  # constant fact updates must not delay member repairs
             quiet = now - self._last_at >= FACTS_SYNC_PAUSE_S
         if quiet or self._context.awaited or self._gossip.queued_size > CONGESTED_SIZE:
             return True
@@ -108,7 +107,7 @@ class SyncLimiter:
         return now - self._waits_since >= UNQUIET_LONGEST_S
 
     def is_useless(self, now: float, peer: MemberId, pair: Pair) -> bool:
-        """Return whether a sync for a differing view would bring nothing, or the peer was slow a moment ago."""
+        """Return whether these views are known to be irreconcilable, or the peer is in backoff."""
         return pair in self.settled or (peer in self.backoffs and now < self.backoffs[peer][1])
 
     def find(self, stream: int) -> OwnSync | None:
@@ -116,16 +115,13 @@ class SyncLimiter:
         return self._under_way.get(stream)
 
     def settle(self, pair: Pair) -> None:
-        """Note that a sync has not brought two views together."""
+        """Record that a sync did not reconcile two views."""
         self.settled[pair] = None
         if len(self.settled) > SETTLED_MAX:
             self.settled.popitem(last=False)
 
     def end(self, now: float, stream: int, *, finished: bool) -> OwnSync | None:
-        """End a sync, and return it.
-
-        A peer that was slow is ignored for a while, and one that did not finish for twice as long each time.
-        """
+        """Record the end of a sync and return it. A slow or unfinished one puts the peer in backoff."""
         sync = self._under_way.pop(stream, None)
         if sync is None:
             return None

@@ -124,7 +124,7 @@ async def test_missing_key_is_explained_by_who_invites(node: Node, monkeypatch: 
     doors.attempt = Attempt(refusal=Refusal.UNKNOWN_KEY, reason="unknown")
     doors.opened.set()
     assert "start it with a copy of this agent's" in (await node.inviter.invite("127.0.0.1:9")).reason
-    monkeypatch.setattr(type(node.membership.revocations), "is_revoked", lambda _self, _id: True)
+    monkeypatch.setattr(node.membership.revocations, "is_revoked", lambda _id: True)
     assert "this node was revoked: invite this one at a member" in (await node.inviter.invite("127.0.0.1:9")).reason
 
 

@@ -8,7 +8,7 @@ from shoal.node.transport.driver import LATENESS_BUCKETS_S
 from shoal.protocol.address import Address
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.purpose import Purpose
-from shoal.protocol.security.mute import MUTE_S
+from shoal.protocol.security.datagram import MUTE_S
 from shoal.protocol.security.opened import DropReason
 from shoal.protocol.swim.effects import (
     Changed,

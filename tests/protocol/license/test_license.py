@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.license import LICENSE_SIZE_MAX, License, issue_license, open_license, renews
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
-from shoal.protocol.security.identity import is_signed
+from shoal.protocol.security.verifier import is_signed
 from shoal.protocol.wire.statement import LICENSE_ID_LENGTH_MAX
 from tests.protocol.security.sample import NOW_MS, counting_entropy, seeded_entropy
 

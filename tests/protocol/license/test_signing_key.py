@@ -12,7 +12,7 @@ from shoal.protocol.license.signing_key import (
     format_public_key,
     parse_public_key,
 )
-from shoal.protocol.security.identity import is_signed
+from shoal.protocol.security.verifier import is_signed
 
 SEED = bytes(range(32))
 FILE = """\

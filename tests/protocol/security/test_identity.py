@@ -12,10 +12,10 @@ from shoal.protocol.security.identity import (
     commits,
     derive_member_id,
     exchange_key,
-    is_signed,
-    statement_text,
 )
+from shoal.protocol.security.verifier import is_signed
 from shoal.protocol.ulid import TIME_MS_MAX, ClusterId, MemberId, ulid_time_ms
+from shoal.protocol.wire.statement import statement_text
 from tests.protocol.security.sample import NOW_MS, make_identity
 
 CLUSTER = ClusterId(b"c" * 16)

@@ -1,6 +1,6 @@
 """Muted senders: each until its end, and a bounded number."""
 
-from shoal.protocol.security.mute import MUTED_MAX, Muted
+from shoal.protocol.security.datagram import MUTED_MAX, Muted
 from shoal.protocol.ulid import MemberId
 
 

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.protocol.security.replay import WINDOW, ReplayWindow
+from shoal.protocol.security.session import WINDOW, ReplayWindow
 
 COUNTERS = st.integers(0, 3 * WINDOW) | st.integers(0, (1 << 64) - 1)
 

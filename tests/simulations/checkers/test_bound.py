@@ -5,10 +5,10 @@ from collections.abc import Callable
 import pytest
 
 from shoal.protocol.purpose import Purpose
-from shoal.protocol.swim.detector import evidence, ping
+from shoal.protocol.swim.detector import ping
 from shoal.protocol.swim.gossip import broadcast_queue
+from shoal.protocol.swim.members import member, revocations
 from shoal.protocol.swim.members import merge as entry
-from shoal.protocol.swim.members import revocations
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync import streams
@@ -21,7 +21,7 @@ from tests.simulations.checkers.checker_harness import CheckerHarness
 NO_BOUND = 1_000_000
 SPARE = 10
 BROADCASTS, PINGS = broadcast_queue.BROADCASTS_MAX + SPARE, ping.PINGS_MAX + SPARE
-EVIDENCE, STREAMS = evidence.EVIDENCE_MAX + SPARE, streams.STREAMS_MAX + SPARE
+EVIDENCE, STREAMS = member.EVIDENCE_MAX + SPARE, streams.STREAMS_MAX + SPARE
 STREAMS_EACH = streams.PEER_STREAMS_MAX + SPARE
 WORDS = revocations.REVOCATIONS_MAX + SPARE
 ACCUSERS = entry.ACCUSATIONS_MAX + SPARE
@@ -84,7 +84,7 @@ BOUNDS: dict[str, tuple[object, str, Callable[[CheckerHarness], None]]] = {
     "PEER_STREAMS_MAX": (streams, "PEER_STREAMS_MAX", _open_streams_of_one),
     "ACCUSATIONS_MAX": (entry, "ACCUSATIONS_MAX", _accuse_in_many_names),
     "REVOCATIONS_MAX": (revocations, "REVOCATIONS_MAX", _revoke_made_up_ids),
-    "EVIDENCE_MAX": (evidence, "EVIDENCE_MAX", _change_often),
+    "EVIDENCE_MAX": (member, "EVIDENCE_MAX", _change_often),
 }
 
 
@@ -110,8 +110,8 @@ def test_bounds_accepts_the_production_engine(bound: str) -> None:
 
 def test_bounds_reports_a_newcomer_for_whom_there_was_no_seat(monkeypatch: pytest.MonkeyPatch) -> None:
     """The checker reports an engine that admits newcomers beyond its three seats."""
-    monkeypatch.setattr(Membership, "_refuses", lambda self, now, record: False)
-    monkeypatch.setattr(Membership, "judge", lambda self, now, id, license_id, *, lets_in: None)
+    monkeypatch.setattr(Membership, "_rejects_new", lambda self, now, record: False)
+    monkeypatch.setattr(Membership, "check_peer", lambda self, now, id, license_id, *, lets_in: None)
     assert CheckerHarness(5, settings=Settings.lan(members_max=3)).complainers() == {"bounds"}
 
 

@@ -42,7 +42,7 @@ def test_revoked_stay_off_reports_an_engine_that_admits_the_revoked(monkeypatch:
     subject = harness.nodes[4]
     record = subject.engine.local.record
     revoke(harness)
-    monkeypatch.setattr(Membership, "_refuses", lambda self, now, record: False)
+    monkeypatch.setattr(Membership, "_rejects_new", lambda self, now, record: False)
     harness.receive(harness.nodes[1], harness.nodes[0], Claim(record))
     assert "out-stays-out" in harness.complainers()
 

@@ -35,7 +35,7 @@ def test_revocation_sees_a_revoked_member_on_a_list(monkeypatch: pytest.MonkeyPa
     assert verdict(run) == ""
     subject = next(run.nodes[fault.concerns[0]] for _, fault in faults_of(run, Revoke) if is_out(run, fault))
     observer = run.members[0]
-    observer.engine.membership.revocations._held.pop(subject.id)
+    observer.engine.membership.revocations._discard(subject.id)
     assert "does not know that" in verdict(run)
     monkeypatch.setattr(Run, "members", property(lambda self: self.nodes))
     assert "counts as a member, and is revoked" in verdict(run)

@@ -232,7 +232,7 @@ def test_name_reuse_sees_a_door_that_is_open(monkeypatch: pytest.MonkeyPatch) ->
     def let_in(self: JoinCheck, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> None:
         self._context.emit(StreamVerdict(stream, None))
 
-    monkeypatch.setattr(JoinCheck, "judge", let_in)
+    monkeypatch.setattr(JoinCheck, "check", let_in)
     assert "whose name was in use" in verdict(carry_out("name_reuse", 1, 6))
 
 
@@ -304,7 +304,7 @@ def test_judge_sees_an_engine_that_ignores_its_lateness(name: str, monkeypatch: 
         return verdict(carry_out(name, seed, 8, settings=settings, typical_s=0.15, longest_s=0.3))
 
     with monkeypatch.context() as broken:
-        broken.setattr(StallDetector, "notice", lambda self, now: False)
+        broken.setattr(StallDetector, "check", lambda self, now: False)
         broken.setattr(Node, "enqueue", lambda self, queue, arrival: None)
         caught = next(filter(judge, range(1, 17)), None)
     assert caught is not None

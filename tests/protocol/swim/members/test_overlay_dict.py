@@ -23,13 +23,12 @@ def test_layered_dict_agrees_with_a_plain_one(base: dict[int, int], plan: list[t
             assert layered.pop(key, None) == model.pop(key, None)
         untouched.discard(key)
         assert list(layered.items()) == list(model.items())
-        assert list(layered.each()) == list(model.values())
+        assert list(layered.values()) == list(model.values())
         assert len(layered) == len(model)
         for asked in range(8):
             assert (asked in layered) == (asked in model)
             assert layered.get(asked) == model.get(asked)
             assert layered.get(asked, -1) == model.get(asked, -1)
-            assert layered.is_shared(asked) == (asked in untouched)
     assert base == before
 
 
