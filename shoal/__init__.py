@@ -27,6 +27,9 @@ if TYPE_CHECKING:
     from shoal.node.cluster.seeds import JoinRefused as JoinRefused
     from shoal.node.config.config import Config as Config
     from shoal.node.config.parse import ConfigError as ConfigError
+    from shoal.node.events.event import CheckChange as CheckChange
+    from shoal.node.events.event import ServiceChange as ServiceChange
+    from shoal.node.events.event import ServiceChangeKind as ServiceChangeKind
     from shoal.node.node import Node as Node
     from shoal.node.node import NodeEnded as NodeEnded
     from shoal.node.startup import open_node as open_node
@@ -49,6 +52,7 @@ _MODULES = {
     "AsyncClient": "shoal.node.client.async_client",
     "Change": "shoal.protocol.swim.effects",
     "ChangeKind": "shoal.protocol.swim.effects",
+    "CheckChange": "shoal.node.events.event",
     "CheckDefinition": "shoal.protocol.catalog.definition",
     "CheckStatus": "shoal.protocol.catalog.check",
     "Client": "shoal.node.client.http",
@@ -61,6 +65,8 @@ _MODULES = {
     "NodeEnded": "shoal.node.node",
     "JoinRefused": "shoal.node.cluster.seeds",
     "Service": "shoal.protocol.catalog.service",
+    "ServiceChange": "shoal.node.events.event",
+    "ServiceChangeKind": "shoal.node.events.event",
     "Status": "shoal.protocol.status",
     "StoreError": "shoal.node.storage.error",
     "open_node": "shoal.node.startup",
@@ -70,6 +76,7 @@ __all__ = [
     "AsyncClient",
     "Change",
     "ChangeKind",
+    "CheckChange",
     "CheckDefinition",
     "CheckStatus",
     "Client",
@@ -82,6 +89,8 @@ __all__ = [
     "Node",
     "NodeEnded",
     "Service",
+    "ServiceChange",
+    "ServiceChangeKind",
     "Status",
     "StoreError",
     "__version__",

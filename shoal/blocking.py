@@ -9,5 +9,6 @@ from shoal.node.embedding.blocking import Changes, Cluster
 from shoal.node.embedding.change import Lost, MemberChange
 from shoal.node.embedding.cluster import Instance
 from shoal.node.embedding.member import Member
+from shoal.node.events.event import CheckChange, ServiceChange
 
-__all__ = ["Changes", "Cluster", "Instance", "Lost", "Member", "MemberChange"]
+__all__ = ["Changes", "CheckChange", "Cluster", "Instance", "Lost", "Member", "MemberChange", "ServiceChange"]

@@ -4,6 +4,7 @@
 """
 
 from shoal.api.native.answers import (
+    CheckEventAnswer,
     EventAnswer,
     EvictionAnswer,
     ExplanationAnswer,
@@ -25,6 +26,7 @@ from shoal.api.native.answers import (
     RevokedTokenAnswer,
     RotationAnswer,
     ServiceAnswer,
+    ServiceEventAnswer,
     ServicesAnswer,
     TagsAnswer,
     TokenAnswer,
@@ -32,12 +34,15 @@ from shoal.api.native.answers import (
 )
 from shoal.node.client.async_client import AsyncClient
 from shoal.node.client.error import ClientError, RefusedError, UnreachableError
-from shoal.node.client.http import Client, MemberEvent, MemberEvents
+from shoal.node.client.http import Client, ClusterEvent, ClusterEvents, MemberEvent, MemberEvents
 
 __all__ = [
     "AsyncClient",
+    "CheckEventAnswer",
     "Client",
     "ClientError",
+    "ClusterEvent",
+    "ClusterEvents",
     "EventAnswer",
     "EvictionAnswer",
     "ExplanationAnswer",
@@ -62,6 +67,7 @@ __all__ = [
     "RevokedTokenAnswer",
     "RotationAnswer",
     "ServiceAnswer",
+    "ServiceEventAnswer",
     "ServicesAnswer",
     "TagsAnswer",
     "TokenAnswer",

@@ -186,13 +186,18 @@ class ExplanationAnswer(TypedDict):
     entries: Sequence[EvidenceAnswer]
 
 
-class EventAnswer(TypedDict):
-    """One membership change."""
+class EventHeader(TypedDict):
+    """The fields that all events have."""
 
     index: int
     time: Moment
     at: UnixTime
     """`time`, in unix seconds."""
+
+
+class EventAnswer(EventHeader):
+    """One membership change."""
+
     event: str
     """`member-join`, `-suspect`, `-failed`, `-alive`, `-leave`, `-restart`, `-update`, `-conflict` or `-reap`."""
     id: str
@@ -201,6 +206,42 @@ class EventAnswer(TypedDict):
     incarnation: int
     status: Status | None
     """Null if the member was removed from the list."""
+
+
+class ServiceEventAnswer(EventHeader):
+    """One change to a service instance, anywhere in the cluster."""
+
+    event: str
+    """`service-register`, `service-update` or `service-deregister`."""
+    node: str
+    service: str
+    service_id: str
+    address: str
+    """Empty if the instance uses the address of its node."""
+    port: int
+    tags: Sequence[str]
+    meta: Mapping[str, str]
+
+
+class CheckEventAnswer(EventHeader):
+    """One change to the status of a check, anywhere in the cluster."""
+
+    event: str
+    """`check-status`."""
+    node: str
+    service: str
+    """Empty for a node check, as is `service_id`."""
+    service_id: str
+    check: str
+    check_id: str
+    previous: CheckStatus | None
+    """Null if the check is new."""
+    status: CheckStatus | None
+    """Null if the check was removed."""
+    output: str
+
+
+AnyEventAnswer = EventAnswer | ServiceEventAnswer | CheckEventAnswer
 
 
 class HistoryAnswer(TypedDict):

@@ -1,4 +1,4 @@
-"""The command that follows the cluster: monitor."""
+"""`shoal monitor`: prints an agent's event stream."""
 
 from typing import Any
 
@@ -10,38 +10,49 @@ from shoal.node.client.event_feed import EventFeed
 from shoal.node.client.server_event import ServerEvent
 from shoal.protocol.escape import escape
 
-EVENT_WIDTH = len("member-conflict")
+MEMBER_WIDTH = len("member-conflict")
+CATALOG_WIDTH = len("service-deregister")
 
 
 @click.command()
 @click.option(
     "--index", type=click.IntRange(min=0), metavar="N", help="Start after event N; 0 replays all retained events."
 )
+@click.option(
+    "--kind",
+    "kinds",
+    multiple=True,
+    default=["member"],
+    metavar="KINDS",
+    help="Events to show: member (the default), service or check. Separate several with commas.",
+)
 @click.option("--count", type=click.IntRange(min=1), metavar="N", help="Exit after N events.")
 @agent_command
-def monitor(session: Session, index: int | None, count: int | None) -> None:
-    """Stream membership events from the agent until you press Ctrl-C.
+def monitor(session: Session, index: int | None, kinds: tuple[str, ...], count: int | None) -> None:
+    """Stream cluster events from the agent until you press Ctrl-C.
 
     If the connection drops, the command reconnects and resumes where it stopped. A `gap` event means that some events
-    were lost. With --json, each event is one line and includes the member's ID and incarnation.
+    were lost. With --json, each event is one line and has more fields, such as a member's ID and incarnation.
 
     \b
     Examples:
       shoal monitor
+      shoal monitor --kind service,check
       shoal monitor --json | jq -r 'select(.event == "member-failed").name'
     """
-    for seen, event in enumerate(_follow(session, index), start=1):
+    width = MEMBER_WIDTH if kinds == ("member",) else CATALOG_WIDTH
+    for seen, event in enumerate(_follow(session, index, kinds), start=1):
         if session.as_json:
             print_json_line(_as_line(event))
         else:
-            _print_event(event)
+            _print_event(event, width)
         if seen == count:
             return
 
 
-def _follow(session: Session, index: int | None) -> EventFeed:
-    """Return the agent's events; standard error gets each connection, and why it broke off."""
-    feed = EventFeed(session.client, index)
+def _follow(session: Session, index: int | None, kinds: tuple[str, ...]) -> EventFeed:
+    """Return the agent's events, reporting connects and disconnects on standard error."""
+    feed = EventFeed(session.client, index, kinds)
     url = session.client.url
     feed.when_open = lambda: print_text(f"shoal: connected to {url}; press Ctrl-C to stop", err=True)
     feed.when_broken = lambda reason, pause_s: print_text(
@@ -55,16 +66,27 @@ def _as_line(event: ServerEvent) -> dict[str, Any]:
     return {"event": event.kind, "index": event.index} | data
 
 
-def _print_event(event: ServerEvent) -> None:
-    data, kind = event.data, f"{escape(event.kind):<{EVENT_WIDTH}}"
+def _print_event(event: ServerEvent, width: int) -> None:
+    data, kind = event.data, f"{escape(event.kind):<{width}}"
     if event.kind == "gap" or not isinstance(data, dict):
         click.echo(f"{kind}  some events were lost")
-        return
-    if event.kind == "end":
+    elif event.kind == "end":
         print_text(f"{kind}  {escape(str(data.get('reason', '')))}")
-        return
-    status = data.get("status")
-    print_text(
-        f"{format_time(data.get('time'))}  {kind}  {escape(str(data.get('name', '?')))}"
-        f"  {escape(str(data.get('address', '')))}  {paint_status(str(status or 'removed'))}"
-    )
+    else:
+        print_text("  ".join(filter(None, (format_time(data.get("time")), kind, *_columns(event.kind, data)))))
+
+
+def _columns(kind: str, data: dict[str, Any]) -> tuple[str, ...]:
+    def text(key: str) -> str:
+        return escape(str(data.get(key) or ""))
+
+    status = paint_status(str(data.get("status") or "removed"))
+    if kind.startswith("service-"):
+        instance = "" if text("service_id") == text("service") else f"id={text('service_id')}"
+        details = (f"{key}={text(key)}" for key in ("address", "port") if text(key))
+        tags = data.get("tags")
+        shown_tags = f"tags={escape(','.join(map(str, tags)))}" if tags and isinstance(tags, list) else ""
+        return text("node"), text("service"), instance, *details, shown_tags
+    if kind.startswith("check-"):
+        return text("node"), text("service"), text("check_id"), f"{text('previous') or 'new'} -> {status}"
+    return text("name") or "?", text("address"), status

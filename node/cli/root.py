@@ -30,7 +30,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "info": ("shoal.node.cli.info:info", "Show the agent's identity and statistics."),
     "health": ("shoal.node.cli.info:health", "Check whether the agent is healthy."),
     "explain": ("shoal.node.cli.explain:explain", "Explain a member's status."),
-    "monitor": ("shoal.node.cli.monitor:monitor", "Stream membership events."),
+    "monitor": ("shoal.node.cli.monitor:monitor", "Stream member, service and check events."),
     "ui": ("shoal.node.cli.ui:ui", "Print the dashboard's URL, or open it."),
     "services": ("shoal.node.cli.services:services", "List services, or the instances of one service."),
     "peers": ("shoal.node.cli.peers:peers", "List, invite, rename and revoke peers."),

@@ -10,13 +10,13 @@ had an effect is not known, and its thread ends with the request's time limit at
 
 import os
 import sys
-from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Mapping
 from functools import partial, wraps
 from pathlib import Path
 from typing import Concatenate, ParamSpec, Self, TypedDict, TypeVar, Unpack
 
 from shoal.node.client.exchange import DEFAULT_URL, Params
-from shoal.node.client.http import Client, MemberEvent
+from shoal.node.client.http import Client, ClusterEvent, ClusterEvents, E, MemberEvent
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -80,14 +80,13 @@ class AsyncClient:
         asked = partial(self.client.request, method, path, params, body, answer=answer, timeout_s=timeout_s)
         return await run_in_thread(asked)
 
-    async def member_events(self, index: int | None = None) -> AsyncGenerator[MemberEvent]:
-        """Yield the changes of the list of members after an index; as `Client.member_events`."""
-        events = self.client.member_events(index)
-        try:
-            while (event := await run_in_thread(partial(next, events, None))) is not None:
-                yield event
-        finally:
-            events.close()  # its thread, if one waits, ends now
+    def member_events(self, index: int | None = None) -> AsyncGenerator[MemberEvent]:
+        """The async version of `Client.member_events`."""
+        return _iterate(self.client.member_events(index))
+
+    def watch(self, index: int | None = None, *, kinds: str | Iterable[str] = "member") -> AsyncGenerator[ClusterEvent]:
+        """The async version of `Client.watch`."""
+        return _iterate(self.client.watch(index, kinds=kinds))
 
     identity = _in_thread(Client.identity)
     members = _in_thread(Client.members)
@@ -113,3 +112,11 @@ class AsyncClient:
     tokens = _in_thread(Client.tokens)
     create_token = _in_thread(Client.create_token)
     revoke_token = _in_thread(Client.revoke_token)
+
+
+async def _iterate(events: ClusterEvents[E]) -> AsyncGenerator[E]:
+    try:
+        while (event := await run_in_thread(partial(next, events, None))) is not None:
+            yield event
+    finally:
+        events.close()  # releases the thread that may be waiting for an event

@@ -1,7 +1,7 @@
-"""The events of an agent's member list, over as many connections as it takes."""
+"""Follows an agent's event stream across reconnects."""
 
 import contextlib
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from threading import Event
 
 from shoal.node.client.deadline import Deadline
@@ -12,26 +12,25 @@ from shoal.node.client.server_event import ServerEvent
 EVENTS_PATH = "/v1/cluster/events"
 RETRY_PAUSE_S = 1.0
 RETRY_PAUSE_MAX_S = 10.0
-"""An agent that restarts is found again within this; one that is gone costs one connection in this time."""
+"""The upper limit of the exponential backoff between connection attempts."""
 
 
 class EventFeed(Iterator[ServerEvent]):
-    """An iterator that connects again where the stream breaks off, and resumes by index.
+    """Iterates over server-sent events. When the stream breaks, it reconnects and resumes from the last index.
 
-    It begins after the event `index`, with 0 at the oldest that the agent has kept, and with None now. Without `close`
-    it goes on for ever, once a first connection was made.
+    It starts after the event `index`. Pass 0 for all retained events, or None for new events only.
 
     Raises:
-        ClientError: the first connection failed, or the agent refused a later one.
+        ClientError: if the first connection fails, or the agent rejects a later one.
     """
 
-    def __init__(self, client: HttpClient, index: int | None = None) -> None:
+    def __init__(self, client: HttpClient, index: int | None = None, kinds: str | Iterable[str] = "member") -> None:
         self.index = index
-        """Of the newest event."""
         self.when_open: Callable[[], None] | None = None
-        """Called when a connection was made."""
+        """Called after each successful connection."""
         self.when_broken: Callable[[str, float], None] | None = None
-        """Called with the reason and the pause before the next connection, in seconds."""
+        """Called with the reason for a disconnect and the seconds until the next attempt."""
+        self._kinds = kinds if isinstance(kinds, str) else ",".join(kinds)
         self._client = client
         self._closed = Event()
         self._deadline: Deadline | None = None
@@ -41,7 +40,7 @@ class EventFeed(Iterator[ServerEvent]):
         return next(self._events)
 
     def close(self) -> None:
-        """End the iteration; a thread that waits for the next event goes on at once. Any thread may call this."""
+        """End the iteration, even if another thread is waiting for the next event. Thread-safe."""
         self._closed.set()
         if self._deadline is not None:
             self._deadline.end()
@@ -79,6 +78,8 @@ class EventFeed(Iterator[ServerEvent]):
         if self._closed.is_set():  # meanwhile, by another thread
             self._deadline.end()
         params = {} if self.index is None else {"index": str(self.index)}
+        if self._kinds != "member":
+            params["kind"] = self._kinds
         return self._client.events(EVENTS_PATH, params, deadline=self._deadline)
 
     def _pause(self, duration_s: float) -> None:

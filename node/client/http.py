@@ -10,10 +10,10 @@ Answers are checked against their types, so that a field is there, and of its ty
 """
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self, TypeVar, cast
+from typing import Any, Self, TypeVar, cast
 
 import msgspec
 
@@ -31,41 +31,61 @@ ROTATE_TIMEOUT_S = 60.0
 WAIT_S = 60.0
 """How long an agent delays its answer while nothing changes."""
 
+_EVENT_TYPES: dict[str, Any] = {"service": answers.ServiceEventAnswer, "check": answers.CheckEventAnswer}
+
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class MemberEvent:
-    """One change of the list of members."""
+class ClusterEvent:
+    """One item of an agent's event stream."""
 
     index: int
-    """`Client.member_events` resumes after it."""
+    """Pass this to `watch` or `member_events` to resume after this event."""
+    change: answers.AnyEventAnswer | None
+    """None marks a gap: the agent no longer had the events up to `index`, so read the current state again."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberEvent(ClusterEvent):
+    """One change to the member list."""
+
     change: answers.EventAnswer | None
-    """None: the agent no longer had the events up to `index`. Read the whole list again."""
 
 
-class MemberEvents(Iterator[MemberEvent]):
-    """Changes of the list of members, without end until `close`; a broken connection is made again.
+E = TypeVar("E", bound=ClusterEvent)
+
+
+class ClusterEvents(Iterator[E]):
+    """Iterates over an agent's events until `close` is called, reconnecting when the connection breaks.
 
     Raises:
-        ClientError: the first connection failed, or the agent refused a later one.
+        ClientError: if the first connection fails, or the agent rejects a later one.
     """
 
-    def __init__(self, feed: EventFeed) -> None:
+    def __init__(self, feed: EventFeed, item: type[E]) -> None:
         self._feed = feed
+        self._item = item
 
-    def __next__(self) -> MemberEvent:
+    def __next__(self) -> E:
         for event in self._feed:
             if event.kind == "gap":
-                return MemberEvent(_convert(event.data, dict[str, int])["until"] - 1, None)
-            if event.kind != "end":  # the agent gives the reason again when it refuses the next connection
-                change = _convert(event.data, answers.EventAnswer)
-                return MemberEvent(change["index"], change)
+                return self._item(_convert(event.data, dict[str, int])["until"] - 1, None)
+            if event.kind != "end":  # the agent repeats the reason when it rejects the next connection
+                change = _convert(event.data, _EVENT_TYPES.get(event.kind.partition("-")[0], answers.EventAnswer))
+                return self._item(change["index"], change)
         raise StopIteration
 
     def close(self) -> None:
-        """End the iteration, also for a thread that waits for the next event."""
+        """End the iteration, even if another thread is waiting for the next event."""
         self._feed.close()
+
+
+class MemberEvents(ClusterEvents[MemberEvent]):
+    """Iterates over changes to the member list."""
+
+    def __init__(self, feed: EventFeed) -> None:
+        super().__init__(feed, MemberEvent)
 
 
 class Client(HttpClient):
@@ -141,6 +161,10 @@ class Client(HttpClient):
     def member_events(self, index: int | None = None) -> MemberEvents:
         """Return the changes of the list after an index: that of a list, a history or an event. None: from now on."""
         return MemberEvents(EventFeed(self, index))
+
+    def watch(self, index: int | None = None, *, kinds: str | Iterable[str] = "member") -> ClusterEvents[ClusterEvent]:
+        """Like `member_events`, but for any of the kinds "member", "service" and "check"."""
+        return ClusterEvents(EventFeed(self, index, kinds), ClusterEvent)
 
     def history(self, since: str = "1h") -> answers.HistoryAnswer:
         """Return the changes since a time: how long ago (15m), or a moment (2026-11-21T02:28:23Z)."""

@@ -7,15 +7,16 @@ async with shoal.aio.Cluster(shoal.Config.lan(name="n1", join=["10.0.0.1"])) as 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Self, TypeVar
+from typing import Any, Generic, Self, TypeVar, cast, overload
 
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.embedding import cluster as asked
-from shoal.node.embedding.change import Lost, MemberChange
+from shoal.node.embedding.change import Lost, MemberChange, Watched
 from shoal.node.embedding.cluster import BaseCluster, Instance, Raised
 from shoal.node.embedding.view import MembersView
+from shoal.node.events.event import MEMBERS, Kinds, parse_kinds
 from shoal.node.node import JOIN_TIMEOUT_S, Node, NodeEnded
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
@@ -99,24 +100,33 @@ class Cluster(BaseCluster):
         """
         return await self.ask(lambda node: asked.list_instances(node, name))
 
-    def watch(self) -> "Changes":
-        """Return the changes of the members from now on; each call is another reader.
+    @overload
+    def watch(self) -> "Changes[MemberChange]": ...
+    @overload
+    def watch(self, *, kinds: str | Iterable[str]) -> "Changes[Watched]": ...
+    def watch(self, *, kinds: str | Iterable[str] = "member") -> "Changes[Any]":
+        """Return an iterator over changes from now on. Each call creates an independent reader.
+
+        Args:
+            kinds: Any of "member", "service" and "check", which yield `MemberChange`, `ServiceChange` and
+                `CheckChange`. A reader that falls behind gets a `Lost`.
 
         Raises:
-            NodeEnded: as `members`.
+            InvalidRequest: if a kind is unknown.
+            NodeEnded: if the cluster is not running.
         """
         self._engine.check()
-        return Changes(self._engine.view)
+        return Changes(self._engine.view, parse_kinds(kinds))
 
     async def ask(self, function: Callable[[Node], Awaitable[T]]) -> T:
         """Call a function with the node itself, in its thread: all that `shoal.open_node` offers."""
         return await asyncio.wrap_future(self._engine.submit(function))
 
 
-class Changes:
+class Changes(Generic[T]):
     """An async iterator of changes; it ends with the node."""
 
-    def __init__(self, view: MembersView) -> None:
+    def __init__(self, view: MembersView, kinds: Kinds = MEMBERS) -> None:
         loop, self._news = asyncio.get_running_loop(), asyncio.Event()
         news = self._news
 
@@ -124,7 +134,7 @@ class Changes:
             with suppress(RuntimeError):  # the loop is closed: nobody reads any more
                 loop.call_soon_threadsafe(news.set)
 
-        self._subscription = view.subscribe(wake)
+        self._subscription = view.subscribe(wake, kinds)
 
     def include_local(self) -> Self:
         """Also report when this node itself leaves or returns; return the iterator."""
@@ -134,12 +144,12 @@ class Changes:
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> MemberChange | Lost:
+    async def __anext__(self) -> T | Lost:
         while True:
             self._news.clear()
             is_over = self._subscription.is_over
             if (item := self._subscription.take()) is not None:
-                return item
+                return cast("T | Lost", item)
             if is_over:
                 raise StopAsyncIteration
             await self._news.wait()

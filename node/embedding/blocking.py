@@ -8,15 +8,16 @@ with shoal.blocking.Cluster(shoal.Config.lan(name="n1", join=["10.0.0.1"])) as c
 
 import threading
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Self, TypeVar
+from typing import Any, Generic, Self, TypeVar, cast, overload
 
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.embedding import cluster as asked
-from shoal.node.embedding.change import Lost, MemberChange
+from shoal.node.embedding.change import Lost, MemberChange, Watched
 from shoal.node.embedding.cluster import BaseCluster, Instance, Raised
 from shoal.node.embedding.view import MembersView
+from shoal.node.events.event import MEMBERS, Kinds, parse_kinds
 from shoal.node.node import JOIN_TIMEOUT_S, Node, NodeEnded
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
@@ -100,29 +101,37 @@ class Cluster(BaseCluster):
         """
         return self.ask(lambda node: asked.list_instances(node, name))
 
-    def watch(self, timeout: float | None = None) -> "Changes":
-        """Return the changes of the members from now on; each call is another reader.
+    @overload
+    def watch(self, timeout: float | None = None) -> "Changes[MemberChange]": ...
+    @overload
+    def watch(self, timeout: float | None = None, *, kinds: str | Iterable[str]) -> "Changes[Watched]": ...
+    def watch(self, timeout: float | None = None, *, kinds: str | Iterable[str] = "member") -> "Changes[Any]":
+        """Return an iterator over changes from now on. Each call creates an independent reader.
 
-        With `timeout` the iterator also yields None, whenever nothing happened for so many seconds.
+        Args:
+            timeout: If given, the iterator yields None after this many seconds without a change.
+            kinds: Any of "member", "service" and "check", which yield `MemberChange`, `ServiceChange` and
+                `CheckChange`. A reader that falls behind gets a `Lost`.
 
         Raises:
-            NodeEnded: as `members`.
+            InvalidRequest: if a kind is unknown.
+            NodeEnded: if the cluster is not running.
         """
         self._engine.check()
-        return Changes(self._engine.view, timeout)
+        return Changes(self._engine.view, timeout, parse_kinds(kinds))
 
     def ask(self, function: Callable[[Node], Awaitable[T]]) -> T:
         """Call a function with the node itself, in its thread: all that `shoal.open_node` offers."""
         return self._engine.submit(function).result()
 
 
-class Changes:
+class Changes(Generic[T]):
     """An iterator of changes; it ends with the node."""
 
-    def __init__(self, view: MembersView, timeout_s: float | None) -> None:
+    def __init__(self, view: MembersView, timeout_s: float | None, kinds: Kinds = MEMBERS) -> None:
         self._news = threading.Event()
         self._timeout_s = timeout_s
-        self._subscription = view.subscribe(self._news.set)
+        self._subscription = view.subscribe(self._news.set, kinds)
 
     def include_local(self) -> Self:
         """Also report when this node itself leaves or returns; return the iterator."""
@@ -132,13 +141,13 @@ class Changes:
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> MemberChange | Lost | None:
+    def __next__(self) -> T | Lost | None:
         deadline = None if self._timeout_s is None else time.monotonic() + self._timeout_s
         while True:
             self._news.clear()
             is_over = self._subscription.is_over
             if (item := self._subscription.take()) is not None:
-                return item
+                return cast("T | Lost", item)
             if is_over:
                 raise StopIteration
             if not self._news.wait(None if deadline is None else max(0.0, deadline - time.monotonic())):

@@ -1,4 +1,4 @@
-"""Changes of the members, passed from the engine's thread to a reader that may be slow."""
+"""Hands changes from the node's thread to readers in other threads, through a bounded buffer for each reader."""
 
 import threading
 from collections import deque
@@ -6,25 +6,26 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from shoal.node.embedding.member import Member
+from shoal.node.events.event import MEMBERS, CheckChange, Kinds, ServiceChange
 from shoal.protocol.swim.effects import ChangeKind
 
 HELD_MAX = 1_024
-"""Changes that wait for one reader; beyond it the oldest are lost."""
+"""Changes buffered for one reader. When the buffer is full, the oldest is dropped."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberChange:
-    """What happened to a member."""
+    """A change to a member, with snapshots from before and after."""
 
     kind: ChangeKind
     old: Member | None
-    """As it was; None: it was not on the list."""
+    """None if the member was not listed."""
     new: Member | None
-    """As it is; None: it is off the list."""
+    """None if the member is no longer listed."""
 
     @property
     def member(self) -> Member:
-        """The member as it is, or as it was if it is off the list."""
+        """The new snapshot, or the old one if the member is no longer listed."""
         found = self.new or self.old
         assert found is not None
         return found
@@ -32,52 +33,53 @@ class MemberChange:
 
 @dataclass(frozen=True, slots=True)
 class Lost:
-    """The reader was too slow: changes are missing here. Read the members again."""
+    """Marks changes that the reader missed. Read the current members or services again."""
 
     count: int
-    """How many; at least 1."""
+    """A lower bound on the number of missed changes."""
+
+
+Watched = MemberChange | ServiceChange | CheckChange
 
 
 class Subscription:
-    """The changes that wait for one reader. All methods may be called in any thread."""
+    """The buffer of one reader. Thread-safe."""
 
-    def __init__(self, wake: Callable[[], None], held_max: int = HELD_MAX) -> None:
-        """`wake` is called in the engine's thread when there is something to take."""
+    def __init__(self, wake: Callable[[], None], held_max: int = HELD_MAX, kinds: Kinds = MEMBERS) -> None:
+        """`wake` is called in the node's thread whenever there is something to read."""
+        self.kinds = kinds
         self._wake = wake
-        self._held_max = held_max
         self._lock = threading.Lock()
-        self._held: deque[MemberChange] = deque()
+        self._buffer: deque[Watched] = deque(maxlen=held_max)
         self._lost_count = 0
         self.is_over = False
-        """Whether no more will come."""
+        """Whether the node has stopped."""
         self.includes_local = False
-        """Whether the reader also wants this node's own leave and return, which raise no member event."""
+        """Whether the reader also wants this node's own leave and return, which are not member events."""
 
-    def add(self, change: MemberChange) -> None:
-        """Add a change; the oldest is lost where too many wait."""
+    def add(self, change: Watched) -> None:
+        """Append a change, dropping the oldest if the buffer is full."""
         with self._lock:
-            if len(self._held) >= self._held_max:
-                self._held.popleft()
-                self._lost_count += 1
-            self._held.append(change)
+            self._lost_count += len(self._buffer) == self._buffer.maxlen
+            self._buffer.append(change)
         self._wake()
 
     def lose(self, count: int) -> None:
-        """Note that changes were lost before they came here."""
+        """Report a gap in the event history. Buffered changes are dropped too, since the reader must resync."""
         with self._lock:
-            self._lost_count += count + len(self._held)
-            self._held.clear()
+            self._lost_count += count + len(self._buffer)
+            self._buffer.clear()
         self._wake()
 
     def end(self) -> None:
-        """Add the end."""
+        """End the reader's iteration once it has drained the buffer."""
         self.is_over = True
         self._wake()
 
-    def take(self) -> MemberChange | Lost | None:
-        """Return the next change; None: there is none now."""
+    def take(self) -> Watched | Lost | None:
+        """Pop the next item, or return None if the buffer is empty."""
         with self._lock:
             if self._lost_count:
                 lost, self._lost_count = Lost(self._lost_count), 0
                 return lost
-            return self._held.popleft() if self._held else None
+            return self._buffer.popleft() if self._buffer else None

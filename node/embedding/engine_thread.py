@@ -20,7 +20,7 @@ from shoal.node.config.config import Config
 from shoal.node.embedding import process_exit
 from shoal.node.embedding.temporary import temporary_directory
 from shoal.node.embedding.view import MembersView
-from shoal.node.events.bus import RING_MAX
+from shoal.node.events.event import CATALOG
 from shoal.node.node import Node, NodeEnded
 from shoal.node.process.green_threads import reject_green_threads
 from shoal.node.startup import open_node
@@ -67,8 +67,8 @@ class EngineThread:
         self._pending: set[Future[Any]] = set()
         self._stopping = trio.Event()
         self._is_stopping = False
-        self._index = 0
-        """Of the last change that the view has."""
+        self._index = self._catalog_index = 0
+        """The last member event, and the last service or check event, that the view has seen."""
         self._is_over = False
         self._reason = "the cluster is closed"
 
@@ -166,10 +166,11 @@ class EngineThread:
                 self._temporary_directory = stack.enter_context(temporary_directory())
                 config = self._configure(config, self._temporary_directory)
             async with open_node(config) as node, trio.open_nursery() as nursery:
-                self._index = node.event_log.index
+                self._index, self._catalog_index = node.event_log.index, node.event_log.last_index(CATALOG)
                 self.view.read(node)
                 self._node, self._nursery = node, nursery
                 nursery.start_soon(self._follow, node)
+                nursery.start_soon(self._follow_catalog, node)
                 self._started.set_result(None)
                 try:
                     await self._stopping.wait()
@@ -182,13 +183,21 @@ class EngineThread:
             self._catch_up(node)
             await node.wait_members_changed()
 
+    async def _follow_catalog(self, node: Node) -> None:
+        while True:
+            await node.event_log.wait_above(self._catalog_index, CATALOG)
+            self._catch_up(node)
+
     def _catch_up(self, node: Node) -> None:
         """Apply all changes so far: who gets an answer of the node sees what it shows."""
         if self._index != node.event_log.index:
-            batch = node.event_log.since(self._index, RING_MAX)
+            batch = node.event_log.since(self._index)
             self._index = node.event_log.index
             self.view.apply(node, batch)
         self.view.correct(node)
+        if (newest := node.event_log.last_index(CATALOG)) != self._catalog_index:
+            self.view.forward(node.event_log, self._catalog_index)
+            self._catalog_index = newest
 
     def _begin(self, function: Callable[[Node], Awaitable[T]], future: Future[T]) -> None:
         self._pending.add(future)

@@ -155,7 +155,7 @@ class _Follower:
         return RingChange(before, after, ring.weigh)
 
 
-async def _watch_async(changes: aio.Changes, follower: _Follower) -> AsyncIterator[RingChange]:
+async def _watch_async(changes: aio.Changes[MemberChange], follower: _Follower) -> AsyncIterator[RingChange]:
     async for _ in changes:
         if (change := follower.follow()) is not None:
             yield change

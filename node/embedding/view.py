@@ -3,15 +3,15 @@
 import threading
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 from weakref import WeakSet
 
 from shoal.node.embedding.change import HELD_MAX, MemberChange, Subscription
 from shoal.node.embedding.member import Member, read_member
-from shoal.node.events.event import ChangeBatch
+from shoal.node.events.bus import EventBus
+from shoal.node.events.event import CATALOG, MEMBERS, ChangeBatch, Kinds
 from shoal.node.node import Node
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import ChangeKind
+from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.ulid import MemberId
 
 
@@ -33,9 +33,9 @@ class MembersView:
         """Return all members, by id. It takes no lock, so a signal handler that interrupts it can stop the node."""
         return sorted(self._members.copy().values(), key=lambda member: member.id)
 
-    def subscribe(self, wake: Callable[[], None]) -> Subscription:
+    def subscribe(self, wake: Callable[[], None], kinds: Kinds = MEMBERS) -> Subscription:
         """Return the changes from now on."""
-        subscription = Subscription(wake, self.held_max)
+        subscription = Subscription(wake, self.held_max, kinds)
         with self._lock:
             subscription.is_over = self._is_over
             self._subscriptions.add(subscription)
@@ -51,16 +51,30 @@ class MembersView:
         self._generation = node.membership.generation
 
     def apply(self, node: Node, batch: ChangeBatch) -> None:
-        """Apply some changes, and pass them on."""
+        """Apply a batch of member events, and pass them on."""
         if batch.gap:
             self.read(node)
-            self._notify(lambda subscription: subscription.lose(1))
+            for subscription in self._readers(MEMBERS):
+                subscription.lose(1)
             return
-        changes = [self._change(node, entry.change.kind, entry.change.id) for entry in batch.entries]
+        reported = (entry.change for entry in batch.entries if isinstance(entry.change, Change))
+        changes = [self._change(node, change.kind, change.id) for change in reported]
         self.correct(node)  # first, so that a subscriber that wakes up reads a complete list
-        for change in changes:
-            if change.old is not None or change.new is not None:  # else it came and went since the last batch
-                self._notify(partial(_add, change))
+        for subscription in self._readers(MEMBERS):
+            for change in changes:
+                if change.old is not None or change.new is not None:  # else it came and went since the last batch
+                    subscription.add(change)
+
+    def forward(self, events: EventBus, index: int) -> None:
+        """Pass the service and check events after `index` to the readers that asked for them."""
+        for subscription in self._readers(CATALOG):
+            batch = events.since(index, kinds=subscription.kinds & CATALOG)
+            if batch.gap:
+                subscription.lose(1)
+                continue
+            for entry in batch.entries:
+                assert not isinstance(entry.change, Change)
+                subscription.add(entry.change)
 
     def correct(self, node: Node) -> None:
         """Read every member that changed since the last call. Some changes raise no event."""
@@ -76,9 +90,9 @@ class MembersView:
                 self._put(id, None if member is None else read_member(node, member))
             new = self._members[node.local.id]
         if old.is_live != new.is_live:
-            self._notify(
-                partial(_add_local, MemberChange(ChangeKind.JOIN if new.is_live else ChangeKind.LEAVE, old, new))
-            )
+            for subscription in self._readers(MEMBERS):
+                if subscription.includes_local:
+                    subscription.add(MemberChange(ChangeKind.JOIN if new.is_live else ChangeKind.LEAVE, old, new))
 
     def _change(self, node: Node, kind: ChangeKind, id: MemberId) -> MemberChange:
         member = node.membership.get(id)
@@ -99,19 +113,9 @@ class MembersView:
     def end(self) -> None:
         """End all subscriptions."""
         self._is_over = True
-        self._notify(Subscription.end)
+        for subscription in self._readers(MEMBERS | CATALOG):
+            subscription.end()
 
-    def _notify(self, call: Callable[[Subscription], None]) -> None:
+    def _readers(self, kinds: Kinds) -> list[Subscription]:
         with self._lock:
-            subscriptions = list(self._subscriptions)
-        for subscription in subscriptions:
-            call(subscription)
-
-
-def _add(change: MemberChange, subscription: Subscription) -> None:
-    subscription.add(change)
-
-
-def _add_local(change: MemberChange, subscription: Subscription) -> None:
-    if subscription.includes_local:
-        subscription.add(change)
+            return [subscription for subscription in self._subscriptions if subscription.kinds & kinds]

@@ -26,6 +26,7 @@ class EventKind(StrEnum):
 Kinds = frozenset[EventKind]
 MEMBERS: Kinds = frozenset({EventKind.MEMBER})
 """What a reader gets by default."""
+CATALOG: Kinds = frozenset({EventKind.SERVICE, EventKind.CHECK})
 
 
 def parse_kinds(names: str | Iterable[str]) -> Kinds:

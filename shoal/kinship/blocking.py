@@ -59,7 +59,9 @@ class Cluster(run.Base):
 
     def events(self, timeout: Timeout = None) -> "EventStream":
         """Return an independent iterator of the events from now on. It yields None after `timeout` without one."""
-        changes = blocking.Changes(self._view, None if timeout is None else read_seconds(timeout))
+        changes = blocking.Changes[blocking.MemberChange](
+            self._view, None if timeout is None else read_seconds(timeout)
+        )
         return EventStream(changes, self._make_converter())
 
     @property
@@ -105,7 +107,9 @@ class Cluster(run.Base):
 class EventStream:
     """An iterator of events. It ends when the cluster closes."""
 
-    def __init__(self, changes: blocking.Changes, converter: EventConverter | None = None) -> None:
+    def __init__(
+        self, changes: blocking.Changes[blocking.MemberChange], converter: EventConverter | None = None
+    ) -> None:
         self._converter = converter or EventConverter(list)
         self._changes = changes
         self._held: deque[Event] = deque()

@@ -100,7 +100,7 @@ class Cluster(run.Base):
 class EventStream:
     """An async iterator of events. It ends when the cluster closes."""
 
-    def __init__(self, changes: aio.Changes, converter: EventConverter | None = None) -> None:
+    def __init__(self, changes: aio.Changes[aio.MemberChange], converter: EventConverter | None = None) -> None:
         self._converter = converter or EventConverter(list)
         self._changes = changes
         self._held: deque[Event] = deque()
