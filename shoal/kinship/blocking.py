@@ -12,6 +12,7 @@ from shoal.kinship.event import Event, EventConverter
 from shoal.kinship.failure import KeyringError, KinshipClosed, KinshipError, MetaTooLarge, translated
 from shoal.kinship.values import Timeout, read_seconds, read_timeout
 from shoal.node.embedding import blocking
+from shoal.node.embedding.change import MemberChange
 from shoal.node.embedding.cluster import Raised
 from shoal.node.node import Node
 from shoal.protocol.wire.key_change import KeyStep
@@ -59,9 +60,7 @@ class Cluster(run.Base):
 
     def events(self, timeout: Timeout = None) -> "EventStream":
         """Return an independent iterator of the events from now on. It yields None after `timeout` without one."""
-        changes = blocking.Changes[blocking.MemberChange](
-            self._view, None if timeout is None else read_seconds(timeout)
-        )
+        changes = blocking.Changes[MemberChange](self._view, None if timeout is None else read_seconds(timeout))
         return EventStream(changes, self._make_converter())
 
     @property
@@ -107,9 +106,7 @@ class Cluster(run.Base):
 class EventStream:
     """An iterator of events. It ends when the cluster closes."""
 
-    def __init__(
-        self, changes: blocking.Changes[blocking.MemberChange], converter: EventConverter | None = None
-    ) -> None:
+    def __init__(self, changes: blocking.Changes[MemberChange], converter: EventConverter | None = None) -> None:
         self._converter = converter or EventConverter(list)
         self._changes = changes
         self._held: deque[Event] = deque()

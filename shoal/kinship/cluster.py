@@ -11,6 +11,7 @@ from shoal.kinship import run
 from shoal.kinship.event import Event, EventConverter
 from shoal.kinship.failure import KeyringError, KinshipClosed, KinshipError, MetaTooLarge, translated
 from shoal.node.embedding import aio
+from shoal.node.embedding.change import MemberChange
 from shoal.node.embedding.cluster import Raised
 from shoal.node.node import Node
 from shoal.protocol.wire.key_change import KeyStep
@@ -100,7 +101,7 @@ class Cluster(run.Base):
 class EventStream:
     """An async iterator of events. It ends when the cluster closes."""
 
-    def __init__(self, changes: aio.Changes[aio.MemberChange], converter: EventConverter | None = None) -> None:
+    def __init__(self, changes: aio.Changes[MemberChange], converter: EventConverter | None = None) -> None:
         self._converter = converter or EventConverter(list)
         self._changes = changes
         self._held: deque[Event] = deque()

@@ -329,3 +329,22 @@ def test_slow_reader_loses_the_oldest_and_how_many() -> None:
     subscription.add(MemberChange(shoal.ChangeKind.UPDATE, member, member))
     subscription.lose(1)
     assert (subscription.take(), subscription.take()) == (Lost(2), None)
+
+
+def test_watch_reports_services_and_checks_only_on_request(seed, make_config):
+    """A reader that asks for them sees another member's registration; a default reader sees only members."""
+    members, services = seed.watch(0.0), seed.watch(SOON_S, kinds=["service"])
+    checks = seed.watch(SOON_S, kinds="check")
+    with blocking.Cluster(make_config("other", seed.local.address)) as other:
+        other.joined()
+        other.publish(shoal.Service("web", "web", port=80), [shoal.CheckDefinition(id="up", name="up", ttl_s=60.0)])
+        registered = next(services)
+        assert (registered.kind, registered.node) == (shoal.ServiceChangeKind.REGISTERED, "other")
+        assert registered.service.port == 80
+        change = next(change for change in checks if change is None or change.check.id == "up")
+        assert (change.previous, change.status) == (None, shoal.CheckStatus.CRITICAL)
+        other.withdraw("web")
+        assert next(services).kind is shoal.ServiceChangeKind.DEREGISTERED
+    assert {type(change) for change in iter(members.__next__, None)} == {MemberChange}
+    with pytest.raises(shoal.InvalidRequest):
+        seed.watch(kinds="nothing")
