@@ -15,7 +15,7 @@ from shoal.benchmarks.check.baseline import BadBaseline, read_baseline
 from shoal.node.cli.root import shoal
 from shoal.node.cli.up_screen import ClusterLines
 from shoal.node.storage.file_access import explain_exposure
-from shoal.node.up.child import Child
+from shoal.node.up.child import ChildAgent
 from shoal.node.up.cluster import LocalCluster
 from shoal.simulations.cli.root import simulations
 
@@ -60,11 +60,12 @@ def test_hints_of_up_run_elsewhere(
     (base / "shoal").chmod(0o700)
     monkeypatch.chdir(base)
     monkeypatch.setattr(sys, "argv", ["./shoal", "up"])
-    children = [Child(name, base / name, ["--key-file", str(base / "key")]) for name in ("n1", "n2", "n3")]
+    children = [ChildAgent(name, base, ("--key-file", str(base / "key"))) for name in ("n1", "n2", "n3")]
+    children[0].process = SimpleNamespace(poll=lambda: None)
     for child in children[1:]:
         child.process = SimpleNamespace(poll=lambda: -9)
-    rows = [SimpleNamespace(answers=False, awareness=0)] * 3
-    ClusterLines().show([], list(LocalCluster(SimpleNamespace(children=children), None, None, None)._hints(rows)))
+    rows = [SimpleNamespace(responds=False, awareness=0)] * 3
+    ClusterLines().show([], list(LocalCluster(SimpleNamespace(children=children), None, None)._hints(rows)))
     output = capsys.readouterr().out
     (export,) = re.findall(r"export SHOAL_DATA_DIR.*", output)
     assert paste(f'{export}; echo "$SHOAL_DATA_DIR"', tmp_path) == f"{base / 'n1'}\n"

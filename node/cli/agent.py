@@ -7,7 +7,6 @@ from pathlib import Path
 
 import click
 
-from shoal.node.cli.output import print_text
 from shoal.node.cli.parameter import PathParam
 from shoal.node.cli.root import Failure
 from shoal.node.config.config import Config
@@ -16,17 +15,12 @@ from shoal.node.config.load import load, load_config
 from shoal.node.config.parse import ConfigError
 from shoal.node.process import parent_death
 from shoal.node.process.init import fork_if_init
-from shoal.protocol.escape import escape
 
 
-class BadSetting(click.ClickException):
-    """A setting of any source is wrong; the message is one sentence that names the source."""
+class BadSetting(Failure):
+    """An invalid setting. Unlike click's usage errors it prints no usage text, which would bury the message."""
 
     exit_code = 2
-
-    def show(self, file: object = None) -> None:
-        """Print the sentence alone: the list of all flags would hide it."""
-        print_text(f"shoal: {escape(self.format_message())}", err=True)
 
 
 @click.command(cls=SettingsCommand)
@@ -90,12 +84,7 @@ def up(node_count: int, profile: str, base_dir: Path | None, keep: bool, once: b
       shoal up --nodes 3 --once
     """
     from shoal.node.cli.up_screen import open_screen
-    from shoal.node.up.cluster import ClusterPlan, UpError, run_up
-    from shoal.node.up.fork_server import COMMAND
+    from shoal.node.up.cluster import ClusterPlan, run_up
 
     plan = ClusterPlan(node_count, profile, base_dir, keep, once)
-    try:
-        code = run_up(replace(plan, command=COMMAND) if is_executed else plan, lambda: open_screen(is_silent=once))
-    except UpError as error:
-        raise Failure(str(error)) from None
-    sys.exit(code)
+    sys.exit(run_up(replace(plan, is_forked=False) if is_executed else plan, lambda: open_screen(is_silent=once)))

@@ -8,7 +8,11 @@ from shoal.node.cli.output import print_text
 from shoal.node.cli.parameter import PathParam
 from shoal.node.cli.root import Failure
 from shoal.node.client.token_file import find_in_data_dir
+from shoal.node.storage.backup import restore_backup, write_backup
+from shoal.node.storage.database import DATABASE_NAME
+from shoal.node.storage.error import StoreError
 from shoal.protocol.escape import escape
+from shoal.protocol.ulid import format_ulid
 
 
 @click.command()
@@ -25,11 +29,6 @@ def backup(file: Path, data_dir: Path | None) -> None:
     Example:
       shoal backup /backup/n1.shoal
     """
-    from shoal.node.storage.backup import write_backup
-    from shoal.node.storage.database import DATABASE_NAME
-    from shoal.node.storage.error import StoreError
-    from shoal.protocol.ulid import format_ulid
-
     try:
         identity = write_backup(find_in_data_dir(DATABASE_NAME, data_dir).parent, file)
     except StoreError as error:
@@ -53,10 +52,6 @@ def restore(file: Path, data_dir: Path) -> None:
     Example:
       shoal restore /backup/n1.shoal --data-dir /var/lib/shoal
     """
-    from shoal.node.storage.backup import restore_backup
-    from shoal.node.storage.error import StoreError
-    from shoal.protocol.ulid import format_ulid
-
     try:
         identity = restore_backup(file, data_dir)
     except StoreError as error:

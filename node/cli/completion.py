@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable
-from queue import Empty, SimpleQueue
+from contextlib import suppress
 from threading import Thread
 from typing import Any
 
@@ -13,7 +13,7 @@ from shoal.node.cli.session import KEYS_PATH, Session, connect
 from shoal.node.client.members import MEMBERS_PATH
 from shoal.protocol.escape import escape
 
-PATIENCE_S = 0.3
+TIMEOUT_S = 0.3
 """Nobody waits longer for a key that was pressed."""
 WORD = re.compile(r"[\w.@%+:/][\w.@%+:/~-]*")
 """What a shell reads as one word without quotes, and a command not as an option; other names are not offered."""
@@ -27,11 +27,17 @@ def _complete(path: str, noun: str, field: str, described_by: str) -> Complete:
     Whatever is wrong, there are no names then: a shell shows an error in the middle of the typed line.
     """
 
-    def fetch(ctx: click.Context) -> list[dict[str, Any]]:
-        return Session(connect(ctx), as_json=False).fetch_rows(path, noun)
-
     def complete(ctx: click.Context, _parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        found = {str(row.get(field, "")): str(row.get(described_by, "")) for row in _fetch_soon(lambda: fetch(ctx))}
+        rows: list[dict[str, Any]] = []
+
+        def fetch() -> None:
+            with suppress(Exception):
+                rows.extend(Session(connect(ctx), as_json=False).fetch_rows(path, noun))
+
+        thread = Thread(target=fetch, daemon=True)  # unlike a socket timeout, this also bounds a DNS lookup
+        thread.start()
+        thread.join(TIMEOUT_S)
+        found = {str(row.get(field, "")): str(row.get(described_by, "")) for row in rows}
         return [
             CompletionItem(name, help=escape(" ".join(text.split())) or None)
             for name, text in sorted(found.items())
@@ -39,23 +45,6 @@ def _complete(path: str, noun: str, field: str, described_by: str) -> Complete:
         ]
 
     return complete
-
-
-def _fetch_soon(fetch: Callable[[], list[dict[str, Any]]]) -> list[dict[str, Any]]:
-    """Return the rows, or none after PATIENCE_S: a thread can be left alone, even one that looks up a host name."""
-    fetched: SimpleQueue[list[dict[str, Any]]] = SimpleQueue()
-
-    def run() -> None:
-        try:
-            fetched.put(fetch())
-        except Exception:
-            fetched.put([])
-
-    Thread(target=run, daemon=True).start()
-    try:
-        return fetched.get(timeout=PATIENCE_S)
-    except Empty:
-        return []
 
 
 complete_members = _complete(MEMBERS_PATH, "members", "name", "status")

@@ -8,9 +8,9 @@ import click
 
 from shoal.node.cli.agent import BadSetting
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.output import print_json, print_table, print_text
+from shoal.node.cli.output import json_option, print_json, print_table, print_text
 from shoal.node.cli.session import Session, agent_command
-from shoal.node.client.error import ClientError
+from shoal.node.client.response import expect
 from shoal.node.config.config import SETTINGS
 from shoal.node.config.display import describe_definition, plain_definition, plain_value
 from shoal.node.config.flags import config_flags
@@ -52,7 +52,7 @@ def check(**flags: object) -> None:
 
 
 @config.command(short_help="Show each setting and its source.")
-@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@json_option
 @config_flags
 def show(as_json: bool, **flags: object) -> None:
     """Show each setting's value and source, and the services and checks defined in files.
@@ -122,12 +122,11 @@ def reload(session: Session) -> None:
       shoal reload
     """
     answer = session.client.send("POST", "/v1/cluster/reload")
-    if not isinstance(answer, dict) or not all(isinstance(answer.get(key), list) for key in ("changes", "restart")):
-        raise ClientError(f"{session.client.url} sent no changes: is it an agent?")
+    changes, restart = (expect(answer, list[object], "the result of a reload", key) for key in ("changes", "restart"))
     if session.as_json:
         print_json(answer)
         return
-    for change in answer["changes"] or ([] if answer["restart"] else ["nothing changed"]):
+    for change in changes or ([] if restart else ["nothing changed"]):
         print_text(escape(str(change)))
-    if answer["restart"]:
-        print_text(escape(f"restart the agent to apply: {', '.join(map(str, answer['restart']))}"))
+    if restart:
+        print_text(escape(f"restart the agent to apply: {', '.join(map(str, restart))}"))

@@ -1,15 +1,13 @@
 """The command that explains a member's status: explain."""
 
-from typing import Any
-
 import click
 import msgspec
 
 from shoal.node.cli.completion import complete_members
 from shoal.node.cli.output import format_duration, format_time, paint_status, print_json, print_text
 from shoal.node.cli.session import Session, agent_command
-from shoal.node.client.error import ClientError
 from shoal.node.client.exchange import segment
+from shoal.node.client.response import expect
 from shoal.protocol.escape import escape
 
 STALL_SHOWN_S = 0.1
@@ -59,7 +57,7 @@ def explain(session: Session, node: str) -> None:
     if session.as_json:
         print_json(answer)
         return
-    for line in format_history(_read(answer)):
+    for line in format_history(expect(answer, MemberHistory, "a member's history")):
         print_text(line)
 
 
@@ -92,10 +90,3 @@ def _format_entry(entry: ExplainEntry) -> list[str]:
     if entry.stall_s >= STALL_SHOWN_S:
         lines.append(f"  this agent had stalled for {format_duration(entry.stall_s)}")
     return lines
-
-
-def _read(answer: Any) -> MemberHistory:
-    try:
-        return msgspec.convert(answer, MemberHistory, strict=False)
-    except msgspec.ValidationError as error:
-        raise ClientError(f"the answer is not a member's evidence ({error}): is it an agent?") from None

@@ -7,7 +7,7 @@ import click
 from shoal.node.cli.output import print_json, print_pairs
 from shoal.node.cli.root import Failure
 from shoal.node.cli.session import Session, agent_command
-from shoal.node.client.error import ClientError
+from shoal.node.client.response import expect
 from shoal.protocol.escape import escape
 
 CONFIG_SHOWN = (
@@ -27,8 +27,8 @@ def info(session: Session) -> None:
     Example:
       shoal info --json | jq .stats
     """
-    identity = _mapping(session, "/v1/cluster/identity")
-    agent = _mapping(session, "/v1/agent/self")
+    identity = expect(session.client.get("/v1/cluster/identity"), dict[str, Any], "an identity")
+    agent = expect(session.client.get("/v1/agent/self"), dict[str, Any], "an agent's description")
     if session.as_json:
         print_json({"identity": identity} | agent)
         return
@@ -60,23 +60,14 @@ def health(session: Session, kinds: tuple[str, ...], live: bool) -> None:
     answer = session.client.exchange("GET", "/v1/agent/health", [("type", kind) for kind in kinds])
     if answer.status not in (200, 500):
         session.client.refuse(answer)
-    halves = answer.json()
-    if not isinstance(halves, dict) or not all(isinstance(half, dict) for half in halves.values()):
-        raise ClientError(f"{session.client.url} sent no health: is it an agent?")
+    checks = expect(answer.json(), dict[str, dict[str, Any]], "a health report")
     if session.as_json:
-        print_json(halves)
-    bad = [str(half.get("message", "")) for half in halves.values() if half.get("ok") is not True]
+        print_json(checks)
+    bad = [str(check.get("message", "")) for check in checks.values() if check.get("ok") is not True]
     if bad:
         raise Failure(f"the agent is not healthy: {'; '.join(dict.fromkeys(bad))}")
     if not session.as_json:
-        print_pairs((str(name), str(half.get("message", ""))) for name, half in halves.items())
-
-
-def _mapping(session: Session, path: str) -> dict[str, Any]:
-    answer = session.client.get(path)
-    if not isinstance(answer, dict):
-        raise ClientError(f"{session.client.url} sent no identity: is it an agent?")
-    return answer
+        print_pairs((str(name), str(check.get("message", ""))) for name, check in checks.items())
 
 
 def _print_group(title: str, values: object) -> None:

@@ -1,22 +1,23 @@
 """Commands for the cluster's keys: keys new, operator, list, add, use, retire."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from shoal.node.cli.completion import complete_keys
 from shoal.node.cli.lazy_group import CommandGroup
+from shoal.node.cli.operator_signature import OperatorSignature, parse_key_id
 from shoal.node.cli.output import print_text
 from shoal.node.cli.parameter import PathParam, operator_option
 from shoal.node.cli.root import Failure
 from shoal.node.cli.session import KEYS_PATH, Session, agent_command
 from shoal.node.client.exchange import segment
 from shoal.node.process.shell import quote_path
+from shoal.node.storage.key_file import write_key_file, write_signing_key
 from shoal.protocol.escape import escape
-
-if TYPE_CHECKING:
-    from shoal.node.cli.operator_signature import OperatorSignature
+from shoal.protocol.license.signing_key import format_public_key
+from shoal.protocol.wire.key_change import KeyStep
 
 KEY_STATES = {"primary": "in use", "held": "installed"}
 """Labels for the key states that the API reports."""
@@ -54,8 +55,6 @@ def new(file: Path) -> None:
     Example:
       shoal keys new cluster.key
     """
-    from shoal.node.storage.key_file import write_key_file
-
     write_key_file(file)
     print_text(f"wrote {file}; keep it secret, and start each node with `shoal agent --key-file {quote_path(file)}`")
 
@@ -73,9 +72,6 @@ def operator(file: Path) -> None:
     Example:
       shoal keys operator operator.key
     """
-    from shoal.node.storage.key_file import write_signing_key
-    from shoal.protocol.license.signing_key import format_public_key
-
     key = write_signing_key(file)
     print_text(f"wrote {file}; start each node with --revocation-operator-key {format_public_key(key.public_key)}")
 
@@ -110,7 +106,7 @@ def add(session: Session, operator_key: Path | None) -> None:
     Example:
       shoal keys add
     """
-    body = {} if operator_key is None else {"statement": _signature(session, operator_key).new_key()}
+    body = {} if operator_key is None else {"statement": OperatorSignature.read(session, operator_key).new_key()}
     answer = session.client.send("POST", KEYS_PATH, body=body)
     key_id = answer.get("id", "?") if isinstance(answer, dict) else "?"
     session.report(
@@ -137,8 +133,7 @@ def use(session: Session, key_id: str, force: bool, operator_key: Path | None) -
     Example:
       shoal keys use 1f2e3d4c
     """
-    answer = _change_key(session, "use", key_id, operator_key, {"force": "true"} if force else {})
-    session.report(answer, f"key {key_id} is in use")
+    session.report(_change_key(session, "use", key_id, operator_key, force), f"key {key_id} is in use")
 
 
 @keys.command(short_help="Remove a key from the whole cluster.")
@@ -159,27 +154,16 @@ def retire(session: Session, key_id: str, operator_key: Path | None, force: bool
     Example:
       shoal keys retire 9a8b7c6d
     """
-    session.report(
-        _change_key(session, "retire", key_id, operator_key, {"force": "true"} if force else {}),
-        f"key {key_id} is retired",
-    )
+    session.report(_change_key(session, "retire", key_id, operator_key, force), f"key {key_id} is retired")
 
 
-def _signature(session: Session, operator_key: Path) -> "OperatorSignature":
-    from shoal.node.cli.operator_signature import OperatorSignature
-
-    return OperatorSignature.read(session, operator_key)
-
-
-def _change_key(session: Session, step: str, key_id: str, operator_key: Path | None, params: dict[str, str]) -> Any:
+def _change_key(session: Session, step: str, key_id: str, operator_key: Path | None, force: bool) -> Any:
     """Request a change of a key; with the operator's key sign it, for a key that the agent lists."""
+    params = {"force": "true"} if force else {}
     if operator_key is None:
         return session.client.send("POST", f"{KEYS_PATH}/{segment(key_id)}/{step}", params)
-    from shoal.node.cli.operator_signature import parse_key_id
-    from shoal.protocol.wire.key_change import KeyStep
-
     row = next((row for row in session.fetch_rows(KEYS_PATH, "keys") if row.get("id") == key_id), None)
     if row is None:
         raise Failure(f"unknown key {escape(key_id)}; see `shoal keys list`")
-    statement = _signature(session, operator_key).key_change(KeyStep[step.upper()], parse_key_id(row))
+    statement = OperatorSignature.read(session, operator_key).key_change(KeyStep[step.upper()], parse_key_id(row))
     return session.client.send("POST", KEYS_PATH, params, {"statement": statement})

@@ -2,22 +2,26 @@
 
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+import msgspec
 
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.output import print_json, print_pairs, print_text
-from shoal.node.cli.parameter import NEVER, PathParam
+from shoal.node.cli.output import json_option, print_json, print_pairs, print_text
+from shoal.node.cli.parameter import NEVER, PathParam, read_lifetime_ms
 from shoal.node.cli.session import Session, agent_command
-from shoal.node.client.error import ClientError
+from shoal.node.client.response import expect
 from shoal.node.clock import unix_ms
+from shoal.node.cluster.license_file import describe_expiry, read_license_file
 from shoal.node.process.shell import quote_path
+from shoal.node.storage.file import write_new_file
+from shoal.node.storage.key_file import read_signing_key, write_signing_key
+from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
-
-if TYPE_CHECKING:
-    from shoal.protocol.license.license import License
-    from shoal.protocol.license.signing_key import SigningKey
+from shoal.protocol.license.license import License, issue_license
+from shoal.protocol.license.signing_key import SigningKey, format_public_key, parse_public_key
+from shoal.protocol.license.utc_time import format_utc, parse_utc
 
 LICENSE_PATH = "/v1/cluster/license"
 LICENSE_MODE = 0o644
@@ -54,7 +58,7 @@ def license() -> None:
 @click.option("--issuer", metavar="KEYFILE", type=PathParam(), help="Sign with this existing issuer key.")
 @click.option("--new-issuer", metavar="KEYFILE", type=PathParam(),
               help="Create an issuer key in KEYFILE, and sign with it.")  # fmt: skip
-@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@json_option
 def issue(
     file: Path,
     license_id: str,
@@ -76,16 +80,14 @@ def issue(
       shoal license issue acme.license --id acme --max-nodes 5 --expires 365d \\
         --new-issuer issuer.key
     """
-    from shoal.node.cluster.license_file import describe_expiry
-
     made = _issue(file, license_id, max_nodes, expires, issuer, new_issuer)
     if as_json:
-        print_json({"file": str(file)} | _shape(made))
+        print_json({"file": str(file)} | _as_json(made))
         return
     if new_issuer is not None:
         print_text(f"wrote {new_issuer}; this key signs licenses, so keep it secret and off the nodes")
     print_text(f"wrote {file}: license {made.license_id} for {_nodes(made.max_nodes)}, {describe_expiry(made)}")
-    print_text(f"start each node with --license {quote_path(file)} --license-issuer {_shape(made)['issuer']}")
+    print_text(f"start each node with --license {quote_path(file)} --license-issuer {_as_json(made)['issuer']}")
 
 
 @license.command(short_help="Show the agent's license, or a license file.")
@@ -99,7 +101,7 @@ def show(session: Session, file: Path | None) -> None:
       shoal license show
       shoal license show acme.license --json | jq .max_nodes
     """
-    shown = _shape(_read(file, ())) if file is not None else _license_of(session, session.client.get(LICENSE_PATH))
+    shown = _as_json(read_license_file(file, ())) if file else _in_response(session.client.get(LICENSE_PATH))
     if session.as_json:
         print_json(shown)
     elif shown is None:
@@ -111,7 +113,7 @@ def show(session: Session, file: Path | None) -> None:
 @license.command(short_help="Verify the signature of a license file.")
 @click.argument("file", type=PathParam())
 @click.option("--issuer", "issuers", metavar="PUBLICKEY", multiple=True, help="Trust this issuer. Repeatable.")
-@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@json_option
 def verify(file: Path, issuers: tuple[str, ...], as_json: bool) -> None:
     """Verify the signature of the license in FILE.
 
@@ -123,15 +125,12 @@ def verify(file: Path, issuers: tuple[str, ...], as_json: bool) -> None:
       shoal license verify acme.license \\
         --issuer A6EHv/POEL4dcN0Y50vAmWfk1jCbpQ1fHdyGZBJVMbg=
     """
-    from shoal.protocol.error import InvalidRequest
-    from shoal.protocol.license.signing_key import parse_public_key
-
     try:
         trusted = tuple(parse_public_key(key) for key in issuers)
     except InvalidRequest as error:
         raise click.BadParameter(str(error), param_hint="--issuer") from None
-    found = _read(file, trusted)
-    shown = _shape(found)
+    found = read_license_file(file, trusted)
+    shown = _as_json(found)
     if as_json:
         print_json(shown)
         return
@@ -154,12 +153,8 @@ def apply(session: Session, file: Path) -> None:
     Example:
       shoal license apply acme-2.license
     """
-    import msgspec
-
-    body = msgspec.Raw(_read(file, ()).text.encode())
-    shown = _license_of(session, session.client.send("PUT", LICENSE_PATH, body=body))
-    if shown is None:
-        raise ClientError(f"{session.client.url} sent no license: is it an agent?")
+    body = msgspec.Raw(read_license_file(file, ()).text.encode())
+    shown = expect(session.client.send("PUT", LICENSE_PATH, body=body), dict[str, Any], "a license", "license")
     if session.as_json:
         print_json(shown)
         return
@@ -169,27 +164,21 @@ def apply(session: Session, file: Path) -> None:
 
 def _issue(
     file: Path, license_id: str, max_nodes: int, expires: str, issuer: Path | None, new_issuer: Path | None
-) -> "License":
+) -> License:
     """Sign a license and write it; remove a signing key that was created for a license that could not be written.
 
     Raises:
         UsageError: neither or both of the two keys are given, or `expires` is no time.
         InvalidRequest: one sentence; nothing is left behind.
     """
-    from shoal.node.storage.file import write_new_file
-    from shoal.node.storage.key_file import read_signing_key, write_signing_key
-    from shoal.protocol.error import InvalidRequest
-
     if file.exists():
         raise InvalidRequest(f"{file} exists: it is never overwritten")
     if file == new_issuer:
         raise InvalidRequest("the license and the signing key cannot be the same file")
     now_ms = unix_ms()
-    expires_at_ms = None if expires.strip().lower() == NEVER else _read_expiry(expires, now_ms)
+    expires_at_ms = _read_expiry(expires, now_ms)
 
-    def issue_with(key: "SigningKey") -> "License":
-        from shoal.protocol.license.license import issue_license
-
+    def issue_with(key: SigningKey) -> License:
         made = issue_license(
             key, license_id=license_id, max_nodes=max_nodes, issued_at_ms=now_ms, expires_at_ms=expires_at_ms
         )
@@ -209,30 +198,19 @@ def _issue(
     raise click.UsageError("pass either --issuer with an existing signing key, or --new-issuer to create one")
 
 
-def _read_expiry(text: str, now_ms: int) -> int:
-    """Read "365d" from now on, "2027-01-01" as its midnight in UTC, or a complete time; unix ms."""
-    from shoal.node.config.parse import parse_duration
-    from shoal.protocol.license.utc_time import parse_utc
-
+def _read_expiry(text: str, now_ms: int) -> int | None:
+    """Parse a duration from now, a date (midnight UTC) or a timestamp, as Unix milliseconds. None means never."""
+    if not re.match(r"\d{4}-", text):
+        lifetime_ms = read_lifetime_ms(text)
+        return None if lifetime_ms is None else now_ms + lifetime_ms
     try:
-        if re.match(r"\d{4}-", text):
-            return parse_utc(f"{text}T00:00:00Z" if DATE.match(text) else text)
-        return now_ms + round(parse_duration(text.strip()) * 1000)
+        return parse_utc(f"{text}T00:00:00Z" if DATE.match(text) else text)
     except ValueError as error:
         raise click.BadParameter(f"{error}, or {NEVER}", param_hint="--expires") from None
 
 
-def _read(file: Path, trusted: tuple[bytes, ...]) -> "License":
-    from shoal.node.cluster.license_file import read_license_file
-
-    return read_license_file(file, trusted)
-
-
-def _shape(license: "License") -> dict[str, Any]:
+def _as_json(license: License) -> dict[str, Any]:
     """Return a license as the agent's answer has it, as far as its file contains that."""
-    from shoal.protocol.license.signing_key import format_public_key
-    from shoal.protocol.license.utc_time import format_utc
-
     expires_at_ms = license.expires_at_ms
     return {
         "license_id": license.license_id,
@@ -244,20 +222,16 @@ def _shape(license: "License") -> dict[str, Any]:
     }
 
 
-def _expiry(license: "License") -> str:
-    from shoal.node.cluster.license_file import describe_expiry
-    from shoal.protocol.license.utc_time import format_utc
-
+def _expiry(license: License) -> str:
     if license.expires_at_ms is not None and license.expires_at_ms <= unix_ms():
         return f"expired {format_utc(license.expires_at_ms)}"
     return describe_expiry(license)
 
 
-def _license_of(session: Session, answer: Any) -> dict[str, Any] | None:
-    if not isinstance(answer, dict) or not isinstance(answer.get("license", 0), dict | None):
-        raise ClientError(f"{session.client.url} sent no license: is it an agent?")
-    found: dict[str, Any] | None = answer["license"]
-    return found
+def _in_response(response: Any) -> dict[str, Any] | None:
+    """Return the license in the agent's response, or None for the open license."""
+    is_open = isinstance(response, dict) and response.get("license", 0) is None
+    return None if is_open else expect(response, dict[str, Any], "a license", "license")
 
 
 def _print(shown: dict[str, Any]) -> None:

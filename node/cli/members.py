@@ -6,10 +6,10 @@ import time
 import click
 
 from shoal.node.cli.completion import complete_members
-from shoal.node.cli.output import UNKNOWN, format_duration, format_rtt, print_json, print_table, read_time
+from shoal.node.cli.output import UNKNOWN, format_duration, print_json, print_table, read_time
 from shoal.node.cli.parameter import TagParam
 from shoal.node.cli.session import Session, agent_command
-from shoal.node.client.members import MemberProtocol, MemberRow, fetch_pairs
+from shoal.node.client.members import MEMBERS_PATH, MemberProtocol, MemberRow, read_members
 from shoal.protocol.status import Status
 
 
@@ -42,9 +42,10 @@ def members(
     """
     name = _compile(pattern)
     wanted = dict(tags)
+    received = session.fetch_rows(MEMBERS_PATH, "members")
     found = [
         (raw, row)
-        for raw, row in fetch_pairs(session.client)
+        for raw, row in zip(received, read_members(received), strict=True)
         if (not statuses or row.status in statuses)
         and (name is None or name.fullmatch(row.name))
         and wanted.items() <= row.tags.items()
@@ -52,16 +53,16 @@ def members(
     if session.as_json:
         print_json([raw for raw, _ in found])
         return
-    rows = sorted((row for _, row in found), key=_reading_order)
+    rows = sorted((row for _, row in found), key=_natural_order)
     now = time.time()
     if detailed:
         _print_detailed(rows, now)
     else:
         headings = ("Name", "Address", "Status", "Since", "RTT", "Tags")
-        print_table(headings, [_cells(row, now) for row in rows], status_column=2)
+        print_table(headings, [_cells(row, now) for row in rows])
 
 
-def _reading_order(row: MemberRow) -> tuple[list[tuple[int, str]], str]:
+def _natural_order(row: MemberRow) -> tuple[list[tuple[int, str]], str]:
     """Return a sort key by which n2 comes before n10: of two numbers the one with fewer digits is smaller."""
     words = (word.lstrip("0") if word.isdecimal() else word for word in re.split(r"(\d+)", row.name))
     return [(len(word) if word.isdecimal() else -1, word) for word in words], row.id
@@ -73,7 +74,7 @@ def _cells(row: MemberRow, now: float) -> list[str]:
         row.address,
         row.status,
         _age(row.changed_at, now),
-        format_rtt(row.rtt_s),
+        UNKNOWN if row.rtt_s is None else format_duration(row.rtt_s),
         ",".join(f"{key}={value}" for key, value in sorted(row.tags.items())),
     ]
 
@@ -86,7 +87,7 @@ def _print_detailed(rows: list[MemberRow], now: float) -> None:
         name, *shown, tags = _cells(row, now)
         more = (str(row.incarnation), row.version, _show_protocol(row.protocol), row.region, row.datacenter)
         cells.append([name, row.id, *shown, *more, tags])
-    print_table(headings, cells, status_column=3)
+    print_table(headings, cells)
 
 
 def _show_protocol(protocol: MemberProtocol | None) -> str:

@@ -1,5 +1,7 @@
 """Commands that change the cluster: join, leave, force-leave, tags."""
 
+from typing import Any
+
 import click
 
 from shoal.node.cli.completion import complete_members
@@ -9,7 +11,8 @@ from shoal.node.cli.root import Failure
 from shoal.node.cli.session import Session, agent_command
 from shoal.node.client.error import ClientError, RefusedError
 from shoal.node.client.http import JOIN_TIMEOUT_S
-from shoal.node.client.members import MemberRow, fetch_members
+from shoal.node.client.members import MEMBERS_PATH, MemberRow, read_members
+from shoal.node.client.response import expect
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.config.text import split_items
 from shoal.protocol.escape import escape
@@ -30,21 +33,19 @@ def join(session: Session, addresses: tuple[str, ...]) -> None:
     """
     params = [("address", address) for address in addresses]
     answer = session.client.send("POST", "/v1/agent/join", params, timeout_s=JOIN_TIMEOUT_S)
-    joined = answer.get("num_joined") if isinstance(answer, dict) else None
-    if not isinstance(joined, int):
-        raise ClientError(f"{session.client.url} sent no number of joined addresses: is it an agent?")
+    joined = expect(answer, int, "the result of a join", "num_joined")
     if session.as_json:
         print_json(answer)
     own = answer.get("num_self", 0)
     others = joined - own if isinstance(own, int) else joined
     if others <= 0:
-        raise Failure(_list_plainly(str(answer.get("error") or answer.get("warning") or "no address answered")))
+        raise Failure(_flatten_errors(str(answer.get("error") or answer.get("warning") or "no address answered")))
     if not session.as_json:
         through = addresses[0] if len(addresses) == 1 else f"{others} of {len(addresses)} addresses"
         print_text(f"joined through {through}")
 
 
-def _list_plainly(errors: str) -> str:
+def _flatten_errors(errors: str) -> str:
     """Return Nomad's "2 errors occurred: * a; * b" as "a; b"."""
     head, star, rest = errors.partition(" errors occurred: * ")
     return rest.replace("; * ", "; ") if star and head.isdecimal() else errors
@@ -100,7 +101,7 @@ def _status_before(session: Session, node: str) -> str:
         Failure: the list can be read and has no such member.
     """
     try:
-        rows = fetch_members(session.client)
+        rows = read_members(session.client.get(MEMBERS_PATH))
     except RefusedError as error:
         if error.status in (401, 403):
             return ""
@@ -126,21 +127,19 @@ def tags(session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[
     if changed or deleted:
         keys = [key for text in deleted for key in split_items(text)]
         answer = session.client.send("PUT", "/v1/cluster/tags", body={"set": dict(changed), "delete": keys})
-        held = answer.get("tags", answer) if isinstance(answer, dict) else None
+        current = expect(answer, dict[str, Any], "a set of tags", "tags")
     else:
-        held = _local_row(session).tags
-    if not isinstance(held, dict):
-        raise ClientError(f"{session.client.url} sent no tags: is it an agent?")
+        current = _local_row(session).tags
     if session.as_json:
-        print_json(held)
-    elif held:
-        print_pairs((str(key), str(value)) for key, value in sorted(held.items()))
+        print_json(current)
+    elif current:
+        print_pairs((str(key), str(value)) for key, value in sorted(current.items()))
     else:
         print_text("shoal: the agent has no tags", err=True)
 
 
 def _local_row(session: Session) -> MemberRow:
-    for row in fetch_members(session.client):
+    for row in read_members(session.client.get(MEMBERS_PATH)):
         if row.is_local:
             return row
     raise ClientError("the agent does not list itself")

@@ -37,7 +37,7 @@ class OperatorSignature:
         try:
             return cls(session, key, ClusterId(parse_ulid(str(identity["cluster_id"]))))
         except (TypeError, LookupError, ValueError):
-            raise ClientError("the answer names no cluster: is it an agent?") from None
+            raise ClientError("the response has no cluster ID: is it an agent?") from None
 
     def revocation(self, id: str, version: int, *, revoked: bool) -> str:
         """Return the statement that revokes or reinstates an id."""
@@ -75,7 +75,7 @@ def parse_key_id(row: dict[str, Any]) -> bytes:
     except ValueError:
         key_id = b""
     if len(key_id) != KEY_ID_SIZE:
-        raise ClientError("the answer lists a key without an id: is it an agent?")
+        raise ClientError("the response has a key without an ID: is it an agent?")
     return key_id
 
 

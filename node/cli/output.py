@@ -16,7 +16,6 @@ from shoal.protocol.license.utc_time import DAY_S, SECOND_MS, parse_utc
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
-    from rich.text import Text
 
 STATUS_STYLES = {
     "alive": "green",
@@ -24,6 +23,9 @@ STATUS_STYLES = {
     "failed": "red",
     "left": "bright_black",
     "reaped": "bright_black",
+    "passing": "green",
+    "warning": "yellow",
+    "critical": "red",
 }
 
 SECONDS_MAX = 253_402_300_800
@@ -37,6 +39,8 @@ GAP = 2
 """Columns between two cells."""
 WRAPPED_WIDTH_MIN = 12
 """Columns of a wrapped cell at the least; a narrower one is too tall to read."""
+
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
 def is_terminal() -> bool:
@@ -88,14 +92,21 @@ def print_json_line(value: Any) -> None:
     sys.stdout.flush()
 
 
-def print_table(headings: Sequence[str], rows: Sequence[Sequence[str]], status_column: int = -1) -> None:
-    """Print rows under headings; on a terminal the cells of `status_column` are coloured by their status."""
-    cells = [[escape(cell) for cell in row] for row in rows]
+def print_table(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    """Print a table, escaping its cells."""
     if is_terminal():
-        _print_rich(headings, cells, status_column)
+        from rich.console import Console
+
+        console = Console(highlight=False)
+        console.print(build_table(headings, rows, console.width))
     else:
-        for line in align([headings, *cells]):
+        for line in align([headings, *([escape(cell) for cell in row] for row in rows)]):
             click.echo(line)
+
+
+def print_timed(line: str) -> None:
+    """Print a line, already escaped, after the current time."""
+    click.echo(f"{time.strftime('%H:%M:%S')}  {line}")
 
 
 def print_pairs(pairs: Iterable[tuple[str, str]], indent: str = "") -> None:
@@ -133,11 +144,6 @@ def format_duration(seconds: float) -> str:
     return f"{seconds / HOUR_S:.0f} h" if seconds < DAY_S else f"{seconds / DAY_S:.0f} d"
 
 
-def format_rtt(seconds: float | None) -> str:
-    """Return a round trip as text; "-" for one that was not measured."""
-    return UNKNOWN if seconds is None else format_duration(seconds)
-
-
 def read_time(value: object) -> float | None:
     """Return the unix seconds of a time in an answer; None: it is none."""
     try:
@@ -158,37 +164,57 @@ def format_time(value: object) -> str:
     return clock if is_today else f"{time.strftime('%Y-%m-%d', moment)} {clock}"
 
 
-def _print_rich(headings: Sequence[str], rows: Sequence[Sequence[str]], status_column: int) -> None:
-    from rich.console import Console
-    from rich.text import Text
-
-    console = Console(highlight=False)
-    styled = [
-        [
-            Text(cell, style=STATUS_STYLES.get(cell, "") if column == status_column else "")
-            for column, cell in enumerate(row)
-        ]
-        for row in rows
-    ]
-    console.print(build_table(headings, styled, console.width))
-
-
 # --- tables on a terminal -------------------------------------------------------------------------
 
 
-def build_table(headings: Sequence[str], rows: Sequence[Sequence["Text"]], width: int) -> "RenderableType":
-    """Lay out rows, of one cell for each heading, on a terminal of `width` columns.
+class LiveTable:
+    """A table on a terminal that is redrawn in place."""
 
-    Sentences and lists wrap; names, ids and addresses are never broken. If the columns do not fit beside each other,
-    each row becomes a block of lines, a heading and its cell on each.
+    def __init__(self) -> None:
+        from rich.console import Console
+        from rich.live import Live
+
+        self.console = Console(highlight=False)
+        self._live = Live(console=self.console, auto_refresh=False)
+        self._live.start()
+
+    def draw(
+        self, headings: Sequence[str], rows: Sequence[Sequence[str]], footer: Iterable[str], empty: str = ""
+    ) -> None:
+        """Replace the table and the lines below it. `empty` is shown in place of a table without rows."""
+        from rich.console import Group
+        from rich.text import Text
+
+        body = Text(empty) if empty and not rows else build_table(headings, rows, self.console.width)
+        self._live.update(Group(body, *(Text(line, style="dim", overflow="fold") for line in footer)), refresh=True)
+
+    def print_line(self, message: str) -> None:
+        """Print a message above the table."""
+        self.console.print(message, markup=False, emoji=False)
+
+    def close(self) -> None:
+        """Stop redrawing, and leave the table on the screen."""
+        self._live.stop()
+
+
+def build_table(headings: Sequence[str], cells: Sequence[Sequence[str]], width: int) -> "RenderableType":
+    """Escape, color and lay out a table for a terminal of `width` columns.
+
+    Prose and lists wrap, but names, IDs and addresses never do, so that they can be copied. If the columns do not fit
+    side by side, each row becomes a block with one "heading  value" line per cell.
     """
+    from rich.console import Group
     from rich.table import Table
+    from rich.text import Text
 
+    rows = [[Text(escape(cell), _style(name, cell)) for name, cell in zip(headings, row, strict=True)] for row in cells]
     longest = [max((len(one), *(row[column].cell_len for row in rows))) for column, one in enumerate(headings)]
     wraps = [any(_can_wrap(row[column].plain) for row in rows) for column in range(len(headings))]
     least = [min(one, WRAPPED_WIDTH_MIN) if wrapped else one for one, wrapped in zip(longest, wraps, strict=True)]
     if sum(least) + GAP * (len(headings) - 1) > width:
-        return _build_blocks(headings, rows)
+        labels = [(heading.ljust(max(map(len, headings)) + GAP), "bold") for heading in headings]
+        blocks = [[Text.assemble(*pair, overflow="fold") for pair in zip(labels, row, strict=True)] for row in rows]
+        return Group(*[line for block in blocks for line in (Text(), *block)][1:])
     table = Table(box=None, header_style="bold", pad_edge=False, padding=(0, GAP, 0, 0))
     for heading, wrapped, width_min in zip(headings, wraps, least, strict=True):
         table.add_column(heading, overflow="fold", no_wrap=not wrapped, min_width=width_min)
@@ -197,22 +223,13 @@ def build_table(headings: Sequence[str], rows: Sequence[Sequence["Text"]], width
     return table
 
 
+def _style(heading: str, cell: str) -> str:
+    """Return the color of a status that is not disputed, or of a nonzero count under a heading such as "Critical"."""
+    if heading in ("Status", "Seen as"):
+        return "" if ", " in cell else STATUS_STYLES.get(cell.partition(" ")[0], "")
+    return "" if cell == "0" else STATUS_STYLES.get(heading.lower(), "")
+
+
 def _can_wrap(text: str) -> bool:
     """Return whether a cell is a sentence or a list; anything else is a word that is copied whole."""
     return "," in text or " " in text.removesuffix(" *")  # the mark of the agent's own row
-
-
-def _build_blocks(headings: Sequence[str], rows: Sequence[Sequence["Text"]]) -> "RenderableType":
-    from rich.console import Group
-    from rich.text import Text
-
-    indent = max(map(len, headings)) + GAP
-    lines: list[Text] = []
-    for row in rows:
-        lines += [Text("")] if lines else []
-        lines += [
-            Text.assemble((heading.ljust(indent), "bold"), cell) for heading, cell in zip(headings, row, strict=True)
-        ]
-    for line in lines:
-        line.overflow = "fold"
-    return Group(*lines)

@@ -83,6 +83,16 @@ class PathParam(click.ParamType[Path | None]):
         return [CompletionItem(incomplete, type="file")]
 
 
+def read_lifetime_ms(text: str) -> int | None:
+    """Parse the duration given to --expires. None means never."""
+    from shoal.node.config.parse import parse_duration
+
+    try:
+        return None if text.strip().lower() == NEVER else round(parse_duration(text.strip()) * 1000)
+    except ValueError as error:
+        raise click.BadParameter(f"{error}, or {NEVER}", param_hint="--expires") from None
+
+
 operator_option = click.option(
     "--operator-key", metavar="FILE", type=PathParam(),
     help="Sign with this operator key. Required if nodes use --revocation-operator-key.",

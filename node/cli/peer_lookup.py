@@ -7,10 +7,10 @@ name that changed hands lately, and accepts any other only after it showed the i
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from typing import Any, Self
+from typing import Any
 
 import click
+import msgspec
 
 from shoal.node.cli.output import format_duration, print_text, read_time
 from shoal.node.cli.root import Failure
@@ -18,6 +18,7 @@ from shoal.node.cli.session import Session
 from shoal.node.client.error import ClientError, UnreachableError
 from shoal.node.client.event_feed import EVENTS_PATH
 from shoal.node.client.members import MEMBERS_PATH
+from shoal.node.client.response import expect
 from shoal.protocol.escape import escape
 from shoal.protocol.license.utc_time import DAY_S
 from shoal.protocol.ulid import parse_ulid
@@ -29,12 +30,11 @@ EVENTS_SILENCE_MAX_S = 2.0
 """The events that an agent has kept come at once; it is silent if there are none."""
 
 
-@dataclass(frozen=True, slots=True)
-class ChosenPeer:
-    """One peer as found by its name."""
+class MemberList(msgspec.Struct, frozen=True):
+    """The agent's member list, and the index of its latest event."""
 
-    id: str
-    address: str
+    members: list[dict[str, Any]]
+    index: int = 0
 
 
 def is_id(text: str) -> bool:
@@ -52,7 +52,7 @@ def find_id(session: Session, text: str) -> str:
     Raises:
         Failure: no peer has the name, or more than one.
     """
-    return text if is_id(text) else _find(session, text, _Members.fetch(session)).id
+    return text if is_id(text) else _find(session, text, _fetch_members(session))[0]
 
 
 def confirm_id(session: Session, text: str, answer: str | None) -> str:
@@ -67,23 +67,23 @@ def confirm_id(session: Session, text: str, answer: str | None) -> str:
         if answer is not None and answer.upper() != text.upper():
             raise Failure(f"--yes {answer} does not match {text}: nothing was done")
         return text
-    members = _Members.fetch(session)
-    peer, shown = _find(session, text, members), escape(text)
-    for id, at in _former_holders(session, text, peer.id, members):
+    listed = _fetch_members(session)
+    (peer_id, address), shown = _find(session, text, listed), escape(text)
+    for id, at in _former_holders(session, text, peer_id, listed):
         ago = format_duration(max(0.0, time.time() - at))
-        raise Failure(f"{shown} was {id} until {ago} ago, and is {peer.id} now: give the id that you mean")
+        raise Failure(f"{shown} was {id} until {ago} ago, and is {peer_id} now: give the id that you mean")
     if answer is None:
         if not _is_interactive():
-            raise Failure(f"{shown} is {peer.id} at {peer.address}: confirm it with --yes {peer.id}")
-        print_text(f"{shown} is {peer.id} at {escape(peer.address)}", err=True)
+            raise Failure(f"{shown} is {peer_id} at {address}: confirm it with --yes {peer_id}")
+        print_text(f"{shown} is {peer_id} at {escape(address)}", err=True)
         if not click.confirm("Revoke it?", err=True):
             raise Failure("nothing was done")
-    elif answer.upper() != peer.id:
-        raise Failure(f"{shown} is {peer.id} at {peer.address}, not {answer}: nothing was done")
-    return peer.id
+    elif answer.upper() != peer_id:
+        raise Failure(f"{shown} is {peer_id} at {address}, not {answer}: nothing was done")
+    return peer_id
 
 
-def check_joined_since(session: Session, id: str, without: Sequence[str], *, is_asked: bool) -> None:
+def check_joined_since(session: Session, id: str, without: Sequence[str], *, may_prompt: bool) -> None:
     """List who joined after a peer and would get the new cluster key; ask a person whether to go on.
 
     An agent that started after both joined compares the times in their ids.
@@ -91,7 +91,7 @@ def check_joined_since(session: Session, id: str, without: Sequence[str], *, is_
     Raises:
         Failure: the answer is not yes.
     """
-    rows = _Members.fetch(session).rows
+    rows = _fetch_members(session).members
     peer = next((row for row in rows if row.get("id") == id.upper()), None)
     if peer is None:
         return
@@ -101,7 +101,7 @@ def check_joined_since(session: Session, id: str, without: Sequence[str], *, is_
         return
     names = ", ".join(f"{row.get('name')} ({row.get('id')})" for row in later)
     print_text(f"these members joined after that peer and will get the new key: {escape(names)}", err=True)
-    if not (is_asked and _is_interactive()):
+    if not (may_prompt and _is_interactive()):
         print_text("to take the new key from one of them, run `shoal peers delete ID --rotate` for it next", err=True)
         return
     print_text("to keep the new key from one of them, answer no and add `--without ID`", err=True)
@@ -110,45 +110,45 @@ def check_joined_since(session: Session, id: str, without: Sequence[str], *, is_
 
 
 def _joined_after(row: dict[str, Any], peer: dict[str, Any]) -> bool:
-    came, peer_came = (read_time(one.get("first_seen_at")) or 0.0 for one in (row, peer))
-    if abs(came - peer_came) < SAME_START_S:
-        came, peer_came = (read_time(one.get("created_at")) or 0.0 for one in (row, peer))
-        return came >= peer_came
-    return came > peer_came
+    joined, peer_joined = (read_time(one.get("first_seen_at")) or 0.0 for one in (row, peer))
+    if abs(joined - peer_joined) < SAME_START_S:
+        joined, peer_joined = (read_time(one.get("created_at")) or 0.0 for one in (row, peer))
+        return joined >= peer_joined
+    return joined > peer_joined
 
 
 def _is_interactive() -> bool:
     return sys.stdin.isatty()
 
 
-def _find(session: Session, name: str, members: "_Members") -> ChosenPeer:
+def _find(session: Session, name: str, listed: MemberList) -> tuple[str, str]:
     """Find a peer by the name that `shoal peers list` or `shoal members` shows."""
-    called = {row.get("id") for row in members.rows if row.get("name") == name}
+    called = {row.get("id") for row in listed.members if row.get("name") == name}
     found = [
         row for row in session.fetch_rows(PEERS_PATH, "peers") if row.get("name") == name or row.get("id") in called
     ]
-    peers = [ChosenPeer(str(row.get("id")), str(row.get("address"))) for row in found]
+    peers = [(str(row.get("id")), str(row.get("address"))) for row in found]
     if not peers:
         raise Failure(f"no peer is called {name!r}: `shoal peers list` lists them")
     if len(peers) > 1:
-        ids = ", ".join(f"{peer.id} at {peer.address}" for peer in peers)
+        ids = ", ".join(f"{id} at {address}" for id, address in peers)
         raise Failure(f"{len(peers)} peers are called {name!r}: give the id ({ids})")
-    if not is_id(peers[0].id):  # it becomes a path, and one of them is this agent's leave
-        raise ClientError("the answer has a peer without an id: is it an agent?")
+    if not is_id(peers[0][0]):  # it goes into a URL, and DELETE /v1/peers/self would make the agent leave
+        raise ClientError("the response has a peer without an ID: is it an agent?")
     return peers[0]
 
 
-def _former_holders(session: Session, name: str, id: str, members: "_Members") -> Iterator[tuple[str, float]]:
+def _former_holders(session: Session, name: str, id: str, listed: MemberList) -> Iterator[tuple[str, float]]:
     """Yield other ids that had a name within a day, each with a time when it did."""
     since = time.time() - DAY_S
-    for row in (*members.rows, *_kept_events(session, members.index)):
+    for row in (*listed.members, *_past_events(session, listed.index)):
         at = read_time(row.get("changed_at", row.get("time")))
         names = (str(row.get("name")).partition("~")[0], row.get("display_name"))
         if name in names and row.get("id") != id and at is not None and at > since:
             yield str(row.get("id")), at
 
 
-def _kept_events(session: Session, until: int) -> Iterator[dict[str, Any]]:
+def _past_events(session: Session, until: int) -> Iterator[dict[str, Any]]:
     """Yield the changes of the member list that the agent has kept, up to an index."""
     try:
         for event in session.client.events(EVENTS_PATH, {"index": "0"}, EVENTS_SILENCE_MAX_S):
@@ -156,22 +156,9 @@ def _kept_events(session: Session, until: int) -> Iterator[dict[str, Any]]:
                 yield event.data
             if event.index is not None and event.index >= until:
                 return
-    except UnreachableError:  # it has kept none, and waits for the next
+    except UnreachableError:  # it has no history, so the stream stays silent
         return
 
 
-@dataclass(frozen=True, slots=True)
-class _Members:
-    """The agent's member list, with the index of its newest event."""
-
-    rows: list[dict[str, Any]]
-    index: int
-
-    @classmethod
-    def fetch(cls, session: Session) -> Self:
-        answer = session.client.get(MEMBERS_PATH)
-        rows = answer.get("members") if isinstance(answer, dict) else None
-        if not isinstance(rows, list) or not all(isinstance(row, dict) for row in rows):
-            raise ClientError("the answer is not a list of members: is it an agent?")
-        index = answer.get("index")
-        return cls(rows, index if isinstance(index, int) else 0)
+def _fetch_members(session: Session) -> MemberList:
+    return expect(session.client.get(MEMBERS_PATH), MemberList, "a list of members")

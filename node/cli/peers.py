@@ -7,7 +7,7 @@ import click
 
 from shoal.node.cli.completion import complete_peer_ids, complete_peers, complete_revoked
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.output import print_json, print_text
+from shoal.node.cli.output import print_json, print_pairs, print_text
 from shoal.node.cli.parameter import AddressParam, operator_option
 from shoal.node.cli.peer_lookup import PEERS_PATH, check_joined_since, confirm_id, find_id, is_id
 from shoal.node.cli.root import Failure
@@ -15,6 +15,7 @@ from shoal.node.cli.session import Session, agent_command
 from shoal.node.client.error import ClientError, RefusedError
 from shoal.node.client.exchange import segment
 from shoal.node.client.http import ROTATE_TIMEOUT_S
+from shoal.node.client.response import expect
 from shoal.node.clock import unix_ms
 from shoal.protocol.escape import escape
 
@@ -163,14 +164,12 @@ def delete(
         raise click.UsageError("--without requires --rotate")
     id = confirm_id(session, peer, answer)
     if rotate:
-        check_joined_since(session, id, without, is_asked=answer is None)
+        check_joined_since(session, id, without, may_prompt=answer is None)
     for one in (id, *without):
-        if operator_key is not None:
-            _send_signed(session, one, operator_key, revoked=True)
-        elif one == id:
+        if one == id and operator_key is None:
             _revoke(session, id, may_be_revoked=rotate)
         else:
-            session.client.send("POST", REVOCATIONS_PATH, body={"id": one, "revoked": True})
+            _set_revoked(session, one, operator_key, revoked=True)
     done = _rotate(session, id, operator_key) if rotate else {}
     session.report({"deleted": True, **done}, f"{', '.join((id, *without))} {'are' if without else 'is'} revoked")
     if rotate and not session.as_json:
@@ -183,7 +182,7 @@ def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
         session.client.send("DELETE", f"{PEERS_PATH}/{segment(id)}")
     except ClientError:
         if not may_be_revoked or not any(
-            held.get("id") == id.upper() and held.get("revoked") for held in _fetch_revocations(session)
+            row.get("id") == id.upper() and row.get("revoked") for row in _fetch_revocations(session)
         ):
             raise
 
@@ -200,16 +199,14 @@ def _rotate(session: Session, id: str, operator_key: Path | None) -> dict[str, A
     except ClientError as error:
         text = f"{id} is revoked, but the cluster key was not replaced: {error}; then run this command again"
         raise Failure(text) from None
-    if not isinstance(done, dict):
-        raise ClientError("the answer is not a rotation: is it an agent?")
-    return done
+    return expect(done, dict[str, Any], "the result of a rotation")
 
 
 def _print_rotation(done: dict[str, Any]) -> None:
     print_text(
         f"the cluster key is now {escape(str(done.get('key')))}; new nodes need a copy of a member's `cluster.key`"
     )
-    for field, sentence in (
+    for field, message in (
         ("added", "unused keys that members added during the rotation (see `shoal keys list`)"),
         ("missing", "these members will receive the new key as soon as they respond"),
         ("away", "these members are down, and will receive the new key when they return"),
@@ -217,7 +214,7 @@ def _print_rotation(done: dict[str, Any]) -> None:
     ):
         names = done.get(field)
         if isinstance(names, list) and names:
-            print_text(f"{sentence}: {escape(', '.join(map(str, names)))}")
+            print_text(f"{message}: {escape(', '.join(map(str, names)))}")
 
 
 @peers.command(short_help="Revoke an ID, even one that is not a member.")
@@ -231,7 +228,7 @@ def revoke(session: Session, id: str, operator_key: Path | None) -> None:
     Example:
       shoal peers revoke 01M7YK369WX3QVW8RXX885F0H2
     """
-    _change_revocation(session, id, operator_key, revoked=True)
+    session.report(_set_revoked(session, id, operator_key, revoked=True), f"{id} is revoked")
 
 
 @peers.command(short_help="Reinstate a revoked ID.")
@@ -245,7 +242,7 @@ def reinstate(session: Session, id: str, operator_key: Path | None) -> None:
     Example:
       shoal peers reinstate 01M7YK369WX3QVW8RXX885F0H2
     """
-    _change_revocation(session, id, operator_key, revoked=False)
+    session.report(_set_revoked(session, id, operator_key, revoked=False), f"{id} is reinstated and can join again")
 
 
 @peers.command(short_help="List revocations.")
@@ -260,11 +257,11 @@ def revoked(session: Session) -> None:
     session.print_rows(
         _fetch_revocations(session),
         ("Id", "State", "Since", "By"),
-        lambda held: (
-            _text(held, "id"),
-            "revoked" if held.get("revoked") else "reinstated",
-            _text(held, "at"),
-            _text(held, "issuer"),
+        lambda row: (
+            _text(row, "id"),
+            "revoked" if row.get("revoked") else "reinstated",
+            _text(row, "at"),
+            _text(row, "issuer"),
         ),
         "no revocations",
     )
@@ -285,29 +282,23 @@ def remove_self(session: Session) -> None:
     session.report(answer, "the agent has left and is still running; to rejoin, run `shoal join ADDRESS`")
 
 
-def _change_revocation(session: Session, id: str, operator_key: Path | None, *, revoked: bool) -> None:
+def _set_revoked(session: Session, id: str, operator_key: Path | None, *, revoked: bool) -> Any:
+    """Revoke or reinstate an ID. With an operator key the statement is signed here, so the key is never sent."""
     if operator_key is None:
-        answer = session.client.send("POST", REVOCATIONS_PATH, body={"id": id, "revoked": revoked})
-    else:
-        answer = _send_signed(session, id, operator_key, revoked=revoked)
-    session.report(answer, f"{id} is {'revoked' if revoked else 'reinstated and can join again'}")
-
-
-def _send_signed(session: Session, id: str, operator_key: Path, *, revoked: bool) -> Any:
-    """Sign a revocation here, and send it to the agent: the operator's key never leaves this machine."""
+        return session.client.send("POST", REVOCATIONS_PATH, body={"id": id, "revoked": revoked})
     from shoal.node.cli.operator_signature import OperatorSignature
 
     signature = OperatorSignature.read(session, operator_key)
-    version = max(unix_ms(), _held_version(session, id.upper()) + 1)
+    version = max(unix_ms(), _stored_version(session, id.upper()) + 1)
     statement = signature.revocation(id, version, revoked=revoked)
     return session.client.send("POST", REVOCATIONS_PATH, body={"statement": statement})
 
 
-def _held_version(session: Session, id: str) -> int:
+def _stored_version(session: Session, id: str) -> int:
     """Return the version of the revocation that the agent holds for an id; 0 if there is none."""
-    version = next((held.get("version") for held in _fetch_revocations(session) if held.get("id") == id), 0)
+    version = next((row.get("version") for row in _fetch_revocations(session) if row.get("id") == id), 0)
     if not (isinstance(version, int) and 0 <= version < VERSION_LIMIT):
-        raise ClientError("the answer holds no version of a revocation: is it an agent?")
+        raise ClientError("the response has no revocation version: is it an agent?")
     return version
 
 
@@ -319,12 +310,8 @@ def _show(session: Session, peer: Any) -> None:
     if session.as_json:
         print_json(peer)
         return
-    from shoal.node.cli.output import print_pairs
-
-    if not isinstance(peer, dict):
-        raise ClientError("the answer is not a peer: is it an agent?")
-    print_pairs([(name, "yes" if value is True else "no" if value is False else str(value))
-                 for name, value in peer.items()])  # fmt: skip
+    fields = expect(peer, dict[str, Any], "a peer").items()
+    print_pairs((name, "yes" if value is True else "no" if value is False else str(value)) for name, value in fields)
 
 
 def _text(row: dict[str, Any], key: str) -> str:

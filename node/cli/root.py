@@ -9,13 +9,13 @@ from typing import Any, NoReturn
 import click
 
 from shoal.node.cli.lazy_group import LazyGroup
-from shoal.node.cli.output import print_json, print_text
+from shoal.node.cli.output import json_option, print_json, print_text
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
+from shoal.node.version import VERSION
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 
 EXIT_FAILED = 1
-EXIT_USAGE = 2
 
 COMMANDS: dict[str, tuple[str, str]] = {
     "agent": ("shoal.node.cli.agent:agent", "Run a node in the foreground."),
@@ -97,8 +97,6 @@ class Commands(LazyGroup):
 
 
 def _version_line() -> str:
-    from shoal.node.version import VERSION
-
     return f"shoal {VERSION} (Python {platform.python_version()})"
 
 
@@ -118,7 +116,7 @@ def shoal() -> None:
 
 
 @click.command()
-@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@json_option
 def version(as_json: bool) -> None:
     """Print the versions of Shoal and Python.
 
@@ -126,8 +124,6 @@ def version(as_json: bool) -> None:
     Example:
       shoal version --json
     """
-    from shoal.node.version import VERSION
-
     if as_json:
         print_json({"version": VERSION, "python": platform.python_version()})
     else:

@@ -1,9 +1,11 @@
 """The command that shows the services of the cluster: services."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass
-from time import sleep
-from typing import Any, TypeVar
+from functools import partial
+from time import sleep, strftime
+from typing import Any, NamedTuple
 
 import click
 import msgspec
@@ -11,11 +13,11 @@ import msgspec
 from shoal.node.cli import output
 from shoal.node.cli.completion import complete_services
 from shoal.node.cli.root import Failure
-from shoal.node.cli.service_screen import Headings, Page, ServiceRow, open_screen, print_page
 from shoal.node.cli.session import Session, agent_command
-from shoal.node.client.error import ClientError, RefusedError, UnreachableError
+from shoal.node.client.error import RefusedError, UnreachableError
 from shoal.node.client.event_feed import RETRY_PAUSE_MAX_S
 from shoal.node.client.exchange import segment
+from shoal.node.client.response import expect
 from shoal.protocol.address import format_host_port
 from shoal.protocol.escape import escape
 
@@ -34,10 +36,8 @@ UNAVAILABLE = "CATALOG_UNAVAILABLE"
 """The error code of an agent that is starting or shutting down."""
 PARTIAL = "this list may be incomplete: the agent has not synced its catalog with another member"
 
-SERVICE_HEADINGS: Headings = ("Service", "Instances", "Passing", "Warning", "Critical", "Tags")
-INSTANCE_HEADINGS: Headings = ("Node", "Address", "Id", "Tags", "Status", "Output")
-
-Answer = TypeVar("Answer", bound=msgspec.Struct)
+SERVICE_HEADINGS = ("Service", "Instances", "Passing", "Warning", "Critical", "Tags")
+INSTANCE_HEADINGS = ("Node", "Address", "Id", "Tags", "Status", "Output")
 
 
 class ServiceItem(msgspec.Struct, frozen=True):
@@ -88,13 +88,30 @@ class InstanceList(msgspec.Struct, frozen=True):
     partial: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceRequest:
-    """A request to the agent, and the function that reads its answer."""
+class Row(NamedTuple):
+    """A service or instance, as the cells of a table and as the words of a line in a pipe."""
 
-    path: str
-    params: tuple[tuple[str, str], ...]
-    read: Callable[[Any], Page]
+    key: str
+    cells: Sequence[str]
+    words: Sequence[str]
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """One response after filtering, both as JSON and as rows."""
+
+    index: int
+    noun: str
+    items: list[Any]
+    headings: Sequence[str]
+    rows: list[Row]
+    empty: str
+    """The message to show if there are no rows."""
+    is_partial: bool
+
+
+Fetch = Callable[[int | None], Listing]
+"""Makes a request. With an index, the agent blocks until something has changed since."""
 
 
 @click.command()
@@ -120,78 +137,72 @@ def services(session: Session, name: str | None, tags: tuple[str, ...], passing:
     """
     if name == "":
         raise click.BadParameter("the service name must not be empty", param_hint="NAME")
-    query = _query_services(tags, passing) if name is None else _query_instances(name, tags, passing)
+    fetch: Fetch = partial(_fetch_services, session, tags, passing)
+    if name is not None:
+        fetch = partial(_fetch_instances, session, name, tags, passing)
     if watch:
-        _watch(session, query)
+        _watch(fetch, as_json=session.as_json)
         return
-    page = query.read(session.client.get(query.path, query.params))
-    if page.is_partial:
-        output.print_text(f"shoal: {PARTIAL}", err=True)
+    listing = fetch(None)
+    if listing.is_partial:
+        _warn(f"shoal: {PARTIAL}")
     if session.as_json:
-        output.print_json(page.raws)
-    if name is not None and not page.rows and not _exists(session, name):
+        output.print_json(listing.items)
+    if name is not None and not listing.rows and not _fetch_instances(session, name, (), False, None).rows:
         raise Failure(f"no service is called {name!r}: `shoal services` lists them")
-    if not session.as_json:
-        print_page(page)
+    if session.as_json:
+        return
+    if listing.rows:
+        output.print_table(listing.headings, [row.cells for row in listing.rows])
+    else:
+        _warn(f"shoal: {listing.empty}")
 
 
-def _exists(session: Session, name: str) -> bool:
-    """Return whether a service has any instance, without the filters."""
-    query = _query_instances(name, (), passing=False)
-    return bool(query.read(session.client.get(query.path, query.params)).rows)
+def _warn(message: str) -> None:
+    output.print_text(message, err=True)
 
 
-def _query_services(tags: Sequence[str], passing: bool) -> ServiceRequest:
-    def read(answer: Any) -> Page:
-        listed = _convert(answer, ServiceList)
-        kept = [
-            (raw, item)
-            for raw, item in zip(answer["services"], listed.services, strict=True)
-            if set(tags) <= set(item.tags) and (item.passing or not passing)
-        ]
-        rows = tuple(_service_row(item) for _, item in kept)
-        nothing = "no such service is known here" if tags or passing else "no service is known here"
-        return Page(listed.index, "services", [raw for raw, _ in kept], SERVICE_HEADINGS, rows, nothing, listed.partial)
-
-    return ServiceRequest(SERVICES_PATH, (), read)
+def _get(session: Session, path: str, params: list[tuple[str, str]], index: int | None) -> Any:
+    if index is None:
+        return session.client.get(path, params)
+    params = [*params, ("index", str(index)), ("wait", f"{WAIT_S}s")]
+    return session.client.call("GET", path, params, timeout_s=WATCH_TIMEOUT_S).json()
 
 
-def _query_instances(name: str, tags: Sequence[str], passing: bool) -> ServiceRequest:
-    def read(answer: Any) -> Page:
-        listed = _convert(answer, InstanceList)
-        rows = tuple(_instance_row(item) for item in listed.instances)
-        nothing = f"no {'such ' if tags or passing else ''}instance of {escape(name)} is known here"
-        return Page(listed.index, "instances", answer["instances"], INSTANCE_HEADINGS, rows, nothing, listed.partial)
-
-    wanted = tuple(("tag", tag) for tag in tags) + ((("passing", "true"),) if passing else ())
-    return ServiceRequest(f"{SERVICES_PATH}/{segment(name)}", wanted, read)
-
-
-def _convert(answer: Any, kind: type[Answer]) -> Answer:
-    try:
-        return msgspec.convert(answer, kind)
-    except msgspec.ValidationError as error:
-        raise ClientError(f"the answer is not a list of services ({error}): is it an agent?") from None
+def _fetch_services(session: Session, tags: Sequence[str], passing: bool, index: int | None) -> Listing:
+    response = _get(session, SERVICES_PATH, [], index)
+    listed = expect(response, ServiceList, "a list of services")
+    kept = [
+        (raw, item)
+        for raw, item in zip(response["services"], listed.services, strict=True)
+        if set(tags) <= set(item.tags) and (item.passing or not passing)
+    ]
+    rows = [_service_row(item) for _, item in kept]
+    empty = "no such service is known here" if tags or passing else "no service is known here"
+    return Listing(listed.index, "services", [raw for raw, _ in kept], SERVICE_HEADINGS, rows, empty, listed.partial)
 
 
-def _service_row(item: ServiceItem) -> ServiceRow:
+def _fetch_instances(session: Session, name: str, tags: Sequence[str], passing: bool, index: int | None) -> Listing:
+    params = [("tag", tag) for tag in tags] + ([("passing", "true")] if passing else [])
+    response = _get(session, f"{SERVICES_PATH}/{segment(name)}", params, index)
+    listed = expect(response, InstanceList, "a list of services")
+    rows = [_instance_row(item) for item in listed.instances]
+    empty = f"no {'such ' if params else ''}instance of {escape(name)} is known here"
+    return Listing(listed.index, "instances", response["instances"], INSTANCE_HEADINGS, rows, empty, listed.partial)
+
+
+def _service_row(item: ServiceItem) -> Row:
     counts = [str(item.instances), str(item.passing), str(item.warning), str(item.critical)]
     nouns = ("instance" if item.instances == 1 else "instances", "passing", "warning", "critical")
     words = [f"{count} {noun}" for count, noun in zip(counts, nouns, strict=True)]
     tags = ",".join(item.tags)
-    return ServiceRow.of(item.name, (item.name, *counts, tags), (item.name, *words, tags))
+    return Row(item.name, (item.name, *counts, tags), (item.name, *words, tags))
 
 
-def _instance_row(item: InstanceItem) -> ServiceRow:
-    cells = (
-        item.node,
-        _join_address(item.address, item.port),
-        item.id,
-        ",".join(item.tags),
-        item.status,
-        _worst_output(item),
-    )
-    return ServiceRow.of(f"{item.node_id} {item.id}", cells, cells)
+def _instance_row(item: InstanceItem) -> Row:
+    address = _join_address(item.address, item.port)
+    cells = (item.node, address, item.id, ",".join(item.tags), item.status, _worst_output(item))
+    return Row(f"{item.node_id} {item.id}", cells, cells)
 
 
 def _join_address(host: str, port: int) -> str:
@@ -211,42 +222,53 @@ def _worst_output(item: InstanceItem) -> str:
     return text if len(failing) == 1 else f"{text} (and {len(failing) - 1} more)"
 
 
-def _watch(session: Session, query: ServiceRequest) -> None:
-    """Show each new answer until interrupted, and reconnect for ever after a first answer.
+def _watch(fetch: Fetch, *, as_json: bool) -> None:
+    if as_json:
+        for listing in _follow(fetch, _warn):
+            output.print_json_line({"index": listing.index, listing.noun: listing.items})
+    elif output.is_terminal():
+        with closing(output.LiveTable()) as table:
+            for listing in _follow(fetch, table.print_line):
+                footer = ["", f"{strftime('%H:%M:%S')}  Press Ctrl-C to stop"]
+                table.draw(listing.headings, [row.cells for row in listing.rows], footer, listing.empty)
+    else:
+        _print_changes(_follow(fetch, _warn))
 
-    Raises:
-        ClientError: no first answer, or one that no agent gives.
-    """
-    shown_index: int | None = None
+
+def _print_changes(listings: Iterator[Listing]) -> None:
+    """Print a line for each row that is new, changed or gone."""
+    before: dict[str, str] = {}
+    for number, listing in enumerate(listings):
+        now = {row.key: escape("  ".join(filter(None, row.words))) for row in listing.rows}
+        lines = [line for key, line in now.items() if before.get(key) != line]
+        lines += [f"{line}  gone" for key, line in before.items() if key not in now]
+        if not now and (before or number == 0):
+            lines.append(listing.empty)
+        for line in lines:
+            output.print_timed(line)
+        before = now
+
+
+def _follow(fetch: Fetch, warn: Callable[[str], None]) -> Iterator[Listing]:
+    """Yield each new listing. Once the agent has responded, connection errors are retried with backoff."""
+    index: int | None = None
     pause_s = QUIET_PAUSE_S
-    screen = open_screen(as_json=session.as_json)
-    is_held = False  # the first answer, and the first of an agent that may have been started again, comes at once
-    try:
-        while True:
-            try:
-                page = _fetch(session, query, shown_index if is_held else None)
-            except (UnreachableError, RefusedError) as error:
-                may_retry = error.code == UNAVAILABLE if isinstance(error, RefusedError) else shown_index is not None
-                if not may_retry:
-                    raise
-                screen.warn(f"{error}; trying again in {pause_s:g} s")
-                sleep(pause_s)
-                is_held, pause_s = False, min(2 * pause_s, RETRY_PAUSE_MAX_S)
-                continue
-            is_news = page.index != shown_index
-            if is_news:
-                screen.show(page)
-                if page.is_partial:
-                    screen.warn(PARTIAL)
-            is_held, shown_index, pause_s = True, page.index, QUIET_PAUSE_S
-            sleep(CHANGE_PAUSE_S if is_news else QUIET_PAUSE_S)
-    finally:
-        screen.close()
-
-
-def _fetch(session: Session, query: ServiceRequest, index: int | None) -> Page:
-    """Make one request; with an index the agent delays its answer until there is a change after it."""
-    if index is None:
-        return query.read(session.client.get(query.path, query.params))
-    params = (*query.params, ("index", str(index)), ("wait", f"{WAIT_S}s"))
-    return query.read(session.client.call("GET", query.path, params, timeout_s=WATCH_TIMEOUT_S).json())
+    is_connected = False  # after an error the agent may have restarted, so the old index must not be waited on
+    while True:
+        try:
+            listing = fetch(index if is_connected else None)
+        except (UnreachableError, RefusedError) as error:
+            may_retry = error.code == UNAVAILABLE if isinstance(error, RefusedError) else index is not None
+            if not may_retry:
+                raise
+            warn(f"shoal: {escape(str(error))}; trying again in {pause_s:g} s")
+            sleep(pause_s)
+            is_connected, pause_s = False, min(2 * pause_s, RETRY_PAUSE_MAX_S)
+            continue
+        has_changed = listing.index != index
+        if has_changed:
+            yield listing
+            if listing.is_partial:
+                warn(f"shoal: {PARTIAL}")
+        is_connected, index, pause_s = True, listing.index, QUIET_PAUSE_S
+        sleep(CHANGE_PAUSE_S if has_changed else QUIET_PAUSE_S)

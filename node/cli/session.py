@@ -9,12 +9,13 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from shoal.node.cli.output import print_json, print_table, print_text
+from shoal.node.cli.output import json_option, print_json, print_table, print_text
 from shoal.node.cli.parameter import PathParam, VariableOption
 from shoal.node.cli.root import Failure
 from shoal.node.client.error import ClientError
 from shoal.node.client.exchange import DEFAULT_URL, Params
 from shoal.node.client.http import Client
+from shoal.node.client.response import expect
 from shoal.node.client.token_file import find_token
 from shoal.node.config.text import unquote
 from shoal.protocol.escape import escape
@@ -42,16 +43,9 @@ class Session:
     as_json: bool
 
     def fetch_rows(self, path: str, noun: str, params: Params = ()) -> list[dict[str, Any]]:
-        """Fetch a list of objects, which is the answer itself or stands in it under `noun`.
-
-        Raises:
-            ClientError: the agent cannot be reached or refuses, or the answer has no such list.
-        """
-        answer = self.client.get(path, params)
-        rows = answer.get(noun) if isinstance(answer, dict) else answer
-        if not isinstance(rows, list) or not all(isinstance(row, dict) for row in rows):
-            raise ClientError(f"the answer is not a list of {noun}: is it an agent?")
-        return rows
+        """Fetch a list of objects: either the whole response, or its field `noun`."""
+        response = self.client.get(path, params)
+        return expect(response, list[dict[str, Any]], f"a list of {noun}", noun if isinstance(response, dict) else "")
 
     def print_rows(
         self,
@@ -79,7 +73,7 @@ class Session:
 def agent_command(function: Callable[..., None]) -> Callable[..., None]:
     """Add the options that name an agent, and --json, to a command, and pass it `session`."""
 
-    @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+    @json_option
     @functools.wraps(function)
     def command(as_json: bool, **options: Any) -> None:
         try:

@@ -7,10 +7,10 @@ import click
 from shoal.node.cli.completion import complete_tokens
 from shoal.node.cli.lazy_group import CommandGroup
 from shoal.node.cli.output import print_json, print_text
-from shoal.node.cli.parameter import NEVER
+from shoal.node.cli.parameter import NEVER, read_lifetime_ms
 from shoal.node.cli.session import Session, agent_command
-from shoal.node.client.error import ClientError
 from shoal.node.client.exchange import segment
+from shoal.node.client.response import expect
 from shoal.protocol.escape import escape
 
 TOKENS_PATH = "/v1/cluster/tokens"
@@ -46,15 +46,14 @@ def create(session: Session, name: str, scopes: tuple[str, ...], expires: str) -
     """
     wanted = [scope for text in scopes for scope in text.replace(",", " ").split()]  # as `token list` prints them
     body: dict[str, object] = {"name": name, "scopes": wanted}
-    if expires.strip().lower() != NEVER:
-        body["expires_in"] = _go_duration(expires)
+    if (lifetime_ms := read_lifetime_ms(expires)) is not None:
+        body["expires_in"] = f"{lifetime_ms}ms"
     answer = session.client.send("POST", TOKENS_PATH, body=body)
-    if not isinstance(answer, dict) or not isinstance(answer.get("token"), str):
-        raise ClientError(f"{session.client.url} sent no token: is it an agent?")
+    secret = expect(answer, str, "a token", "token")
     if session.as_json:
         print_json({key: answer.get(key) for key in ("token", "id", "scopes")})
         return
-    click.echo(escape(answer["token"]))
+    click.echo(escape(secret))
     until = f"; it expires at {answer['expires_at']}" if answer.get("expires_at") else ""
     note = (
         f"copy the secret now, because it will not be shown again{until}. Pass it in SHOAL_TOKEN or --token, "
@@ -88,16 +87,6 @@ def revoke(session: Session, token_id: str) -> None:
     """
     answer = session.client.send("DELETE", f"{TOKENS_PATH}/{segment(token_id)}")
     session.report(answer, f"token {token_id} is revoked")
-
-
-def _go_duration(text: str) -> str:
-    """Return a duration, written as in the settings, in the form that the agent reads."""
-    from shoal.node.config.parse import parse_duration
-
-    try:
-        return f"{round(parse_duration(text.strip()) * 1000)}ms"
-    except ValueError as error:
-        raise click.BadParameter(f"{error}, or {NEVER}", param_hint="--expires") from None
 
 
 def _cells(row: dict[str, Any]) -> list[str]:

@@ -8,7 +8,7 @@ import click
 
 from shoal.node.cli.output import print_json, print_text
 from shoal.node.cli.session import Session, agent_command
-from shoal.node.client.error import ClientError
+from shoal.node.client.response import expect
 from shoal.protocol.escape import escape
 
 
@@ -26,11 +26,9 @@ def ui(session: Session, is_opened: bool) -> None:
       shoal ui --open
     """
     url = f"{session.client.url}/ui/"
-    if _asks_for_tokens(session):
+    if _requires_token(session):
         answer = session.client.send("POST", "/v1/cluster/sign-in/codes")
-        if not isinstance(answer, dict) or not isinstance(answer.get("code"), str):
-            raise ClientError(f"{session.client.url} sent no code: is it an agent?")
-        url += f"#code={answer['code']}"
+        url += "#code=" + expect(answer, str, "a sign-in code", "code")
     if session.as_json:
         print_json({"url": url})
     else:
@@ -48,7 +46,7 @@ def _open(url: str) -> bool:
     return done.returncode == 0
 
 
-def _asks_for_tokens(session: Session) -> bool:
+def _requires_token(session: Session) -> bool:
     """Ask for what the page shows, as a browser without a token."""
     token, session.client.token = session.client.token, ""
     try:

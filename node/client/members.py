@@ -1,11 +1,8 @@
 """The members in an agent's answer, as rows."""
 
-from typing import Any
-
 import msgspec
 
-from shoal.node.client.error import ClientError
-from shoal.node.client.http import Client
+from shoal.node.client.response import expect
 
 MEMBERS_PATH = "/v1/cluster/members"
 
@@ -36,33 +33,6 @@ class MemberRow(msgspec.Struct, frozen=True):
     is_local: bool = False
 
 
-def fetch_members(client: Client) -> list[MemberRow]:
-    """Fetch all members that an agent lists.
-
-    Raises:
-        ClientError: no answer, or not a list of members.
-    """
-    return [row for _, row in fetch_pairs(client)]
-
-
-def fetch_pairs(client: Client) -> list[tuple[dict[str, Any], MemberRow]]:
-    """Fetch an agent's members, each as received and as a row.
-
-    Raises:
-        ClientError: no answer, or not a list of members.
-    """
-    return read_members(client.get(MEMBERS_PATH))
-
-
-def read_members(answer: Any) -> list[tuple[dict[str, Any], MemberRow]]:
-    """Return the members in a decoded answer, each as received and as a row.
-
-    Raises:
-        ClientError: it is not a list of members.
-    """
-    raws: Any = answer.get("members") if isinstance(answer, dict) else answer
-    try:
-        rows = msgspec.convert(raws, list[MemberRow], strict=False)
-    except msgspec.ValidationError as error:
-        raise ClientError(f"the answer is not a list of members ({error}): is it an agent?") from None
-    return list(zip(raws, rows, strict=True))
+def read_members(response: object) -> list[MemberRow]:
+    """Return the members in a decoded response, or raise ClientError."""
+    return expect(response, list[MemberRow], "a list of members", "members" if isinstance(response, dict) else "")

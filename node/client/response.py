@@ -4,7 +4,7 @@ import contextlib
 import http.client
 import re
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -12,6 +12,8 @@ from shoal.node.client.error import ClientError, RefusedError
 
 ERROR_TEXT_LENGTH_MAX = 300
 """An agent's reasons are one sentence; an HTML page of another server is cut."""
+
+T = TypeVar("T")
 
 _OF_TOKENS = re.compile(r"token|Permission denied|ACL")
 """How the agent's dialects refuse a token; a 403 without it is about the caller."""
@@ -35,6 +37,14 @@ class Response:
             return msgspec.json.decode(self.body)
         except msgspec.DecodeError:
             raise ClientError("the answer is not JSON: is this the HTTP address of a shoal agent?") from None
+
+
+def expect(value: object, kind: type[T], what: str, key: str = "") -> T:
+    """Convert decoded JSON, or its field `key`, to `kind`. Raises ClientError if it has another shape."""
+    try:
+        return msgspec.convert(msgspec.convert(value, dict).get(key) if key else value, kind, strict=False)
+    except msgspec.ValidationError as error:
+        raise ClientError(f"the response is not {what} ({error}): is it an agent?") from None
 
 
 def refusal(url: str, answer: Response, token_origin: str) -> RefusedError:

@@ -1,134 +1,116 @@
-"""The state of a local cluster: each node is asked for its member list by HTTP, all at once, with a short timeout."""
+"""Polls every node of a local cluster for its member list, and summarizes the responses as table rows."""
 
+import contextlib
+import signal
 from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Any, Self
+
+import msgspec
 
 from shoal.node.client.error import ClientError
 from shoal.node.client.http import Client
-from shoal.node.client.members import MEMBERS_PATH, MemberRow, read_members
-from shoal.node.up.child import Child
+from shoal.node.client.members import MEMBERS_PATH, MemberRow
+from shoal.node.client.response import expect
+from shoal.node.storage.lock import LOCK_FILE_NAME, PID_LENGTH_MAX
+from shoal.node.up.child import ChildAgent
 from shoal.protocol.status import Status
 
-ASK_TIMEOUT_S = 1.0
-"""A stopped node does not answer; the others are shown no later than this."""
-ASKED_AT_ONCE_MAX = 8
-"""More threads would only wait for each other on the few cores of one machine."""
-STARTING = "starting"
-LEAVING = "leaving"
+POLL_TIMEOUT_S = 1.0
+"""The longest that a stopped node can delay the table."""
+THREADS_MAX = 8
+"""More threads would only compete for the machine's few cores."""
 
 
-@dataclass(frozen=True, slots=True)
-class NodeAnswer:
-    """One node's answer; `members` is empty if there was none."""
+class NodeView(msgspec.Struct, frozen=True):
+    """What one node reports. Empty if it did not respond."""
 
-    members: tuple[MemberRow, ...] = ()
+    members: Sequence[MemberRow] = ()
     awareness: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterRow:
-    """One line of the table."""
+    """One row of the table."""
 
     name: str
     id: str
     gossip: str
     http: str
     process: str
-    """The process id, or how the process ended."""
+    """The PID, or how the process exited."""
     seen: str
-    """How the nodes that answer see it: "alive 5/5", or "alive 3, suspect 1 of 4"."""
-    awareness: int | None
-    """None: it did not answer."""
-    answers: bool
-    """Whether it answered with its list."""
-    is_well: bool
-    """Whether it answers and all nodes see it alive."""
+    """Its status according to the nodes that respond: "alive 5/5", or "alive 3, suspect 1 of 4"."""
+    awareness: int | None = None
+    responds: bool = False
+    is_healthy: bool = False
+    """Whether it responds and every node lists it as alive."""
 
 
 class ClusterWatch:
-    """Asks the nodes again and again; keeps their ids for when they no longer answer."""
+    """Builds the rows of the table. It remembers each node's ID, so that a dead node can still be looked up."""
 
-    def __init__(self, children: Sequence[Child]) -> None:
+    def __init__(self, children: Sequence[ChildAgent]) -> None:
         self.children = children
+        self.pool = ThreadPoolExecutor(THREADS_MAX, thread_name_prefix="watch")
+        self.left_manually: set[str] = set()
+        """Names of the nodes that the user restarted, and that have since left on request."""
         self._ids: dict[str, str] = {}
-        self._pool = ThreadPoolExecutor(ASKED_AT_ONCE_MAX, thread_name_prefix="watch")
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._pool.shutdown(cancel_futures=True)
+    def close(self) -> None:
+        self.pool.shutdown(cancel_futures=True)
 
     def rows(self) -> list[ClusterRow]:
-        """Ask every node once, and return the nodes' rows, then those of members that others have started."""
-        views = list(self._pool.map(_fetch, self.children))
-        for child, view in zip(self.children, views, strict=True):
-            for member in view.members:
-                if member.is_local:
-                    self._ids[child.name] = member.id
-        answering = [view for view in views if view.members]
-        rows = [self._row(child, view, answering) for child, view in zip(self.children, views, strict=True)]
-        return rows + self._other_rows(answering)
-
-    def _row(self, child: Child, view: NodeAnswer, answering: Sequence[NodeAnswer]) -> ClusterRow:
-        member_id = self._ids.get(child.name, "")
-        ended = child.end_reason()
-        seen, is_well = summarize(member_id, answering) if child.http or ended else (STARTING, False)
-        by_hand = f"{child.pid_by_hand()} (manual)".lstrip() if view.members else ended
-        process = by_hand if ended else str(child.pid or "-")
-        return ClusterRow(
-            name=child.name,
-            id=member_id,
-            gossip=child.gossip,
-            http=child.http,
-            process=process,
-            seen=seen,
-            awareness=view.awareness,
-            answers=bool(view.members),
-            is_well=is_well and bool(view.members),
-        )
-
-    def leaving_rows(self) -> list[ClusterRow]:
-        """Return the nodes' rows while they leave, without asking them."""
-        return [self._leaving_row(child) for child in self.children if child.process]
-
-    def _leaving_row(self, child: Child) -> ClusterRow:
-        ended = child.end_reason()
-        seen = "left" if child.has_left else "-" if ended else LEAVING
-        process = "manual" if child.left_by_hand else ended or str(child.pid)
-        return ClusterRow(
-            child.name,
-            self._ids.get(child.name, ""),
-            child.gossip,
-            child.http,
-            process,
-            seen,
-            None,
-            False,
-            child.has_left,
-        )
-
-    def _other_rows(self, answering: Sequence[NodeAnswer]) -> list[ClusterRow]:
-        known = set(self._ids.values())
-        found = {member.id: member for view in answering for member in view.members if member.id not in known}
-        rows = []
-        for member_id, member in sorted(found.items()):
-            seen, is_well = summarize(member_id, answering)
-            rows.append(
-                ClusterRow(
-                    member.name, member_id, member.address, "-", "external", seen, None, answers=False, is_well=is_well
-                )
-            )
+        """Poll every node, and return a row for each, followed by the members that were started elsewhere."""
+        polled = list(zip(self.children, self.pool.map(_fetch, self.children), strict=True))
+        self._ids |= {child.name: member.id for child, view in polled for member in view.members if member.is_local}
+        views = [view for _, view in polled if view.members]
+        rows = [self._row(child, view, views) for child, view in polled]
+        members = {member.id: member for view in views for member in view.members}
+        for id in sorted(members.keys() - self._ids.values()):
+            seen, is_alive = summarize(id, views)
+            name, address = members[id].name, members[id].address
+            rows.append(ClusterRow(name, id, address, "-", "external", seen, is_healthy=is_alive))
         return rows
 
+    def _row(self, child: ChildAgent, view: NodeView, views: Sequence[NodeView]) -> ClusterRow:
+        id, exited, responds = self._ids.get(child.name, ""), describe_exit(child), bool(view.members)
+        seen, is_alive = summarize(id, views) if child.url or exited else ("starting", False)
+        if exited and responds:
+            process = f"{_lock_holder(child)} (manual)".lstrip()
+        else:
+            process = exited or (str(child.pid) if child.process else "-")
+        health = view.awareness, responds, responds and is_alive
+        return ClusterRow(child.name, id, child.gossip, child.url, process, seen, *health)
 
-def summarize(member_id: str, answering: Sequence[NodeAnswer]) -> tuple[str, bool]:
-    """Return the count of each status that the answering nodes hold of a member, and whether all hold it alive."""
-    counts = Counter(member.status for view in answering for member in view.members if member.id == member_id)
-    total = len(answering)
+    def leaving_rows(self) -> list[ClusterRow]:
+        """Return the rows during shutdown, without polling."""
+        return [self._leaving_row(child) for child in self.children if child.process]
+
+    def _leaving_row(self, child: ChildAgent) -> ClusterRow:
+        id, exited, has_left = self._ids.get(child.name, ""), describe_exit(child), self.has_left(child)
+        seen = "left" if has_left else "-" if exited else "leaving"
+        process = "manual" if child.name in self.left_manually else exited or str(child.pid)
+        return ClusterRow(child.name, id, child.gossip, child.url, process, seen, is_healthy=has_left)
+
+    def has_left(self, child: ChildAgent) -> bool:
+        """Return whether a node has left gracefully."""
+        return child.name in self.left_manually or (child.process is not None and child.process.poll() == 0)
+
+
+def describe_exit(child: ChildAgent) -> str:
+    """Return how a node's process exited, or an empty string if it has not."""
+    code = child.process.poll() if child.process else None
+    if code is None:
+        return ""
+    return f"killed by {signal.Signals(-code).name}" if code < 0 else f"exited with code {code}"
+
+
+def summarize(member_id: str, views: Sequence[NodeView]) -> tuple[str, bool]:
+    """Return how many nodes list a member with each status, and whether all of them list it as alive."""
+    counts = Counter(member.status for view in views for member in view.members if member.id == member_id)
+    total = len(views)
     if not counts:
         return ("unknown to all" if total else "no node responds"), False
     if len(counts) == 1 and counts.total() == total:
@@ -140,13 +122,15 @@ def summarize(member_id: str, answering: Sequence[NodeAnswer]) -> tuple[str, boo
     return f"{', '.join(words)} of {total}", False
 
 
-def _fetch(child: Child) -> NodeAnswer:
-    if not child.http:
-        return NodeAnswer()
-    try:
-        answer: Any = Client(child.http, timeout_s=ASK_TIMEOUT_S).get(MEMBERS_PATH)
-        members = tuple(row for _, row in read_members(answer))
-    except ClientError:
-        return NodeAnswer()
-    awareness = answer.get("awareness") if isinstance(answer, dict) else None
-    return NodeAnswer(members, awareness if isinstance(awareness, int) else None)
+def _lock_holder(child: ChildAgent) -> str:
+    """Return the PID in the data directory's lock file, or an empty string."""
+    with contextlib.suppress(OSError, ValueError):
+        return str(int((child.data_dir / LOCK_FILE_NAME).read_text()[:PID_LENGTH_MAX]))
+    return ""
+
+
+def _fetch(child: ChildAgent) -> NodeView:
+    with contextlib.suppress(ClientError):
+        if child.url:
+            return expect(Client(child.url, timeout_s=POLL_TIMEOUT_S).get(MEMBERS_PATH), NodeView, "a list of members")
+    return NodeView()

@@ -4,8 +4,9 @@ Reading order: `scenario` (what one is, and its environment), then any of `kill_
 `partition_heal`, `lossy_network`, `paused_process`, `full_disk`; `checker` (what must hold), `run_log` (what is
 printed), and `run`, which joins all.
 
-The library that starts real agents also serves `benchmarks` and the tests: `cluster`, `agent_process` and `agent_log`,
-`child` (any program that ends with its parent), `port_block`, `network` and `private_network`, `disk`.
+The library that starts real agents also serves `benchmarks` and the tests: `cluster`, `agent_process` (which
+extends `node.up.child`), `child` (any program that ends with its parent), `port_block`, `network` and
+`private_network`, `disk`.
 """
 
 from shoal.simulations.processes.run import (

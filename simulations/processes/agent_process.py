@@ -4,11 +4,8 @@ What is started here ends with this process, however that ends. On Linux it is f
 everything (`node.up.fork_server`): a start costs a thirtieth of the time.
 """
 
-import os
 import re
-import signal
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
@@ -20,12 +17,13 @@ from typing import IO, Any
 from shoal.node.client.error import ClientError
 from shoal.node.client.http import Client
 from shoal.node.client.response import Response
-from shoal.node.up.forked_process import CAN_FORK, ForkedProcess, fork_server
-from shoal.simulations.processes.agent_log import AgentLog, LogEntry
-from shoal.simulations.processes.child import child_environ, start_child
+from shoal.node.up.agent_log import LogEntry
+from shoal.node.up.child import ChildAgent, Process, start_shoal
+from shoal.node.up.fork_server import COMMAND
+from shoal.node.up.forked_process import CAN_FORK
+from shoal.simulations.processes.child import child_environ
 from shoal.simulations.processes.port_block import free_address
 
-COMMAND = (sys.executable, "-m", "shoal")
 START_TIMEOUT_S = 60.0
 """Until an agent listens: a second on an idle machine, more on one that runs other tests."""
 END_TIMEOUT_S = 10.0
@@ -75,37 +73,21 @@ def hold_for(duration_s: float, what: str, condition: Callable[[], object]) -> N
 
 
 @dataclass(slots=True)
-class AgentProcess:
-    """One agent: the flags it is started with each time, and what is known of the present process."""
+class AgentProcess(ChildAgent):
+    """A child agent with fixed ports, optionally in a network namespace, and with helpers to query and wait for it."""
 
-    name: str
-    directory: Path
-    """Holds its data directory and its logs."""
-    options: tuple[str, ...] = ()
     bind: str = field(default_factory=free_address)
     http_bind: str = field(default_factory=free_address)
     run_in: EnterNetwork = nullcontext
     """Where its process is started."""
     ask_from: EnterNetwork = nullcontext
     """From where it is asked."""
-    command: tuple[str, ...] = COMMAND
-    """The program: another version of it is in another environment."""
     launcher: tuple[str, ...] = ()
     """What stands before its command: a program that replaces itself by it, as `ip netns exec` does."""
-    environ: dict[str, str] = field(default_factory=dict)
     terminal: IO[bytes] | None = None
     """Gets standard error in place of a file: the agent then takes a person to be watching."""
-    is_forked: bool = CAN_FORK
-    """Whether it starts without its imports; False for what is measured, or is about the start of a program."""
-    process: subprocess.Popen[bytes] | ForkedProcess | None = None
-    listening: LogEntry = field(default_factory=dict)
-    """The log's event of that name, of the present process."""
     started_at: float = 0.0
     """On the monotonic clock, just before the present process was started."""
-    _log: AgentLog = field(init=False)
-
-    def __post_init__(self) -> None:
-        self._log = AgentLog(self.log_path)
 
     # --- life -----------------------------------------------------------------------------------
 
@@ -124,24 +106,13 @@ class AgentProcess:
         """Standard error of its latest process."""
         return self.directory / f"{self.name}.err"
 
-    def spawn(self, *more: str, join: Sequence[str] = ()) -> None:
-        """Start the process and do not wait."""
-        if not self.ended:
-            raise RuntimeError(f"{self.name} runs already")
-        seeds = [part for seed in join for part in ("--join", seed)]
-        arguments = ["agent", "--name", self.name, "--bind", self.bind, "--http", self.http_bind]
-        arguments += ["--data-dir", str(self.data_dir), "--log-json", *self.options, *more, *seeds]
-        environ = child_environ() | self.environ
-        self._log.begin_process()
-        with self.run_in(), self.log_path.open("ab") as log, self.stderr_path.open("wb") as file:
-            errors = self.terminal or file
+    def _launch(self, arguments: list[str], log: IO[bytes]) -> Process:
+        is_here = self.run_in is nullcontext and not self.launcher and self.command == COMMAND
+        # A forked child shares the fork server's namespace and program.
+        command = None if self.is_forked and is_here else (*self.launcher, *self.command)
+        with self.run_in(), self.stderr_path.open("wb") as errors:
             self.started_at = time.monotonic()
-            is_here = self.run_in is nullcontext and not self.launcher and self.command == COMMAND
-            if self.is_forked and is_here:  # a fork is where its server is, and what its server is
-                self.process = fork_server().start(arguments, stdout=log, stderr=errors, env=environ)
-            else:
-                self.process = start_child([*self.launcher, *self.command, *arguments], log, errors, environ)
-        self.listening = {}
+            return start_shoal(command, arguments, log, self.terminal or errors, child_environ() | self.environ)
 
     def start(self, *more: str, join: Sequence[str] = ()) -> None:
         """Start the process and wait until it listens."""
@@ -152,38 +123,11 @@ class AgentProcess:
         """Wait until the log has the event `listening`."""
 
         def listens() -> bool:
-            found = self.logged("listening")
-            if not found and self.ended:
+            if self.ended and not self.poll_listening():
                 raise ExpectationFailed(f"{self.name} ended before it listened: {self.last_words()}")
-            self.listening = found[0] if found else {}
-            return bool(found)
+            return self.poll_listening()
 
         wait_until(f"{self.name} listens", listens, START_TIMEOUT_S)
-
-    @property
-    def pid(self) -> int:
-        """Of the present process."""
-        return self._started().pid
-
-    def _started(self) -> subprocess.Popen[bytes] | ForkedProcess:
-        if self.process is None:
-            raise RuntimeError(f"{self.name} was not started")
-        return self.process
-
-    @property
-    def ended(self) -> bool:
-        """Whether its process has ended, or was never started."""
-        return self.process is None or self.process.poll() is not None
-
-    def send_signal(self, number: int) -> None:
-        """Send a signal by process id."""
-        os.kill(self.pid, number)
-
-    def kill(self) -> None:
-        """Kill -9, and reap."""
-        if self.process is not None and self.process.poll() is None:
-            self.send_signal(signal.SIGKILL)
-            self.process.wait()
 
     def wait_end(self, timeout_s: float = END_TIMEOUT_S) -> int:
         """Wait for the process's end; its exit code, negative for a signal.
@@ -191,8 +135,9 @@ class AgentProcess:
         Raises:
             ExpectationFailed: it runs on.
         """
+        assert self.process is not None
         try:
-            return self._started().wait(timeout_s)
+            return self.process.wait(timeout_s)
         except subprocess.TimeoutExpired:
             raise ExpectationFailed(f"{self.name} runs on after {timeout_s:g} s: {self.last_words()}") from None
 
@@ -232,24 +177,9 @@ class AgentProcess:
     # --- asking ---------------------------------------------------------------------------------
 
     @property
-    def gossip(self) -> str:
-        """host:port as bound."""
-        return str(self.listening["gossip"])
-
-    @property
-    def url(self) -> str:
-        """Of its HTTP listener."""
-        return str(self.listening["http"])
-
-    @property
     def id(self) -> str:
         """26 letters."""
         return str(self.listening["id"])
-
-    @property
-    def token(self) -> str:
-        """The admin token it made."""
-        return (self.data_dir / "admin.token").read_text().strip()
 
     @property
     def has_http(self) -> bool:
@@ -333,17 +263,13 @@ class AgentProcess:
 
 def run_shoal(*arguments: str, timeout_s: float = 40.0, is_forked: bool = CAN_FORK) -> subprocess.CompletedProcess[str]:
     """Run a `shoal` command to its end."""
-    environ = child_environ()
-    if not is_forked:
-        return subprocess.run(
-            [*COMMAND, *arguments], capture_output=True, text=True, timeout=timeout_s, env=environ, check=False
-        )
     with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
-        process = fork_server().start(arguments, stdout=output, stderr=errors, env=environ)
+        process = start_shoal(None if is_forked else COMMAND, arguments, output, errors, child_environ())
         try:
             code = process.wait(timeout_s)
         finally:
             process.kill()
+            process.wait()
         output.seek(0)
         errors.seek(0)
         return subprocess.CompletedProcess([*COMMAND, *arguments], code, output.read(), errors.read())

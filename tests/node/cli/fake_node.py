@@ -100,7 +100,7 @@ def main() -> None:
     (data_dir / "fake.tmp").rename(data_dir / "fake.json")
     print_line("a line that is no JSON")
     listening = {"event": "listening", "gossip": f"127.0.0.1:{7940 + int(name[1:])}"}
-    print_line(json.dumps(listening | {"http": f"127.0.0.1:{server.server_port}"}))
+    print_line(json.dumps(listening | {"http": f"http://127.0.0.1:{server.server_port}"}))
     try:
         server.serve_forever(poll_interval=0.02)
     except KeyboardInterrupt:

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from shoal.node.cli import output
-from shoal.node.cli.up_screen import ClusterLines, print_once
+from shoal.node.cli.up_screen import ClusterLines, FinalTable
 from shoal.node.up.watch import ClusterRow
 from tests.node.cli.conftest import Run
 from tests.node.cli.fake_agent import ID_1, ID_2, FakeAgent, Reply, listing, member
@@ -147,11 +147,11 @@ def test_invalid_answer_is_refused_on_one_line(agent: FakeAgent, run: Run, argum
 
 def rows() -> Sequence[ClusterRow]:
     """Return a row with text that another cluster's node could have sent."""
-    return [ClusterRow(SPITE, SPITE, SPITE, SPITE, SPITE, SPITE, 0, answers=True, is_well=True)]
+    return [ClusterRow(SPITE, SPITE, SPITE, SPITE, SPITE, SPITE, 0, responds=True, is_healthy=True)]
 
 
 def test_local_cluster_shows_escapes(capsys: pytest.CaptureFixture[str]) -> None:
     """`shoal up` prints control characters as escapes, in a pipe and with --once."""
     ClusterLines().show(rows(), ())
-    print_once(rows())
+    FinalTable().show_converged(rows())
     assert all(line.count(SHOWN) >= 6 for line in list(lines_of(capsys.readouterr().out))[1::2])

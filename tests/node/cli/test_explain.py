@@ -92,4 +92,4 @@ def test_explain_refuses_another_shape_in_one_sentence(agent: FakeAgent, run: Ru
     result = run("explain", "n3")
 
     assert result.exit_code == 1
-    assert "not a member's evidence" in result.stderr
+    assert "not a member's history" in result.stderr

@@ -115,4 +115,4 @@ def test_keys_list_of_something_else_is_a_sentence(agent: FakeAgent, run: Run, a
     result = run("keys", "list")
 
     assert (result.exit_code, result.stdout) == (1, "")
-    assert "the answer is not a list of keys: is it an agent?" in result.stderr
+    assert "the response is not a list of keys" in result.stderr

@@ -377,7 +377,7 @@ def test_peers_answer_of_something_else_is_a_sentence(
     result = run("peers", *arguments)
     assert result.exit_code == 1
     noun = {"list": "peers", "revoked": "revocations"}[arguments[0]]
-    assert f"the answer is not a list of {noun}: is it an agent?" in result.stderr
+    assert f"the response is not a list of {noun}" in result.stderr
 
 
 @pytest.mark.parametrize(

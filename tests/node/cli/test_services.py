@@ -216,7 +216,7 @@ def test_services_refuses_other_answers(agent: FakeAgent, run: Run, answer: Any,
     result = run("services", *flags)
 
     assert result.exit_code == 1
-    assert "the answer is not a list of services" in result.stderr
+    assert "the response is not a list of services" in result.stderr
     assert result.stdout == ""
 
 

@@ -6,10 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rich.console import Console
-from rich.text import Text
 
 from shoal.node.cli.output import build_table
-from shoal.node.cli.up_screen import ClusterLines, build_cluster_table, choose_rows
+from shoal.node.cli.up_screen import ClusterLines, choose_rows, table_cells
 from shoal.node.up.watch import ClusterRow
 
 ID = "01HF7YAT00J5H9TKGZ2Q3W8X45"
@@ -20,7 +19,7 @@ HEADINGS = ("Name", "Id", "Address", "Status", "Note")
 def draw(width: int, *rows: tuple[str, ...]) -> str:
     """Return rows as drawn on a terminal of some width."""
     console = Console(file=io.StringIO(), width=width)
-    console.print(build_table(HEADINGS, [[Text(cell) for cell in row] for row in rows], width))
+    console.print(build_table(HEADINGS, rows, width))
     assert isinstance(console.file, io.StringIO)
     return console.file.getvalue()
 
@@ -46,15 +45,15 @@ def test_table_without_rows_has_its_headings() -> None:
     assert draw(120).split() == list(HEADINGS)
 
 
-def row(number: int, *, is_well: bool) -> ClusterRow:
+def row(number: int, *, is_healthy: bool) -> ClusterRow:
     """Return a node's row of the live table."""
-    seen = "alive 9/9" if is_well else "failed 8/8"
-    return ClusterRow(f"n{number}", ID, "", "", "1", seen, 0, answers=is_well, is_well=is_well)
+    seen = "alive 9/9" if is_healthy else "failed 8/8"
+    return ClusterRow(f"n{number}", ID, "", "", "1", seen, 0, responds=is_healthy, is_healthy=is_healthy)
 
 
 def test_rows_of_nodes_in_trouble_are_shown_where_not_all_fit() -> None:
     """If not all rows fit, those of nodes in trouble are shown, and a line counts the others."""
-    rows = [row(number, is_well=number not in (7, 9)) for number in range(1, 10)]
+    rows = [row(number, is_healthy=number not in (7, 9)) for number in range(1, 10)]
     assert choose_rows(rows, 9) == (rows, [])
     shown, note = choose_rows(rows, 4)
     assert [one.name for one in shown] == ["n7", "n9", "n1"]
@@ -65,7 +64,7 @@ def test_rows_of_nodes_in_trouble_are_shown_where_not_all_fit() -> None:
 def test_lines_for_a_pipe_have_their_headings_once(capsys: pytest.CaptureFixture[str]) -> None:
     """They stand before the first row."""
     screen = ClusterLines()
-    for rows in ([], [row(1, is_well=True)], [row(1, is_well=False)]):
+    for rows in ([], [row(1, is_healthy=True)], [row(1, is_healthy=False)]):
         screen.show(rows, [])
     assert [line.split()[1] for line in capsys.readouterr().out.splitlines()] == ["Name", "n1", "n1"]
 
@@ -90,7 +89,7 @@ def test_local_cluster_explains_awareness_at_80_columns() -> None:
         ClusterRow("n3", ID, "127.0.0.1:54045", "http://127.0.0.1:54046", "27462", "alive 3/3", None, False, False),
     ]
     console = Console(file=io.StringIO(), width=80)
-    console.print(build_cluster_table(rows, 80))
+    console.print(build_table(*table_cells(rows, 80), 80))
     assert isinstance(console.file, io.StringIO)
     _, *lines = console.file.getvalue().splitlines()
     assert [line.split("alive 3/3")[1].strip() for line in lines] == ["0: ok", "2: degraded", "-"]

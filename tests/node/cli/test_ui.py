@@ -31,4 +31,4 @@ def test_ui_of_another_server_is_refused(agent: FakeAgent, run: Run) -> None:
     agent.answer(CODES, {}, 201)
     result = run("ui")
     assert result.exit_code == 1
-    assert "sent no code" in result.stderr
+    assert "not a sign-in code" in result.stderr

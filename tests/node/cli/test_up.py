@@ -15,9 +15,9 @@ from time import monotonic
 import pytest
 
 from shoal.node.client.members import read_members
-from shoal.node.up.child import Child, find_addresses
+from shoal.node.up.agent_log import read_last_line
 from shoal.node.up.forked_process import CAN_FORK
-from shoal.node.up.watch import NodeAnswer, summarize
+from shoal.node.up.watch import NodeView, summarize
 from tests.node.cli.fake_agent import ID_1, ID_2, member, three_members
 from tests.node.cli.fake_node import PATIENCE_S, is_running, wait_for_end
 
@@ -103,7 +103,7 @@ def test_up_nodes_get_no_settings_of_the_environment(start: Start, tmp_path: Pat
     assert "--join" not in first
     assert second[second.index("--join") + 1] == "127.0.0.1:7941"
     assert all(arguments[arguments.index("--key-file") + 1] == key_file for arguments in (first, second))
-    assert first[-1] == "--log-json"
+    assert "--log-json" in first
     assert environ.keys() == {"SHOAL_REJOIN_AFTER_LEAVE"}
 
 
@@ -225,37 +225,20 @@ def test_up_on_a_terminal_draws_a_table(start: Start) -> None:
     assert up.base_dirs() == []
 
 
-@pytest.mark.parametrize(
-    ("lines", "found"),
-    [
-        (['{"event":"listening","gossip":"a:1","http":"b:2"}'], ("a:1", "http://b:2")),
-        (["", "no", "[]", "3", '{"event":"listening","gossip":"a:1","http":"http://b:2"}'], ("a:1", "http://b:2")),
-        (['{"event":"listening","gossip":"a:1"}'], ("", "")),
-        (['{"event":"other","gossip":"a:1","http":"b:2"}'], ("", "")),
-        (['{"event":"listening","gossip":"a:1","http":"b'], ("", "")),
-        ([], ("", "")),
-    ],
-)
-def test_addresses_are_found_in_a_log(lines: list[str], found: tuple[str, str]) -> None:
-    """The addresses are read from the one complete line that has both."""
-    assert find_addresses(lines) == found
-
-
 def test_last_line_of_a_log(tmp_path: Path) -> None:
     """The last log line is shown by its message, else whole; an empty log is reported as empty."""
-    child = Child("n1", tmp_path, [])
-    arguments = [child.last_log_line()]
-    for content in ('{"time":1,"event":"x","reason":"why"}\n\n', '{"message":"why"}', "Traceback\nError: why\n"):
-        child.log.write_text(content)
-        arguments.append(child.last_log_line())
+    log, arguments = tmp_path / "agent.log", []
+    for content in ("", '{"time":1,"event":"x","reason":"why"}\n\n', '{"message":"why"}', "Traceback\nError: why\n"):
+        log.write_text(content)
+        arguments.append(read_last_line(log))
 
     assert arguments == ["its log is empty", "x reason=why", "why", "Error: why"]
 
 
 def test_summary_counts_what_nodes_see() -> None:
     """One status held by all is shown as a fraction, else each status is counted."""
-    three = NodeAnswer(tuple(row for _, row in read_members(three_members())))
-    two = NodeAnswer(tuple(row for _, row in read_members([member(ID_1, "n1", "suspect")])))
+    three = NodeView(read_members(three_members()))
+    two = NodeView(read_members([member(ID_1, "n1", "suspect")]))
 
     assert summarize(ID_1, [three]) == ("alive 1/1", True)
     assert summarize(ID_1, [three, two]) == ("alive 1, suspect 1 of 2", False)

@@ -15,7 +15,7 @@ def main() -> None:
     command = (sys.executable, "-m", "tests.node.cli.fake_node")
     plan = ClusterPlan(int(count), "local", directory, "keep" in rest, "once" in rest)
     if "real" not in rest:
-        plan = replace(plan, command=command)
+        plan = replace(plan, command=command, is_forked=False)
     try:
         code = run_up(plan, lambda: open_screen(is_silent=plan.once))
     except UpError as error:

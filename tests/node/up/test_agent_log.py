@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from shoal.simulations.processes.agent_log import AgentLog
+from shoal.node.up.agent_log import AgentLog
 
 
 def _line(name: str) -> str:
