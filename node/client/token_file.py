@@ -8,7 +8,8 @@ from urllib.parse import urlsplit
 
 from shoal.decoding import EncodingError
 from shoal.node.client.error import ClientError
-from shoal.node.storage.file import decode_token, open_file
+from shoal.node.process.regular_file import open_file
+from shoal.node.storage.file import decode_token
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, INNER_NAME, SECRET_SIZE_MAX, explain_exposure
 
 SERVICE_DATA_DIR = Path("/var/lib/shoal")

@@ -4,8 +4,8 @@ from collections.abc import Collection
 from pathlib import Path
 
 from shoal.decoding import decode_text
+from shoal.node.process.regular_file import open_file
 from shoal.node.storage.error import os_sentence
-from shoal.node.storage.file import open_file
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.license import LICENSE_SIZE_MAX, License, open_license
 from shoal.protocol.license.utc_time import format_utc

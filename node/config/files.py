@@ -19,7 +19,7 @@ from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.suggestion import unknown_sentence
 from shoal.node.config.toml import read_toml
-from shoal.node.storage.file import open_file
+from shoal.node.process.regular_file import open_file
 
 FILE_SIZE_MAX = 1024 * 1024
 """A thousand services with their checks; what is larger is another file."""

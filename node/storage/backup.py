@@ -20,10 +20,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO, BinaryIO, cast
 
+from shoal.node.process.regular_file import open_file
 from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.database import DATABASE_NAME, LOG_SUFFIX
 from shoal.node.storage.error import StoreError, os_sentence, sqlite_sentence
-from shoal.node.storage.file import open_file, sync_path
+from shoal.node.storage.file import sync_path
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, explain_exposure, is_read_only
 from shoal.node.storage.lock import LOCK_FILE_NAME, DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles

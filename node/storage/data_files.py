@@ -14,10 +14,10 @@ from pathlib import Path
 import trio
 
 from shoal.node.process.periodic import sleep_until_due
+from shoal.node.process.regular_file import open_file
 from shoal.node.process.shell import quote_path
 from shoal.node.storage.database import Database
 from shoal.node.storage.error import StoreError
-from shoal.node.storage.file import open_file
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
 from shoal.node.storage.lock import file_number
 from shoal.node.storage.new_files import KEY_FILE_NAME as KEY_FILE_NAME  # noqa: PLC0414

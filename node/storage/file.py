@@ -1,30 +1,12 @@
-"""Files on disk: opened only if they are regular files, created only if they do not exist, synced."""
+"""Creating and syncing files, and decoding a token file."""
 
 import fcntl
 import os
-from errno import EINVAL, EISDIR, ENOTSUP, ENOTTY
+from errno import EINVAL, ENOTSUP, ENOTTY
 from pathlib import Path
-from stat import S_ISDIR, S_ISREG
-from typing import BinaryIO
 
 from shoal.decoding import decode_text
 from shoal.protocol.error import InvalidRequest
-
-
-def open_file(path: Path) -> BinaryIO:
-    """Open a regular file for reading, without blocking on a named pipe.
-
-    Raises:
-        OSError: there is none, it may not be read, or it is something else; `strerror` goes into a sentence.
-    """
-    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
-    mode = os.fstat(descriptor).st_mode
-    if S_ISREG(mode):
-        return os.fdopen(descriptor, "rb")
-    os.close(descriptor)
-    if S_ISDIR(mode):
-        raise IsADirectoryError(EISDIR, os.strerror(EISDIR), str(path))
-    raise OSError(EINVAL, "it is a pipe or a device, not a file", str(path))
 
 
 def decode_token(raw: bytes) -> str:

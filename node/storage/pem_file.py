@@ -5,8 +5,8 @@ import re
 from pathlib import Path
 
 from shoal.decoding import EncodingError, decode_text
+from shoal.node.process.regular_file import open_file
 from shoal.node.storage.error import os_sentence
-from shoal.node.storage.file import open_file
 from shoal.node.storage.file_access import explain_exposure
 
 CHAIN_SIZE_MAX = 1_048_576

@@ -5,9 +5,9 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
+from shoal.node.process.regular_file import open_file
 from shoal.node.storage.database import DATABASE_NAME, LOG_SUFFIX
 from shoal.node.storage.error import StoreError, damage_sentence, os_sentence, sqlite_sentence
-from shoal.node.storage.file import open_file
 from shoal.node.storage.file_access import INNER_NAME, can_others_write, is_read_only
 from shoal.node.storage.lock import DirectoryLock, check_volume
 from shoal.node.storage.schema import BUSY_TIMEOUT_S, check_database, migrate

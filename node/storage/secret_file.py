@@ -11,8 +11,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from shoal.decoding import EncodingError
+from shoal.node.process.regular_file import open_file
 from shoal.node.storage.error import StoreError, os_sentence
-from shoal.node.storage.file import decode_token, open_file, sync_path
+from shoal.node.storage.file import decode_token, sync_path
 from shoal.node.storage.file_access import (
     ADMIN_TOKEN_FILE_NAME,
     SECRET_SIZE_MAX,

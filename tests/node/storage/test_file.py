@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.storage.file import decode_text, open_file
+from shoal.node.process.regular_file import open_file
+from shoal.node.storage.file import decode_text
 
 
 def test_directory_device_or_pipe_is_refused_at_once(tmp_path: Path) -> None:
