@@ -1,4 +1,4 @@
-"""The services, checks and nodes over which the filters of the table were tried, in a real Consul and in a fake node.
+"""The services, checks and nodes over which the filters of the table were tried, in a real Consul and in memory.
 
 `n1` is the agent that gets the requests, `n2` another one of the cluster; `rack` is metadata of both nodes.
 """
@@ -6,8 +6,8 @@
 from collections.abc import Sequence
 from typing import Any, Final
 
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
 
 RACKS: Final = {"n1": "r1", "n2": "r2"}
 
@@ -79,9 +79,9 @@ def _entry(one: dict[str, Any]) -> str:
     return "/".join(name for name in names if name) or one["ID"]
 
 
-async def make_view() -> FakeView:
-    """Build the fake node `n1` with all of it."""
-    view = FakeView(2)
+async def make_view() -> MemoryNode:
+    """Build the node `n1` with all of it."""
+    view = MemoryNode(2)
     for body in SERVICES["n1"]:
         await fetch_consul(view, "PUT", "/v1/agent/service/register", body)
     for check in CHECKS:
@@ -89,10 +89,10 @@ async def make_view() -> FakeView:
     check_id, output = OUTPUT
     update = {"Status": "passing", "Output": output}
     await fetch_consul(view, "PUT", f"/v1/agent/check/update/{check_id}", update)
-    other = FakeView(1)
+    other = MemoryNode(1)
     for body in SERVICES["n2"]:
         await fetch_consul(other, "PUT", "/v1/agent/service/register", body)
     for service in other.services.services().values():
         own = [one.check for one in other.services.checks().values() if one.service == service]
-        view.catalog.add_remote("n2", service, *own)
+        view.add_remote("n2", service, *own)
     return view

@@ -9,12 +9,19 @@ from quart_trio import QuartTrio
 
 from shoal.api.consul.catalog import listing
 from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import FOREIGN_WAIT_MAX_S, JITTER_SHARE, WAIT_DEFAULT_S, WAIT_MAX_S
 from shoal.api.http.middleware import SERVICE_MAX
-from shoal.protocol.status import Status
-from tests.api.fake_catalog import FIRST_INDEX, remote_service
-from tests.api.fake_view import FakeView, fake_id
-from tests.api.http_client import ADMIN, HttpResponse, RawClient, fetch_app, fetch_consul, make_consul_app, serving
+from shoal.protocol.catalog.check import Check
+from tests.api.http_client import HttpResponse, RawClient, fetch_app, fetch_consul, make_consul_app, serving
+from tests.api.memory_node import (
+    MemoryNode,
+    member_id,
+    place,
+    remote_service,
+    token_of,
+)
+from tests.api.observe import Waiters
 
 SERVICE = "/v1/health/service/web"
 LISTINGS = (
@@ -42,7 +49,7 @@ MESH = ("/v1/health/connect/web", "/v1/health/ingress/web", "/v1/catalog/connect
 PLACES = ("/v1/coordinate/nodes", "/v1/coordinate/node/N2", "/v1/coordinate/node/nobody")
 
 
-async def _asking(view: FakeView, target: str, change: Callable[[], Awaitable[object]]) -> tuple[HttpResponse, float]:
+async def _asking(view: MemoryNode, target: str, change: Callable[[], Awaitable[object]]) -> tuple[HttpResponse, float]:
     """Send a request, call `change` once it waits, and return the answer and its time."""
     answers: list[HttpResponse] = []
     app = make_consul_app(view)
@@ -58,6 +65,11 @@ async def _asking(view: FakeView, target: str, change: Callable[[], Awaitable[ob
     return answers[0], trio.current_time() - began
 
 
+def _index(view: MemoryNode) -> int:
+    """Return the current index of `SERVICE`."""
+    return view.catalog.index(TopicWatch("service", "web"))
+
+
 async def _nothing() -> None:
     """Change nothing."""
 
@@ -65,20 +77,21 @@ async def _nothing() -> None:
 @pytest.mark.parametrize("path", LISTINGS)
 async def test_blocking_query_ends_with_a_change(path: str, autojump_clock: trio.testing.MockClock) -> None:
     """Every listing waits for a change that it shows, and answers with it at once."""
-    view = FakeView()
-    view.catalog.add_remote("n2", remote_service("web"))
+    view = MemoryNode()
+    waiters = Waiters(view)
+    view.add_remote("n2", remote_service("web"))
     index = int((await fetch_consul(view, "GET", path)).headers["x-consul-index"])
 
     async def change() -> None:
-        assert view.catalog.waiter_count == 1
-        view.set_status(2, Status.FAILED)
-        view.catalog.service_changed("web", "n2")
+        assert waiters.count == 1
+        view.change_member(2, tags={"rack": "r9"})
+        view.add_remote("n2", remote_service("web", tags=("new",)), Check("c", "c", service_id="web"))
 
     answer, waited_s = await _asking(view, f"{path}?index={index}&wait=60s", change)
     assert answer.status == 200
     assert int(answer.headers["x-consul-index"]) > index
     assert waited_s == 0
-    assert view.catalog.waiter_count == 0
+    assert waiters.count == 0
 
 
 @pytest.mark.parametrize(
@@ -98,31 +111,34 @@ async def test_blocking_query_ends_with_its_wait(
     wait: str, seconds: float, autojump_clock: trio.testing.MockClock
 ) -> None:
     """Without a change the answer is sent after `wait` and up to a sixteenth more, with the same index."""
-    answer, waited_s = await _asking(FakeView(), f"{SERVICE}?index={FIRST_INDEX}&wait={wait}", _nothing)
+    view = MemoryNode()
+    answer, waited_s = await _asking(view, f"{SERVICE}?index={_index(view)}&wait={wait}", _nothing)
     assert (answer.status, answer.json) == (200, [])
-    assert int(answer.headers["x-consul-index"]) == FIRST_INDEX
+    assert int(answer.headers["x-consul-index"]) == _index(view)
     assert seconds <= waited_s <= seconds * (1 + 1 / JITTER_SHARE)
 
 
 async def test_blocking_queries_end_spread(autojump_clock: trio.testing.MockClock) -> None:
     """Requests begun together do not all end together."""
-    ends = {(await _asking(FakeView(), f"{SERVICE}?index={FIRST_INDEX}&wait=16s", _nothing))[1] for _ in range(20)}
+    view = MemoryNode()
+    ends = {(await _asking(view, f"{SERVICE}?index={_index(view)}&wait=16s", _nothing))[1] for _ in range(20)}
     assert len(ends) > 10
 
 
-@pytest.mark.parametrize("query", ["", "index=0&wait=60s", "wait=60s", f"index={FIRST_INDEX - 1}&wait=60s", "index=1"])
+@pytest.mark.parametrize("query", ["", "index=0&wait=60s", "wait=60s", "index={older}&wait=60s", "index=1"])
 async def test_blocking_query_without_a_current_index_is_answered_at_once(
     query: str, autojump_clock: trio.testing.MockClock
 ) -> None:
     """Without an index, or with an older one, the answer is sent at once."""
-    _, waited_s = await _asking(FakeView(), f"{SERVICE}?{query}", _nothing)
+    view = MemoryNode()
+    _, waited_s = await _asking(view, f"{SERVICE}?{query.format(older=_index(view) - 1)}", _nothing)
     assert waited_s == 0
 
 
 @pytest.mark.parametrize("path", [*LISTINGS, *VACANT, *MESH, *PLACES])
 async def test_blocking_query_with_an_unknown_index(path: str, autojump_clock: trio.testing.MockClock) -> None:
     """An index of another node, or of an earlier run, is answered at once with this node's, on every route."""
-    view = FakeView()
+    view = MemoryNode()
     joint = "&" if "?" in path else "?"
     for index in (view.catalog.newest + 1, 2**64 - 1):
         answer, waited_s = await _asking(view, f"{path}{joint}index={index}&wait=10s", _nothing)
@@ -134,16 +150,16 @@ async def test_blocking_query_with_the_index_of_another_answer(
     wait: str, seconds: float, autojump_clock: trio.testing.MockClock
 ) -> None:
     """An index between the answer's own and the newest waits, but only for seconds; a change ends the wait."""
-    view = FakeView()
-    view.catalog.add_remote("n2", remote_service("other"))
-    view.catalog.add_remote("n2", remote_service("another"))
-    for index in (FIRST_INDEX + 1, view.catalog.newest):
+    view = MemoryNode()
+    view.add_remote("n2", remote_service("other"))
+    view.add_remote("n2", remote_service("another"))
+    for index in (_index(view) + 1, view.catalog.newest):
         answer, waited_s = await _asking(view, f"{SERVICE}?index={index}&wait={wait}", _nothing)
-        assert int(answer.headers["x-consul-index"]) == FIRST_INDEX
+        assert int(answer.headers["x-consul-index"]) == _index(view)
         assert seconds <= waited_s <= seconds * (1 + 1 / JITTER_SHARE)
 
     async def change() -> None:
-        view.catalog.add_remote("n2", remote_service("web"))
+        view.add_remote("n2", remote_service("web"))
 
     _, waited_s = await _asking(view, f"{SERVICE}?index={view.catalog.newest}&wait={wait}", change)
     assert waited_s == 0
@@ -155,7 +171,7 @@ async def test_blocking_query_of_a_large_answer_has_a_bounded_pace(
     """A large answer that changes all the time is sent at a bounded pace; no client misses the last change."""
     monkeypatch.setattr(listing, "LARGE_SIZE", 1)
     monkeypatch.setattr(listing, "STANDS_S_PER_BYTE", 0.001)
-    view = FakeView()
+    view = MemoryNode()
     app = make_consul_app(view)
     path = "/v1/catalog/nodes"
     stands_s = len((await fetch_app(app, "GET", path)).body) * 0.001
@@ -168,11 +184,11 @@ async def test_blocking_query_of_a_large_answer_has_a_bounded_pace(
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follow)
-        for number in range(1_000):
-            view.catalog.touch(TopicWatch("nodes"))
-            newest = await fetch_app(app, "GET", path) if number == 500 else None
+        for number in range(200):
+            view.change_member(2, tags={"rack": f"r{number % 7}"})
+            newest = await fetch_app(app, "GET", path) if number == 100 else None
             assert newest is None or int(newest.headers["x-consul-index"]) == view.catalog.newest
-            await trio.sleep(0.01)
+            await trio.sleep(0.05)
         assert 5 / stands_s <= len(indexes) <= 10 / stands_s + 4
         await trio.sleep(stands_s)
         assert indexes[-1] == view.catalog.newest
@@ -183,14 +199,14 @@ async def test_blocking_query_of_a_large_answer_has_a_bounded_pace(
 @pytest.mark.parametrize("path", VACANT)
 async def test_blocking_query_of_an_empty_store(path: str, autojump_clock: trio.testing.MockClock) -> None:
     """An empty store has a constant index above 0 and waits, so that clients that repeat their request do so rarely."""
-    view = FakeView()
+    view = MemoryNode()
     joint = "&" if "?" in path else "?"
     first = await fetch_consul(view, "GET", path)
     index = int(first.headers["x-consul-index"])
     assert index > 0
 
     async def change() -> None:
-        view.catalog.add_remote("n2", remote_service("web"))
+        view.add_remote("n2", remote_service("web"))
 
     answer, waited_s = await _asking(view, f"{path}{joint}index={index}&wait=60s", change)
     assert (answer.status, answer.body, answer.headers["x-consul-index"]) == (first.status, first.body, str(index))
@@ -200,11 +216,11 @@ async def test_blocking_query_of_an_empty_store(path: str, autojump_clock: trio.
 @pytest.mark.parametrize("path", PLACES)
 async def test_blocking_query_of_coordinates(path: str, autojump_clock: trio.testing.MockClock) -> None:
     """A request for coordinates waits until one changes; also for a node that does not exist yet."""
-    view = FakeView()
+    view = MemoryNode()
     index = (await fetch_consul(view, "GET", path)).headers["x-consul-index"]
 
     async def move() -> None:
-        view.catalog.touch(TopicWatch("coordinates"))
+        view.set_coordinate(2, place(0.5))
 
     _, waited_s = await _asking(view, f"{path}?index={index}&wait=60s", _nothing)
     assert waited_s >= 60
@@ -212,14 +228,14 @@ async def test_blocking_query_of_coordinates(path: str, autojump_clock: trio.tes
     assert (int(answer.headers["x-consul-index"]) > int(index), waited_s) == (True, 0)
 
 
-@pytest.mark.parametrize("name", ["n2", "N2", fake_id(2)])
+@pytest.mark.parametrize("name", ["n2", "N2", member_id(2)])
 async def test_blocking_query_of_a_node_by_any_name(name: str, autojump_clock: trio.testing.MockClock) -> None:
     """A wait for a node that was found by id, or by its name in another case, ends with its changes."""
-    view = FakeView()
+    view = MemoryNode()
     index = (await fetch_consul(view, "GET", f"/v1/catalog/node/{name}")).headers["x-consul-index"]
 
     async def change() -> None:
-        view.catalog.add_remote("n2", remote_service("web"))
+        view.add_remote("n2", remote_service("web"))
 
     answer, waited_s = await _asking(view, f"/v1/catalog/node/{name}?index={index}&wait=60s", change)
     assert (waited_s, "web" in answer.json["Services"]) == (0, True)
@@ -228,11 +244,11 @@ async def test_blocking_query_of_a_node_by_any_name(name: str, autojump_clock: t
 @pytest.mark.parametrize("path", ["/v1/health/state/any", "/v1/health/checks/web", "/v1/catalog/services"])
 async def test_blocking_query_of_nodes_by_metadata(path: str, autojump_clock: trio.testing.MockClock) -> None:
     """A list of nodes selected by metadata ends its wait when metadata changes."""
-    view = FakeView()
+    view = MemoryNode()
     index = (await fetch_consul(view, "GET", f"{path}?node-meta=rack:r2")).headers["x-consul-index"]
 
     async def change() -> None:
-        view.catalog.touch(TopicWatch("nodes"))
+        view.change_member(2, tags={"rack": "r9"})
 
     _, waited_s = await _asking(view, f"{path}?node-meta=rack:r2&index={index}&wait=60s", change)
     assert waited_s == 0
@@ -240,30 +256,31 @@ async def test_blocking_query_of_nodes_by_metadata(path: str, autojump_clock: tr
 
 async def test_blocking_query_is_not_woken_by_another_service(autojump_clock: trio.testing.MockClock) -> None:
     """A request that waits for one service is not woken by another."""
-    view = FakeView()
+    view = MemoryNode()
 
     async def change() -> None:
-        view.catalog.add_remote("n2", remote_service("other"))
+        view.add_remote("n2", remote_service("other"))
 
-    _, waited_s = await _asking(view, f"{SERVICE}?index={FIRST_INDEX}&wait=10s", change)
+    _, waited_s = await _asking(view, f"{SERVICE}?index={_index(view)}&wait=10s", change)
     assert waited_s >= 10
 
 
 async def test_blocking_query_of_a_service_that_does_not_exist_yet(autojump_clock: trio.testing.MockClock) -> None:
     """A request can wait for a service that does not exist yet."""
-    view = FakeView()
+    view = MemoryNode()
 
     async def change() -> None:
         await fetch_consul(view, "PUT", "/v1/agent/service/register", {"Name": "web"})
 
-    answer, waited_s = await _asking(view, f"{SERVICE}?index={FIRST_INDEX}&wait=10s", change)
+    answer, waited_s = await _asking(view, f"{SERVICE}?index={_index(view)}&wait=10s", change)
     assert (len(answer.json), waited_s) == (1, 0)
 
 
 @pytest.mark.parametrize("path", ["/v1/catalog/service/consul", "/v1/catalog/services?node-meta=rack:r2"])
 async def test_blocking_query_of_services_and_nodes(path: str, autojump_clock: trio.testing.MockClock) -> None:
     """An answer that shows services and nodes ends its wait with a change of either."""
-    view = FakeView()
+    view = MemoryNode()
+    waiters = Waiters(view)
     joint = "&" if "?" in path else "?"
     index = int((await fetch_consul(view, "GET", path)).headers["x-consul-index"])
 
@@ -273,43 +290,46 @@ async def test_blocking_query_of_services_and_nodes(path: str, autojump_clock: t
     answer, waited_s = await _asking(view, f"{path}{joint}index={index}&wait=10s", change)
     assert waited_s == 0
     assert int(answer.headers["x-consul-index"]) > index
-    assert view.catalog.waiter_count == 0
+    assert waiters.count == 0
 
 
 async def test_blocking_query_checks_the_right_again(autojump_clock: trio.testing.MockClock) -> None:
     """A token that was revoked while its request waited gets no data."""
-    view = FakeView()
-    view.catalog.add_remote("n2", remote_service("web"))
+    view = MemoryNode()
+    view.add_remote("n2", remote_service("web"))
     index = view.catalog.index(TopicWatch("service", "web"))
-    app = make_consul_app(view, acl=True)
+    app, token = make_consul_app(view, acl=True), token_of(Scope.SERVICE_READ)
     answers: list[HttpResponse] = []
 
     async def ask() -> None:
-        answers.append(await fetch_app(app, "GET", f"{SERVICE}?index={index}&wait=10s", ADMIN))
+        answers.append(await fetch_app(app, "GET", f"{SERVICE}?index={index}&wait=10s", {"X-Consul-Token": token}))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ask)
         await trio.testing.wait_all_tasks_blocked()
-        view.tokens.forget(ADMIN["Authorization"].split()[1])
-        view.catalog.service_changed("web", "n2")
+        view.forget_token(token)
+        view.remove_remote("n2", service_id="web")
     assert (answers[0].status, answers[0].text) == (403, "ACL not found")
 
 
 async def test_blocking_query_releases_its_slot(autojump_clock: trio.testing.MockClock) -> None:
     """More requests wait than may be in service, others are served meanwhile, and a change answers all."""
-    view = FakeView()
+    view = MemoryNode()
+    waiters = Waiters(view)
     app = make_consul_app(view)
     answers: list[HttpResponse] = []
 
+    index = _index(view)
+
     async def ask(app: QuartTrio) -> None:
-        answers.append(await fetch_app(app, "GET", f"{SERVICE}?index={FIRST_INDEX}&wait=10m"))
+        answers.append(await fetch_app(app, "GET", f"{SERVICE}?index={index}&wait=10m"))
 
     count = SERVICE_MAX * 3
     async with trio.open_nursery() as nursery:
         for _ in range(count):
             nursery.start_soon(ask, app)
         await trio.testing.wait_all_tasks_blocked()
-        assert view.catalog.waiter_count == count
+        assert waiters.count == count
         answer = await fetch_app(app, "PUT", "/v1/agent/service/register", body=b'{"Name": "web"}')
         assert answer.status == 200
     assert len(answers) == count
@@ -320,29 +340,30 @@ async def test_blocking_query_needs_a_slot_to_answer(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
     """A woken request takes a slot again: while others hold all, no answer is made."""
-    view = FakeView()
+    view = MemoryNode()
+    waiters = Waiters(view)
     app = make_consul_app(view)
     release = trio.Event()
 
-    async def slow_disk(node: str, prune: bool) -> None:
+    async def slow_disk(service_id: str) -> None:
         await release.wait()
 
-    monkeypatch.setattr(view, "force_leave", slow_disk)
+    monkeypatch.setattr(view.services, "deregister_service", slow_disk)
     answers: list[HttpResponse] = []
 
     async def ask() -> None:
-        answers.append(await fetch_app(app, "GET", f"{SERVICE}?index={FIRST_INDEX}&wait=10m"))
+        answers.append(await fetch_app(app, "GET", f"{SERVICE}?index={_index(view)}&wait=10m"))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ask)
         await trio.testing.wait_all_tasks_blocked()
         async with trio.open_nursery() as occupied:
             for _ in range(SERVICE_MAX):
-                occupied.start_soon(fetch_app, app, "PUT", "/v1/agent/force-leave/n1")
+                occupied.start_soon(fetch_app, app, "PUT", "/v1/agent/service/deregister/x")
             await trio.testing.wait_all_tasks_blocked()
-            view.catalog.service_changed("web")
+            view.add_remote("n2", remote_service("web"))
             await trio.testing.wait_all_tasks_blocked()
-            assert view.catalog.waiter_count == 0
+            assert waiters.count == 0
             assert answers == []
             release.set()
         await trio.testing.wait_all_tasks_blocked()
@@ -351,29 +372,31 @@ async def test_blocking_query_needs_a_slot_to_answer(
 
 async def test_blocking_query_ends_with_its_client() -> None:
     """A client that disconnects leaves nothing waiting."""
-    view = FakeView()
+    view = MemoryNode()
+    waiters = Waiters(view)
     async with serving(make_consul_app(view)) as address:
         client = await RawClient.connect(address)
-        await client.send(f"GET {SERVICE}?index={FIRST_INDEX} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+        await client.send(f"GET {SERVICE}?index={_index(view)} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         with trio.fail_after(10):
-            while view.catalog.waiter_count == 0:
+            while waiters.count == 0:
                 await trio.testing.wait_all_tasks_blocked()
             await client.stream.aclose()
-            while view.catalog.waiter_count:
+            while waiters.count:
                 await trio.testing.wait_all_tasks_blocked()
 
 
 async def test_blocking_query_ends_with_the_server() -> None:
     """A server that stops answers all waiting requests at once, with 200."""
-    view = FakeView()
+    view = MemoryNode()
+    waiters = Waiters(view)
     shutdown = trio.Event()
     async with serving(make_consul_app(view), shutdown) as address:
         clients = [await RawClient.connect(address) for _ in range(5)]
         for client in clients:
-            await client.send(f"GET {SERVICE}?index={FIRST_INDEX} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+            await client.send(f"GET {SERVICE}?index={_index(view)} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         with trio.fail_after(10):
-            while view.catalog.waiter_count < len(clients):
+            while waiters.count < len(clients):
                 await trio.testing.wait_all_tasks_blocked()
             shutdown.set()
             for client in clients:
-                assert (await client.read_answer()).headers["x-consul-index"] == str(FIRST_INDEX)
+                assert (await client.read_answer()).headers["x-consul-index"] == str(_index(view))

@@ -7,8 +7,8 @@ import pytest
 from werkzeug.exceptions import HTTPException
 from werkzeug.routing import MapAdapter
 
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul, make_consul_app
+from tests.api.memory_node import MemoryNode
 from tests.clients.client_process import CLIENTS
 
 PAGE = (Path(__file__).parents[3] / "docs" / "services.md").read_text()
@@ -30,7 +30,8 @@ SOURCES = {
 async def test_difference_of_the_page_is_so(method: str, path: str, status: str, why: str) -> None:
     """Each row's call is answered with its status, and has a reason."""
     body = {"Name": "web", "Node": "n2", "Address": "a", "Locality": {"Region": "r"}}
-    answer = await fetch_consul(FakeView(), method, path, body if path.endswith("register") else None)
+    target = path.replace(":7946", ":4648")  # where a member answers
+    answer = await fetch_consul(MemoryNode(), method, target, body if path.endswith("register") else None)
     assert answer.status == int(status)
     if path in EMPTY:
         assert answer.json == []
@@ -57,7 +58,7 @@ def test_every_call_of_a_client_is_served_or_listed(name: str) -> None:
             found |= {path if path.startswith("/v1") else f"/v1{path}" for path in re.findall(
                 pattern.format(part=part), file.read_text())}  # fmt: skip
     assert len(found) > 20
-    urls = make_consul_app(FakeView()).url_map.bind("")
+    urls = make_consul_app(MemoryNode()).url_map.bind("")
     for path in sorted(found):
         asked = re.sub(r"\{[^}]*\}|%s", "x", path)
         if not any(_is_served(urls, asked, method) for method in ("GET", "PUT")):

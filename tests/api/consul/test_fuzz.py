@@ -6,9 +6,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.api.fake_catalog import remote_service
-from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, HttpResponse, fetch_consul
+from tests.api.memory_node import MemoryNode, remote_service
+from tests.api.observe import snapshot
 from tests.api.test_access import CONSUL_ROUTES, concrete
 from tests.effort import examples
 
@@ -123,8 +123,8 @@ async def test_fuzz_known_routes(
     rule: str, segment: str, method: str, query: str, body: bytes, is_admin: bool, acl: bool
 ) -> None:
     """No method, query or body causes an internal error on a known route."""
-    view = FakeView()
-    view.catalog.add_remote("n2", remote_service("web"))
+    view = MemoryNode()
+    view.add_remote("n2", remote_service("web"))
     path = concrete(rule, segment).replace("?", "%3F")
     _check(await fetch_consul(view, method, f"{path}?{query}", body, ADMIN if is_admin else {}, acl))
 
@@ -133,10 +133,11 @@ async def test_fuzz_known_routes(
 @given(rule=st.sampled_from(["service/register", "check/register", "check/update/c"]), body=_bodies)
 async def test_fuzz_bodies(rule: str, body: bytes) -> None:
     """No body causes an internal error in a registration; a refused one changes nothing."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch_consul(view, "PUT", f"/v1/agent/{rule}", body)
     _check(answer)
-    assert (answer.status == 200) == bool(view.calls)
+    assert (answer.status == 200) == (snapshot(view) != before)
 
 
 @settings(max_examples=examples(50), deadline=None)
@@ -144,4 +145,4 @@ async def test_fuzz_bodies(rule: str, body: bytes) -> None:
 async def test_fuzz_any_path(path: str, method: str, query: str) -> None:
     """No path causes an internal error."""
     target = path.encode("utf-8", "replace").decode().replace("?", "")
-    _check(await fetch_consul(FakeView(), method, f"/{target}?{query}"))
+    _check(await fetch_consul(MemoryNode(), method, f"/{target}?{query}"))

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, fetch_consul
+from tests.api.memory_node import MemoryNode
 
 UUID = "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0"
 
@@ -37,14 +37,14 @@ UUID = "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0"
 )
 async def test_intention_is_none(target: str, status: int, text: str) -> None:
     """Each request is answered at once, and a malformed one is refused with Consul's sentence."""
-    answer = await fetch_consul(FakeView(), "GET", f"/v1/connect/intentions/{target}")
+    answer = await fetch_consul(MemoryNode(), "GET", f"/v1/connect/intentions/{target}")
     assert (answer.status, answer.text) == (status, text)
 
 
 async def test_intention_denies_all_under_access_control() -> None:
     """Under access control no service may connect to another, as in a Consul whose lists deny by default."""
     answer = await fetch_consul(
-        FakeView(), "GET", "/v1/connect/intentions/check?source=a&destination=b", headers=ADMIN, acl=True
+        MemoryNode(), "GET", "/v1/connect/intentions/check?source=a&destination=b", headers=ADMIN, acl=True
     )
     assert answer.json == {"Allowed": False}
 
@@ -52,5 +52,5 @@ async def test_intention_denies_all_under_access_control() -> None:
 @pytest.mark.parametrize(("path", "allow"), [("match", "OPTIONS,GET"), (UUID, "OPTIONS,DELETE,GET,PUT")])
 async def test_intention_methods(path: str, allow: str) -> None:
     """`match` and `check` are routes, not ids, and have their own methods."""
-    answer = await fetch_consul(FakeView(), "POST", f"/v1/connect/intentions/{path}")
+    answer = await fetch_consul(MemoryNode(), "POST", f"/v1/connect/intentions/{path}")
     assert (answer.status, answer.headers["allow"]) == (405, allow)

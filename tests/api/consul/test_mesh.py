@@ -3,8 +3,8 @@
 import pytest
 
 from shoal.api.consul.mesh import CONNECT_OFF
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
 
 
 @pytest.mark.parametrize(
@@ -22,5 +22,5 @@ from tests.api.http_client import fetch_consul
 )
 async def test_mesh_is_off(method: str, path: str) -> None:
     """Clients recognize a disabled mesh by this sentence; a 404 would mean an old Consul."""
-    answer = await fetch_consul(FakeView(), method, path)
+    answer = await fetch_consul(MemoryNode(), method, path)
     assert (answer.status, answer.text) == (500, CONNECT_OFF)

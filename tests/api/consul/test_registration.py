@@ -12,8 +12,9 @@ import pytest
 
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
+from tests.api.observe import definitions, snapshot
 
 TOO_LATE = "FailuresBeforeWarning can't be higher than FailuresBeforeCritical"
 CHECKS: list[Any] = [
@@ -294,16 +295,16 @@ DIFFERENT: list[Any] = [
 published."""
 
 
-async def _register(kind: str, body: object) -> tuple[int, str, FakeView]:
-    view = FakeView()
-    await view.services.register_service(Service("s", "s"), [], replace_checks=False, token_id="")
-    view.calls.clear()
+async def _register(kind: str, body: object) -> tuple[int, str, MemoryNode]:
+    view = MemoryNode(1, enable_script_checks=True)
+    await view.services.register_service(Service("s", "s", port=1), [], replace_checks=False, token_id="")
+    before = snapshot(view)
     answer = await fetch_consul(view, "PUT", f"/v1/agent/{kind}/register", body)
-    assert bool(view.calls) is (answer.status == 200)
+    assert (snapshot(view) != before) is (answer.status == 200)
     return answer.status, answer.text, view
 
 
-def _assert_answered(found: tuple[int, str, FakeView], status: int, words: str) -> None:
+def _assert_answered(found: tuple[int, str, MemoryNode], status: int, words: str) -> None:
     assert found[0] == status
     assert found[1].startswith(words) if words.endswith(": ") else found[1] == words
     assert "\n" not in found[1]
@@ -348,7 +349,7 @@ async def test_body_is_registered_or_refused(kind: str, body: object, status: in
 )
 async def test_service_is_shown_as_it_was_registered(fields: object, key: str, shown: object) -> None:
     """A service is shown with the registered values, as by Consul 1.8.7, which accepts texts with any bytes."""
-    view = FakeView()
+    view = MemoryNode()
     body = b'{"Name":"s",' + fields + b"}" if isinstance(fields, bytes) else {"Name": "s", **dict(fields)}  # type: ignore[call-overload]
     assert (await fetch_consul(view, "PUT", "/v1/agent/service/register", body)).status == 200
     assert (await fetch_consul(view, "GET", "/v1/agent/services")).json["s"][key] == shown
@@ -382,10 +383,10 @@ async def test_check_is_run_as_it_was_registered(fields: dict[str, Any], wanted:
     check = {"HTTP": "http://h", "Interval": "1h", **fields}
     definition = CheckDefinition(**{"http": "http://h", "interval_s": 3_600.0, **wanted})
     _, _, view = await _register("check", {"Name": "c", **check})
-    assert view.services.definitions["c"] == replace(definition, id="c", name="c")
+    assert definitions(view)["c"] == replace(definition, id="c", name="c")
     _, _, view = await _register("service", {"Name": "s", "Check": check})
     named = replace(definition, id="service:s", name="Service 's' check", service_id="s")
-    assert view.services.definitions["service:s"] == named
+    assert definitions(view)["service:s"] == named
 
 
 @pytest.mark.parametrize(
@@ -396,7 +397,6 @@ async def test_reason_of_maintenance_may_have_any_bytes(path: str, reason: str) 
     """The reason of a maintenance may have any bytes, as in Consul 1.8.7; the node keeps the first 4,096."""
     _, _, view = await _register("service", {"Name": "s"})
     assert (await fetch_consul(view, "PUT", f"{path}?enable=true&reason={reason}")).status == 200
-    stored = view.calls[-1][3]
-    assert isinstance(stored, str)
+    [stored] = [listed.check.notes for listed in view.services.checks().values()]
     assert stored.encode()
     assert len(stored) >= min(len(reason), 3)

@@ -7,13 +7,14 @@ import trio
 import trio.testing
 
 from tests.api.consul.agent.test_service import PATHS, REGISTER
-from tests.api.fake_view import FakeView
 from tests.api.http_client import HttpResponse, RawClient, fetch_app, fetch_consul, make_consul_app, serving
+from tests.api.memory_node import MemoryNode
+from tests.api.observe import Waiters
 
 
 async def test_show_equals_the_list_with_a_hash() -> None:
     """One service is shown as in the list, with its data centre and a hash, which is a header too."""
-    view = FakeView()
+    view = MemoryNode()
     body = {"Name": "web", "ID": "w", "Tags": ["a"], "Meta": {"k": "v"}, "Port": 80, "Check": {"TTL": "1s"}}
     await fetch_consul(view, "PUT", REGISTER, body)
     answer = await fetch_consul(view, "GET", "/v1/agent/service/w")
@@ -28,7 +29,7 @@ async def test_show_equals_the_list_with_a_hash() -> None:
 
 async def test_show_hash_changes_with_the_service_alone() -> None:
     """The hash changes with each field of the service, and returns with the old value; a check does not change it."""
-    view = FakeView()
+    view = MemoryNode()
     hashes = []
     for port, check in ((80, "10s"), (81, "10s"), (80, "20s")):
         await fetch_consul(view, "PUT", REGISTER, {"Name": "web", "Port": port, "Check": {"TTL": check}})
@@ -39,7 +40,7 @@ async def test_show_hash_changes_with_the_service_alone() -> None:
 @pytest.mark.parametrize(("sent", "id"), [*PATHS, ("register%2F", "register/"), ("deregistered", "deregistered")])
 async def test_show_decodes_once(sent: str, id: str) -> None:
     """What follows the prefix is the id, decoded once, whatever characters it has."""
-    view = FakeView()
+    view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "w", "ID": id})
     answer = await fetch_consul(view, "GET", f"/v1/agent/service/{sent}")
     assert (answer.status, answer.json["ID"]) == (200, id)
@@ -61,7 +62,7 @@ async def test_show_decodes_once(sent: str, id: str) -> None:
 )
 async def test_show_refused(path: str, status: int, text: str) -> None:
     """An unknown service is 404 with an index, which clients read; the other routes there keep their methods."""
-    view = FakeView()
+    view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "w"})
     answer = await fetch_consul(view, "GET", f"/v1/agent/service/{path}")
     assert (answer.status, answer.text) == (status, text)
@@ -71,7 +72,7 @@ async def test_show_refused(path: str, status: int, text: str) -> None:
         assert answer.headers["allow"] == "OPTIONS,PUT"
 
 
-async def _asking(view: FakeView, target: str, *bodies: object) -> tuple[HttpResponse, float]:
+async def _asking(view: MemoryNode, target: str, *bodies: object) -> tuple[HttpResponse, float]:
     """Send a request, register each body once it waits, and return the answer and how long it took."""
     answers: list[HttpResponse] = []
     app = make_consul_app(view)
@@ -90,7 +91,8 @@ async def _asking(view: FakeView, target: str, *bodies: object) -> tuple[HttpRes
 
 async def test_show_waits_for_another_hash(autojump_clock: trio.testing.MockClock) -> None:
     """With the current hash the answer waits until the service changes; the same registration does not end the wait."""
-    view = FakeView()
+    view = MemoryNode()
+    waiters = Waiters(view)
     same = {"Name": "w", "Port": 80}
     await fetch_consul(view, "PUT", REGISTER, same)
     content_hash = (await fetch_consul(view, "GET", "/v1/agent/service/w")).json["ContentHash"]
@@ -103,12 +105,12 @@ async def test_show_waits_for_another_hash(autojump_clock: trio.testing.MockCloc
     answer, waited_s = await _asking(view, f"/v1/agent/service/w?hash={content_hash}&wait=8s")
     assert (answer.status, answer.json["ContentHash"]) == (200, content_hash)
     assert 8 <= waited_s <= 8.5
-    assert view.catalog.waiter_count == 0
+    assert waiters.count == 0
 
 
 async def test_show_waits_until_it_is_gone(autojump_clock: trio.testing.MockClock) -> None:
     """A service that is removed while a request waits for it is 404 at once."""
-    view = FakeView()
+    view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "w"})
     content_hash = (await fetch_consul(view, "GET", "/v1/agent/service/w")).json["ContentHash"]
     answers: list[HttpResponse] = []
@@ -125,7 +127,8 @@ async def test_show_waits_until_it_is_gone(autojump_clock: trio.testing.MockCloc
 
 async def test_show_ends_with_the_server() -> None:
     """A server that stops answers a waiting request at once, with 200."""
-    view = FakeView()
+    view = MemoryNode()
+    waiters = Waiters(view)
     await fetch_consul(view, "PUT", REGISTER, {"Name": "w"})
     content_hash = (await fetch_consul(view, "GET", "/v1/agent/service/w")).json["ContentHash"]
     shutdown = trio.Event()
@@ -134,7 +137,7 @@ async def test_show_ends_with_the_server() -> None:
         request = f"GET /v1/agent/service/w?hash={content_hash} HTTP/1.1\r\nHost: localhost\r\n\r\n"
         await client.send(request.encode())
         with trio.fail_after(10):
-            while view.catalog.waiter_count == 0:
+            while waiters.count == 0:
                 await trio.testing.wait_all_tasks_blocked()
             shutdown.set()
             assert (await client.read_answer()).headers["x-consul-contenthash"] == content_hash

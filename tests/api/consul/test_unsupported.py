@@ -1,6 +1,5 @@
 """A parameter, header or field that changes the meaning of a request is honored or rejected, never ignored."""
 
-import json
 import logging
 from copy import deepcopy
 
@@ -8,8 +7,12 @@ import pytest
 
 from shoal.api.consul.body import LOGGED_KEYS_MAX
 from shoal.node.process.repeat_limit import RepeatLimit
-from tests.api.fake_view import FakeView
+from shoal.protocol.catalog.external import ExternalNode
 from tests.api.http_client import RawClient, fetch_app, fetch_consul, make_consul_app, serving
+from tests.api.memory_node import (
+    MemoryNode,
+)
+from tests.api.observe import snapshot
 
 NAMESPACED = [
     *(("GET", path) for path in ("agent/services", "agent/service/web", "agent/checks", "agent/health/service/id/web")),
@@ -32,7 +35,8 @@ BODY = b'{"Name": "web", "Node": "n9", "Address": "a", "TTL": "1s"}'
 
 @pytest.mark.parametrize(("method", "path"), [*NAMESPACED, *PARTITIONED])
 async def test_other_tenant_is_rejected(method, path):
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     app = make_consul_app(view)
     queries, headers = [*OTHER_TENANTS], ["X-Consul-Partition"]
     if (method, path) in NAMESPACED:
@@ -45,11 +49,11 @@ async def test_other_tenant_is_rejected(method, path):
     for header in headers:
         answer = await fetch_app(app, method, f"/v1/{path}?enable=1", {header: "team"}, BODY)
         assert (answer.status, header in answer.text) == (400, True)
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 async def test_default_tenant_is_accepted():
-    app = make_consul_app(FakeView())
+    app = make_consul_app(MemoryNode())
     plain = await fetch_app(app, "GET", "/v1/catalog/services")
     for query in ("ns=", "ns", "partition=Default", "partition=&peer=&sameness-group=", "tag=ns=x"):
         assert (await fetch_app(app, "GET", f"/v1/catalog/services?{query}")).body == plain.body, query
@@ -59,7 +63,7 @@ async def test_default_tenant_is_accepted():
 
 
 async def test_tenant_is_accepted_where_it_changes_nothing():
-    app = make_consul_app(FakeView())
+    app = make_consul_app(MemoryNode())
     for path in (*GLOBAL, *(path for method, path in PARTITIONED if method == "GET" and not path.endswith("n1"))):
         assert (await fetch_app(app, "GET", f"/v1/{path}?ns=team", {"X-Consul-Namespace": "team"})).status == 200, path
     for path in GLOBAL:
@@ -69,7 +73,7 @@ async def test_tenant_is_accepted_where_it_changes_nothing():
 
 
 async def test_cached_and_replayed_responses_do_not_bypass_a_header():
-    async with serving(make_consul_app(FakeView())) as address:
+    async with serving(make_consul_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         async with client.stream:
             for extra, status in (("", 200), ("X-Consul-Namespace: team\r\n", 400)) * 2:
@@ -100,15 +104,18 @@ OBJECTS = [
 
 async def assert_fields(path, body, keys, rejected, accepted):
     """Add each set of fields to one object of a body, and check that only the accepted ones change anything."""
-    view = FakeView()
-    app = make_consul_app(view)
     for fields in (*rejected, *accepted):
+        view = MemoryNode(1)
+        await view.external.register(ExternalNode("n9", "b", "", "dc1"), None, [], replace_node=True)
+        before = snapshot(view)
         part = whole = deepcopy(body)
         for key in keys:
             part = part[key]
         part.update(fields)
-        answer = await fetch_app(app, "PUT", f"/v1/{path}", None, json.dumps(whole).encode())
-        assert (answer.status, bool(view.calls)) == ((400, False) if fields in rejected else (200, True)), fields
+        answer = await fetch_consul(view, "PUT", f"/v1/{path}", whole)
+        assert (answer.status, snapshot(view) != before) == ((400, False) if fields in rejected else (200, True)), (
+            fields
+        )
 
 
 @pytest.mark.parametrize(("path", "body", "keys"), OBJECTS)
@@ -143,7 +150,7 @@ async def test_coordinate_in_a_segment_is_rejected():
 
 
 async def test_datacenter_is_the_long_form_of_dc():
-    app = make_consul_app(FakeView())
+    app = make_consul_app(MemoryNode())
     assert (await fetch_app(app, "GET", "/v1/catalog/nodes?datacenter=dc1")).status == 200
     assert (await fetch_app(app, "GET", "/v1/catalog/nodes?datacenter=nowhere")).status == 500
 
@@ -153,7 +160,7 @@ async def test_datacenter_is_the_long_form_of_dc():
     [("application/openmetrics-text; version=0.0.1,*/*;q=0.1", "text/plain"), ("text/plain, */*", "application/json")],
 )
 async def test_accept_header_selects_the_metrics_format(accept, content_type):
-    answer = await fetch_consul(FakeView(), "GET", "/v1/agent/metrics", headers={"Accept": accept})
+    answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/metrics", headers={"Accept": accept})
     assert answer.headers["content-type"].startswith(content_type)
 
 

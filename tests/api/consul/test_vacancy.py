@@ -2,8 +2,9 @@
 
 import pytest
 
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
+from tests.api.observe import snapshot
 
 UUID = "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0"
 CONFLICT = "Cannot specify ?stale with ?consistent, conflicting semantics."
@@ -38,7 +39,7 @@ CONFLICT = "Cannot specify ?stale with ?consistent, conflicting semantics."
 )
 async def test_read_of_an_empty_store(path: str, status: int, body: str) -> None:
     """Each read is answered as by a Consul with empty stores, with all headers of a list."""
-    answer = await fetch_consul(FakeView(), "GET", f"/v1/{path}")
+    answer = await fetch_consul(MemoryNode(), "GET", f"/v1/{path}")
     assert (answer.status, answer.text, answer.headers["x-consul-index"]) == (status, body, "1")
     assert answer.headers["x-consul-knownleader"] == "true"
     assert answer.headers["x-consul-lastcontact"] == "0"
@@ -57,7 +58,7 @@ async def test_read_of_an_empty_store(path: str, status: int, body: str) -> None
 )
 async def test_read_with_bad_options(path: str, query: str, status: int, sentence: str) -> None:
     """Malformed options are refused as on every list that waits."""
-    answer = await fetch_consul(FakeView(), "GET", f"/v1/{path}?{query}")
+    answer = await fetch_consul(MemoryNode(), "GET", f"/v1/{path}?{query}")
     assert (answer.status, answer.text) == (status, sentence)
 
 
@@ -83,7 +84,7 @@ async def test_read_with_bad_options(path: str, query: str, status: int, sentenc
 )
 async def test_read_that_is_refused(path: str, status: int, sentence: str) -> None:
     """A malformed read is refused with Consul's sentence."""
-    answer = await fetch_consul(FakeView(), "GET", f"/v1/{path}")
+    answer = await fetch_consul(MemoryNode(), "GET", f"/v1/{path}")
     assert (answer.status, answer.text) == (status, sentence)
 
 
@@ -109,9 +110,10 @@ async def test_read_that_is_refused(path: str, status: int, sentence: str) -> No
 )
 async def test_write_is_refused_with_an_alternative(method: str, path: str, instead: str) -> None:
     """A write is 400 with one sentence, what there is instead; nothing is changed."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch_consul(view, method, f"/v1/{path}", b"value")
-    assert (answer.status, view.calls) == (400, [])
+    assert (answer.status, snapshot(view)) == (400, before)
     assert instead in answer.text
     assert "\n" not in answer.text
 
@@ -129,19 +131,19 @@ async def test_write_is_refused_with_an_alternative(method: str, path: str, inst
 )
 async def test_wrong_method(method: str, path: str, allow: set[str]) -> None:
     """A wrong method is 405 with the allowed ones."""
-    answer = await fetch_consul(FakeView(), method, f"/v1/{path}")
+    answer = await fetch_consul(MemoryNode(), method, f"/v1/{path}")
     assert answer.status == 405
     assert set(answer.headers["allow"].split(",")) == {"OPTIONS", *allow}
 
 
 async def test_root_of_keys_without_its_slash() -> None:
     """The root of all keys without its slash is redirected."""
-    answer = await fetch_consul(FakeView(), "GET", "/v1/kv?recurse")
+    answer = await fetch_consul(MemoryNode(), "GET", "/v1/kv?recurse")
     assert (answer.status, answer.headers["location"]) == (301, "/v1/kv/?recurse")
 
 
 async def test_access_control_lists_are_elsewhere() -> None:
     """With access control lists the refusal of /v1/acl names the routes of tokens."""
-    answer = await fetch_consul(FakeView(), "PUT", "/v1/acl/policy", {}, acl=True)
+    answer = await fetch_consul(MemoryNode(), "PUT", "/v1/acl/policy", {}, acl=True)
     assert answer.status == 404
     assert "/v1/cluster/tokens" in answer.text

@@ -8,7 +8,12 @@ from hypothesis import strategies as st
 
 from shoal.api.facade.catalog import Coordinate
 from shoal.api.facade.distance import distance_s
-from tests.api.fake_catalog import place
+
+
+def place(x: float, height: float = 0.0, adjustment: float = 0.0) -> Coordinate:
+    """Return a coordinate on a line."""
+    return ((x, *(0.0,) * 7), 1.5, adjustment, height)
+
 
 _floats = st.floats(-10, 10)
 _places = st.builds(place, _floats, st.floats(0, 10), _floats)

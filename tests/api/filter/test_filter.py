@@ -17,9 +17,9 @@ from shoal.api.nomad.selection import REGISTRATION
 from shoal.protocol.status import Status
 from tests.api.consul.filter_catalog import entries, make_view
 from tests.api.consul.filter_table import Row, read_table
-from tests.api.fake_view import FakeView
 from tests.api.filter.test_regexp import HAS_RE2
 from tests.api.http_client import HttpResponse, fetch_app, fetch_consul, make_consul_app
+from tests.api.memory_node import MemoryNode
 
 PREFIX = "Failed to create boolean expression evaluator: "
 SCHEMAS = (NODE, NODE_SERVICE, INSTANCE, CHECK, ENTRY, MEMBER, INTENTION, REGISTRATION)
@@ -197,17 +197,17 @@ async def test_filter_of_agent_checks_ignores_selectors_while_empty() -> None:
     """As in a real Consul, an unknown selector is accepted while there is no check; a malformed filter is not."""
     target = "/v1/agent/checks?filter="
     for text in ("Foo%20==%20x", "Status%20is%20empty"):
-        answer = await fetch_consul(FakeView(), "GET", target + text)
+        answer = await fetch_consul(MemoryNode(), "GET", target + text)
         assert (answer.status, answer.json) == (200, {})
         full = await fetch_app(make_consul_app(await make_view()), "GET", target + text)
         assert full.status == 500
         assert not full.text.startswith(PREFIX)
-    assert (await fetch_consul(FakeView(), "GET", target + "Status")).text.startswith(PREFIX)
+    assert (await fetch_consul(MemoryNode(), "GET", target + "Status")).text.startswith(PREFIX)
 
 
 async def test_filter_of_members() -> None:
     """Members can be filtered, unlike in Consul 1.8; an unknown selector is refused."""
-    view = FakeView()
+    view = MemoryNode()
     view.set_status(3, Status.FAILED)
     asked = {"Name == n2": ["n2"], "Status == 4": ["n3"], "Tags.rack != r1": ["n2", "n3"], "rack not in Tags": []}
     for text, names in asked.items():
@@ -244,7 +244,7 @@ async def test_filter_of_service_names() -> None:
 )
 async def test_filter_of_the_mesh(route: str, accepted: str, refused: str) -> None:
     """Lists that are always empty check their filters all the same, but for the one that has none."""
-    answer = await fetch_consul(FakeView(), "GET", f"/v1/{route}?filter={quote(accepted)}")
+    answer = await fetch_consul(MemoryNode(), "GET", f"/v1/{route}?filter={quote(accepted)}")
     assert (answer.status, answer.json) == (200, [])
     if refused:
-        assert (await fetch_consul(FakeView(), "GET", f"/v1/{route}?filter={quote(refused)}")).status == 500
+        assert (await fetch_consul(MemoryNode(), "GET", f"/v1/{route}?filter={quote(refused)}")).status == 500

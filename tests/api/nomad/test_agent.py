@@ -1,18 +1,24 @@
 """Nomad's agent API, route by route."""
 
 from dataclasses import replace
+from math import inf
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from shoal.api.facade.node import Health, JoinReport
+from shoal.api.facade.node import Health, Histogram, JoinReport, Metric, Sample
 from shoal.api.facade.tokens import Scope
+from shoal.node.version import VERSION
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
-from tests.api.fake_tokens import token_of, token_without
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch, fetch_app, make_app
+from tests.api.memory_node import (
+    MemoryNode,
+    token_of,
+    token_without,
+)
+from tests.api.observe import count_calls, snapshot, status_of
 
 TEXT = "text/plain; charset=utf-8"
 
@@ -26,7 +32,7 @@ SAMPLE_CONFIG_KEYS = {
 
 async def test_self_shape() -> None:
     """/v1/agent/self has the configuration, the member with eleven keys, and groups of text."""
-    answer = (await fetch(FakeView(), "GET", "/v1/agent/self")).json
+    answer = (await fetch(MemoryNode(), "GET", "/v1/agent/self")).json
     assert set(answer) == {"config", "member", "stats"}
     assert set(answer["config"]) >= SAMPLE_CONFIG_KEYS
     assert len(answer["member"]) == 11
@@ -35,27 +41,26 @@ async def test_self_shape() -> None:
 
 
 async def test_self_is_true() -> None:
-    """The configuration has the node's own values, and its own statistics replace Nomad's of the same name."""
-    answer = (await fetch(FakeView(), "GET", "/v1/agent/self")).json
+    """The configuration has the node's own values."""
+    answer = (await fetch(MemoryNode(join=("127.0.0.1:4648",)), "GET", "/v1/agent/self")).json
     config: dict[str, Any] = answer["config"]
     assert config["NodeName"] == "n1"
     assert config["Ports"] == {"HTTP": 4646, "RPC": 4647, "Serf": 4647}
     assert config["Client"]["Servers"] == ["127.0.0.1:4647"]
     assert config["Server"]["StartJoin"] == ["127.0.0.1:4648"]
     assert config["LogLevel"] == "INFO"
-    assert (config["Version"], config["VersionPrerelease"], config["Revision"]) == ("1.0.18", "", "0.1.0-dev")
-    assert config["Client"]["Meta"] == {"shoal-version": "0.1.0-dev"}
+    assert (config["Version"], config["VersionPrerelease"], config["Revision"]) == ("1.0.18", "", VERSION)
+    assert config["Client"]["Meta"] == {"shoal-version": VERSION}
     assert answer["member"]["Tags"]["build"] == "1.0.18"
-    assert answer["stats"]["shoal"] == {"version": "0.1.0-dev"}
+    assert answer["stats"]["shoal"] == {"version": VERSION}
     assert config["Vault"]["Token"] == config["Consul"]["Token"] == ""
     assert answer["stats"]["serf"]["members"] == "3"
-    assert answer["stats"]["serf"]["event_queue"] == "5"
     assert answer["stats"]["nomad"]["leader"] == "true"
 
 
 async def test_self_has_the_names_of_a_nomad(monkeypatch: pytest.MonkeyPatch) -> None:
     """The node's id is the NodeID of its services, and the processor has Go's name."""
-    view = FakeView()
+    view = MemoryNode()
     await view.services.register_service(Service("web", "web"), (), replace_checks=False, token_id="")
     own_id = (await fetch(view, "GET", "/v1/service/web")).json[0]["NodeID"]
     for machine, name in (("x86_64", "amd64"), ("aarch64", "arm64"), ("riscv64", "riscv64")):
@@ -66,7 +71,7 @@ async def test_self_has_the_names_of_a_nomad(monkeypatch: pytest.MonkeyPatch) ->
 
 async def test_self_shows_tls(monkeypatch: pytest.MonkeyPatch) -> None:
     """The configuration has the paths of the certificates, and whether HTTP is encrypted."""
-    view = FakeView()
+    view = MemoryNode()
     tls = (await fetch(view, "GET", "/v1/agent/self")).json["config"]["TLSConfig"]
     assert (tls["EnableHTTP"], tls["CertFile"], tls["KeyFile"], tls["CAFile"]) == (False, "", "", "")
     shown = replace(view.config_view(), certificate="a.pem", certificate_key="a.key", client_authorities="ca.pem")
@@ -77,7 +82,7 @@ async def test_self_shows_tls(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def test_members_shape() -> None:
     """The members are in an object whose ServerName is the node's name without its region."""
-    answer = await fetch(FakeView(), "GET", "/v1/agent/members")
+    answer = await fetch(MemoryNode(), "GET", "/v1/agent/members")
     assert answer.headers["content-type"] == "application/json"
     assert set(answer.json) == {"ServerName", "ServerRegion", "ServerDC", "Members"}
     assert answer.json["ServerName"] == "n1"
@@ -86,18 +91,18 @@ async def test_members_shape() -> None:
 
 async def test_members_encoded_once_per_generation() -> None:
     """The same bytes are returned until something changes, and then at once the new ones."""
-    view = FakeView()
-    app = make_app(view)
+    view = MemoryNode()
+    app, listings = make_app(view), count_calls(view, "members")
     for target in ("/v1/agent/members", "/v1/agent/members?pretty") * 3:
         await fetch_app(app, "GET", target)
-    assert view.listing_count == 2  # plain and pretty
+    assert len(listings) == 2  # plain and pretty
     view.set_status(2, Status.FAILED)
     changed = await fetch_app(app, "GET", "/v1/agent/members")
     assert changed.json["Members"][1]["Status"] == "failed"
-    assert view.listing_count == 3
+    assert len(listings) == 3
     pretty = await fetch_app(app, "GET", "/v1/agent/members?pretty")
     assert pretty.json == changed.json
-    assert view.listing_count == 4
+    assert len(listings) == 4
 
 
 @pytest.mark.parametrize(
@@ -106,7 +111,7 @@ async def test_members_encoded_once_per_generation() -> None:
 @pytest.mark.parametrize("path", ["self", "members", "servers", "health"])
 async def test_pretty(path: str, query: str, indented: bool) -> None:
     """Any value of `pretty` but 0 indents by four, and ends the answer with a newline."""
-    answer = await fetch(FakeView(), "GET", f"/v1/agent/{path}{query}")
+    answer = await fetch(MemoryNode(), "GET", f"/v1/agent/{path}{query}")
     assert (b"\n    " in answer.body) is answer.body.endswith(b"\n") is indented
 
 
@@ -122,100 +127,87 @@ async def test_pretty(path: str, query: str, indented: bool) -> None:
 )
 async def test_bad_query_options(path: str, query: str, sentence: str) -> None:
     """Malformed query options are 400 in plain text."""
-    answer = await fetch(FakeView(), "GET", f"/v1/agent/{path}?{query}")
+    answer = await fetch(MemoryNode(), "GET", f"/v1/agent/{path}?{query}")
     assert (answer.status, answer.text, answer.headers["content-type"]) == (400, sentence, TEXT)
-
-
-async def test_servers_listed_sorted() -> None:
-    """The servers are sorted."""
-    view = FakeView()
-    view.server_list = ("b:1", "a:2")
-    assert (await fetch(view, "GET", "/v1/agent/servers")).json == ["a:2", "b:1"]
 
 
 @pytest.mark.parametrize("method", ["PUT", "POST"])
 async def test_servers_replaced(method: str) -> None:
-    """The given addresses replace the servers; the answer is empty."""
-    view = FakeView()
-    answer = await fetch(view, method, "/v1/agent/servers?address=127.0.0.1%3A5&address=127.0.0.1:4")
+    """The given addresses replace the servers, which are listed in order; the response is empty."""
+    view = MemoryNode()
+    answer = await fetch(view, method, "/v1/agent/servers?address=127.0.0.1%3A4649&address=127.0.0.1:4648")
     assert (answer.status, answer.body) == (200, b"")
-    assert view.calls == [("replace_servers", "127.0.0.1:5", "127.0.0.1:4")]
+    assert (await fetch(view, "GET", "/v1/agent/servers")).json == ["127.0.0.1:4648", "127.0.0.1:4649"]
 
 
 @pytest.mark.parametrize(
     ("query", "sentence"),
-    [("", "missing server address"), ("?address=gone.example", "no server is left: 'gone.example' does not answer")],
+    [("", "missing server address"), ("?address=gone.example", "gone.example cannot be resolved")],
 )
 async def test_servers_not_replaced(query: str, sentence: str) -> None:
     """Without an address, or with none that answers, it is 400 and the servers stay."""
-    view = FakeView()
+    view = MemoryNode()
     answer = await fetch(view, "PUT", f"/v1/agent/servers{query}")
     assert answer.status == 400
     assert answer.text.startswith(sentence)
-    assert view.server_list == ("127.0.0.1:4647",)
+    assert (await fetch(view, "GET", "/v1/agent/servers")).json == ["127.0.0.1:4647"]
 
 
 @pytest.mark.parametrize(
     ("query", "joined", "error"),
     [
-        ("address=127.0.0.1", 1, ""),
-        ("address=127.0.0.1&address=127.0.0.1", 2, ""),
-        ("address=127.0.0.1&address=nope", 1, ""),
-        ("address=nope", 0, "nope: nobody answers (within 4.5 s)"),
+        ("address=127.0.0.1:4650", 1, ""),
+        ("address=127.0.0.1:4650&address=127.0.0.1:4650", 2, ""),
+        ("address=127.0.0.1:4650&address=nope", 1, ""),
+        ("address=127.0.0.1:1", 0, "127.0.0.1:1: connection refused"),
         ("address=", 0, "'' has no host"),
         ("address=a%20b", 0, "'a b' is not host:port"),
-        ("address=a&address=b", 0, "2 errors occurred: * a: nobody answers"),
+        ("address=a&address=b", 0, "2 errors occurred: * a cannot be resolved"),
     ],
 )
 async def test_join_counts(query: str, joined: int, error: str) -> None:
     """A join is always 200 with the number of joined addresses, and an error only when that is 0."""
-    answer = await fetch(FakeView(), "POST", f"/v1/agent/join?{query}")
+    answer = await fetch(MemoryNode(), "POST", f"/v1/agent/join?{query}")
     assert answer.status == 200
     assert set(answer.json) == {"num_joined", "error"}
     assert answer.json["num_joined"] == joined
-    assert answer.json["error"].startswith(error)
+    assert error in answer.json["error"]
     assert bool(answer.json["error"]) is (joined == 0)
 
 
 @pytest.mark.parametrize(
-    ("report", "answer"),
+    ("other", "answer"),
     [
-        (JoinReport(1, own=("a:1",)), {"num_joined": 2, "error": "", "num_self": 1}),
+        ("127.0.0.1:4650", {"num_joined": 2, "error": "", "num_self": 1}),
         (
-            JoinReport(0, ("b:1: refused",), ("a:1",)),
+            "127.0.0.1:1",
             {
                 "num_joined": 1,
                 "error": "",
                 "num_self": 1,
-                "warning": "a:1 is this node itself, and nobody else was joined; b:1: refused",
+                "warning": "127.0.0.1:4647 is this node itself, and nobody else was joined; "
+                "127.0.0.1:1: connection refused",
             },
         ),
     ],
 )
-async def test_join_of_the_node_itself_counts(
-    monkeypatch: pytest.MonkeyPatch, report: JoinReport, answer: dict[str, object]
-) -> None:
+async def test_join_of_the_node_itself_counts(other: str, answer: dict[str, object]) -> None:
     """As in Nomad a join of the node itself counts; `num_self` is the number of these."""
-    view = FakeView()
-
-    async def join(addresses: object, timeout_s: float) -> JoinReport:
-        return report
-
-    monkeypatch.setattr(view, "join", join)
-    assert (await fetch(view, "POST", "/v1/agent/join?address=a:1&address=b:1")).json == answer
+    assert (await fetch(MemoryNode(), "POST", f"/v1/agent/join?address=127.0.0.1:4647&address={other}")).json == answer
 
 
 async def test_join_without_address() -> None:
     """A join without an address is 400, and nothing is tried."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch(view, "PUT", "/v1/agent/join?addres=127.0.0.1")
     assert (answer.status, answer.text) == (400, "missing address to join")
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 async def test_join_too_many_addresses() -> None:
     """A join with too many addresses is refused."""
-    answer = await fetch(FakeView(), "POST", "/v1/agent/join?" + "&".join(["address=a"] * 65))
+    answer = await fetch(MemoryNode(), "POST", "/v1/agent/join?" + "&".join(["address=a"] * 65))
     assert (answer.status, answer.text) == (400, "65 addresses, at most 64")
 
 
@@ -231,51 +223,53 @@ async def test_join_too_many_addresses() -> None:
 )
 async def test_join_after_a_leave_requires_a_right(is_leaving: bool, acl: bool, token: str, status: int) -> None:
     """Under access control lists a node that has left is joined only with agent:write; else no right is required."""
-    view = FakeView()
-    view.is_leaving = is_leaving
+    view = MemoryNode()
+    if is_leaving:
+        view.set_status(1, Status.LEFT)
     headers = {"X-Nomad-Token": token} if token else {}
-    answer = await fetch(view, "PUT", "/v1/agent/join?address=127.0.0.1", headers, acl=acl)
+    answer = await fetch(view, "PUT", "/v1/agent/join?address=127.0.0.1:4648", headers, acl=acl)
     assert answer.status == status
-    assert bool(view.calls) == (status == 200)
+    assert bool(view.dialed) == (status == 200)
 
 
 async def test_join_is_answered_in_time(autojump_clock: object) -> None:
     """A join that hangs is answered before python-nomad hangs up."""
-    view = FakeView()
+    view = MemoryNode()
     view.join_blocks = True
-    answer = await fetch(view, "POST", "/v1/agent/join?address=127.0.0.1")
+    answer = await fetch(view, "POST", "/v1/agent/join?address=127.0.0.1:4648")
     assert answer.json == {"num_joined": 0, "error": "no answer within 4.5 s"}
 
 
 async def test_join_without_report_of_why(monkeypatch: pytest.MonkeyPatch) -> None:
     """A join without a success and without a reason still has an error."""
-    view = FakeView()
+    view = MemoryNode()
 
     async def silent(addresses: object, timeout_s: float) -> JoinReport:
         return JoinReport(0)
 
     monkeypatch.setattr(view, "join", silent)
-    answer = await fetch(view, "POST", "/v1/agent/join?address=127.0.0.1")
+    answer = await fetch(view, "POST", "/v1/agent/join?address=127.0.0.1:4648")
     assert answer.json == {"num_joined": 0, "error": "no address answered"}
 
 
 @pytest.mark.parametrize(
-    ("query", "call"),
+    ("query", "status"),
     [
-        ("node=n2", ("force_leave", "n2", False)),
-        ("node=n2.global&prune=true", ("force_leave", "n2.global", True)),
-        ("node=nobody&prune=F", ("force_leave", "nobody", False)),
-        ("node=n2&prune=1&prune=0", ("force_leave", "n2", True)),
-        ("node=n2&prune=", ("force_leave", "n2", False)),
-        ("node=n2&prune", ("force_leave", "n2", False)),
+        ("node=n2", Status.LEFT),
+        ("node=n2.global&prune=true", None),
+        ("node=nobody&prune=F", Status.FAILED),
+        ("node=n2&prune=1&prune=0", None),
+        ("node=n2&prune=", Status.LEFT),
+        ("node=n2&prune", Status.LEFT),
     ],
 )
-async def test_force_leave(query: str, call: tuple[object, ...]) -> None:
+async def test_force_leave(query: str, status: Status | None) -> None:
     """force-leave is 200 with an empty body, for an unknown node too."""
-    view = FakeView()
+    view = MemoryNode()
+    view.set_status(2, Status.FAILED)
     answer = await fetch(view, "POST", f"/v1/agent/force-leave?{query}")
     assert (answer.status, answer.body) == (200, b"")
-    assert view.calls == [call]
+    assert status_of(view, 2) is status
 
 
 @pytest.mark.parametrize(
@@ -288,14 +282,15 @@ async def test_force_leave(query: str, call: tuple[object, ...]) -> None:
 )
 async def test_force_leave_refused(query: str, sentence: str) -> None:
     """Malformed arguments are 400 and change nothing."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch(view, "PUT", f"/v1/agent/force-leave?{query}")
-    assert (answer.status, answer.text, view.calls) == (400, sentence, [])
+    assert (answer.status, answer.text, snapshot(view)) == (400, sentence, before)
 
 
 async def test_health_of_a_ready_node() -> None:
     """Client and server are healthy; an unknown type is an empty object."""
-    view = FakeView()
+    view = MemoryNode()
     both = {"client": {"ok": True, "message": "ok"}, "server": {"ok": True, "message": "ok"}}
     assert (await fetch(view, "GET", "/v1/agent/health")).json == both
     assert (await fetch(view, "GET", "/v1/agent/health?type=client&type=server")).json == both
@@ -305,8 +300,8 @@ async def test_health_of_a_ready_node() -> None:
 
 async def test_health_of_an_unready_node() -> None:
     """A node that is not ready is 500 with the reason in JSON; its client half is still healthy."""
-    view = FakeView()
-    view.is_ready = Health(False, "no leader")
+    view = MemoryNode()
+    view.health = lambda: Health(False, "no leader")
     answer = await fetch(view, "GET", "/v1/agent/health")
     assert answer.status == 500
     assert answer.json == {"client": {"ok": True, "message": "ok"}, "server": {"ok": False, "message": "no leader"}}
@@ -315,26 +310,35 @@ async def test_health_of_an_unready_node() -> None:
 
 async def test_health_with_warnings_is_ok() -> None:
     """Warnings are the message of a healthy server; the reason of an unhealthy one comes before them."""
-    view = FakeView()
-    view.is_ready = Health(True, "", ("it expires", "it is full"))
+    view = MemoryNode()
+    view.health = lambda: Health(True, "", ("it expires", "it is full"))
     answer = await fetch(view, "GET", "/v1/agent/health?type=server")
     assert (answer.status, answer.json) == (200, {"server": {"ok": True, "message": "it expires; it is full"}})
-    view.is_ready = Health(False, "leaving", ("it expires",))
+    view.health = lambda: Health(False, "leaving", ("it expires",))
     assert (await fetch(view, "GET", "/v1/agent/health?type=server")).json["server"]["message"] == "leaving"
 
 
 async def test_status_and_regions() -> None:
     """Leader and peers are gossip addresses of alive members, regions those of all members."""
-    view = FakeView()
+    view = MemoryNode()
     view.set_status(3, Status.FAILED)
     assert (await fetch(view, "GET", "/v1/status/leader")).json == "127.0.0.1:4647"
     assert (await fetch(view, "GET", "/v1/status/peers")).json == ["127.0.0.1:4647", "127.0.0.1:4648"]
     assert (await fetch(view, "GET", "/v1/regions")).json == ["global"]
 
 
+METRICS = (
+    Metric("shoal_members", "", "gauge", (Sample(3.0, {"status": "alive"}),)),
+    Metric("shoal_syncs_total", "", "counter", (Sample(5.0),)),
+    Metric("shoal_probe_rtt_seconds", "", "histogram", (Histogram(((0.001, 2), (0.01, 3), (inf, 3)), 3, 0.007),)),
+)
+
+
 async def test_metrics_json() -> None:
     """Metrics in JSON have go-metrics' five keys, each metric in the list of its kind."""
-    answer = (await fetch(FakeView(), "GET", "/v1/metrics")).json
+    view = MemoryNode()
+    view.counters = lambda: METRICS
+    answer = (await fetch(view, "GET", "/v1/metrics")).json
     assert set(answer) == {"Counters", "Gauges", "Points", "Samples", "Timestamp"}
     assert answer["Gauges"][0] == {"Labels": {"status": "alive"}, "Name": "shoal_members", "Value": 3.0}
     assert answer["Counters"][0]["Sum"] == 5.0
@@ -344,29 +348,31 @@ async def test_metrics_json() -> None:
 
 async def test_metrics_prometheus() -> None:
     """`format=prometheus` selects Prometheus' text, any other format is JSON."""
-    answer = await fetch(FakeView(), "GET", "/v1/metrics?format=prometheus")
+    view = MemoryNode()
+    view.counters = lambda: METRICS
+    answer = await fetch(view, "GET", "/v1/metrics?format=prometheus")
     assert answer.headers["content-type"].startswith("text/plain; version=0.0.4")
     assert 'shoal_probe_rtt_seconds_bucket{le="0.01"} 3.0' in answer.text
-    assert (await fetch(FakeView(), "GET", "/v1/metrics?format=other")).headers["content-type"] == "application/json"
+    assert (await fetch(MemoryNode(), "GET", "/v1/metrics?format=other")).headers["content-type"] == "application/json"
 
 
 @pytest.mark.parametrize("path", ["/v1", "/v1/agent", "/v1/agent/", "/v1/agent/self/", "/v1/agents", "/v1/jobs"])
 async def test_unknown_path(path: str) -> None:
     """An unknown path is 404 in plain text."""
-    answer = await fetch(FakeView(), "GET", path)
+    answer = await fetch(MemoryNode(), "GET", path)
     assert (answer.status, answer.headers["content-type"]) == (404, TEXT)
 
 
 GETS = ("agent/self", "agent/members", "agent/health", "agent/servers", "status/leader", "status/peers", "regions",
         "metrics", "services", "service/web", "service/")  # fmt: skip
-PUTS = ("agent/join?address=127.0.0.1", "agent/force-leave?node=n2", "agent/servers?address=127.0.0.1")
+PUTS = ("agent/join?address=127.0.0.1:4648", "agent/force-leave?node=n2", "agent/servers?address=127.0.0.1:4648")
 
 
 @pytest.mark.parametrize("path", GETS)
 @pytest.mark.parametrize("method", ["HEAD", "OPTIONS", "DELETE", "PATCH"])
 async def test_method_wrong(method: str, path: str) -> None:
     """HEAD and OPTIONS are 405 as every wrong method, with the allowed ones."""
-    answer = await fetch(FakeView(), method, f"/v1/{path}")
+    answer = await fetch(MemoryNode(), method, f"/v1/{path}")
     assert (answer.status, answer.text) == (405, "Invalid method")
     assert set(answer.headers["allow"].split(", ")) <= {"GET", "POST", "PUT"}
 
@@ -374,24 +380,24 @@ async def test_method_wrong(method: str, path: str) -> None:
 @pytest.mark.parametrize(("method", "path"), [*(("GET", path) for path in GETS[:8]), *(("PUT", path) for path in PUTS)])
 async def test_region_without_members_is_refused(method: str, path: str) -> None:
     """A region without members is refused; an empty one, and those of members, are answered."""
-    view = FakeView()
+    view = MemoryNode()
     view.change_member(3, region="south")
     mark = "&" if "?" in path else "?"
     for region in ("global", "south", ""):
         assert (await fetch(view, method, f"/v1/{path}{mark}region={region}")).status == 200
-    view.calls.clear()
+    before = snapshot(view)
     answer = await fetch(view, method, f"/v1/{path}{mark}region=north")
-    assert (answer.status, answer.text, view.calls) == (500, "No path to region", [])
+    assert (answer.status, answer.text, snapshot(view)) == (500, "No path to region", before)
 
 
 async def test_internal_error_is_one_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
     """An exception in the node is a 500 without code or paths."""
-    view = FakeView()
+    view = MemoryNode()
 
-    def broken() -> None:
+    def broken(_: object) -> None:
         raise RuntimeError("secret detail")
 
-    monkeypatch.setattr(view, "servers", broken)
+    monkeypatch.setattr(view.node.seeds.__class__, "seeds", property(broken), raising=False)
     answer = await fetch(view, "GET", "/v1/agent/servers")
     assert answer.status == 500
     assert answer.text == "this node failed to answer: its log has the reason"

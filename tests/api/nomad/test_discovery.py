@@ -12,9 +12,8 @@ import trio.testing
 from shoal.api.facade.tokens import Scope
 from shoal.api.nomad import event, event_buffer
 from shoal.protocol.catalog.check import CheckStatus
-from tests.api.fake_tokens import token_of
-from tests.api.fake_view import FakeView
 from tests.api.http_client import RawClient, fetch_app, make_app, serving
+from tests.api.memory_node import MemoryNode, token_of
 from tests.node.agent.catalog_harness import CatalogHarness
 
 CRITICAL = CheckStatus.CRITICAL
@@ -147,7 +146,7 @@ async def test_stream_filters_by_name_and_resumes_at_an_index(harness):
 
 async def test_reader_that_falls_behind_the_buffer_is_disconnected(harness, monkeypatch):
     monkeypatch.setattr(event_buffer, "EVENTS_MAX", 2)
-    view = FakeView(1)
+    view = MemoryNode(1)
     view.catalog = harness.view
     streams = event.NomadEventStreams(view, None, None)
     everything = event.Subscription(frozenset({("*", "*")}), "*", "")
@@ -173,7 +172,7 @@ async def test_stream_sends_heartbeats_and_ends_with_the_server(harness, monkeyp
 
 async def test_each_topic_requires_its_scope_for_as_long_as_the_stream_lasts(monkeypatch):
     monkeypatch.setattr(event, "HEARTBEAT_S", 0.02)
-    view = FakeView()
+    view = MemoryNode()
     app, token = make_app(view, acl=True), token_of(Scope.SERVICE_READ)
     for query in ("", "topic=Node", "topic=Service&topic=Node", "topic=*:web"):
         assert (
@@ -181,7 +180,7 @@ async def test_each_topic_requires_its_scope_for_as_long_as_the_stream_lasts(mon
         ).status == 403
     async with streaming(app, "/v1/event/stream?topic=Service", header=f"X-Nomad-Token: {token}\r\n") as stream:
         assert await stream.read() == {}
-        monkeypatch.setattr(view.tokens, "authorize", lambda secret: None)
+        view.forget_token(token)
         while (frame := await stream.read()) is not None:
             assert frame == {}
 
@@ -194,19 +193,19 @@ async def test_each_topic_requires_its_scope_for_as_long_as_the_stream_lasts(mon
     ],
 )
 async def test_bad_stream_parameters_are_rejected(target):
-    assert (await fetch_app(make_app(FakeView()), "GET", f"/v1/{target}")).status == 400
+    assert (await fetch_app(make_app(MemoryNode()), "GET", f"/v1/{target}")).status == 400
 
 
 async def test_monitor_streams_frames_from_a_level_up():
     log = logging.getLogger("shoal.test")
-    async with streaming(make_app(FakeView()), "/v1/agent/monitor?log_level=error&node_id=&server_id=n1") as stream:
+    async with streaming(make_app(MemoryNode()), "/v1/agent/monitor?log_level=error&node_id=&server_id=n1") as stream:
         log.warning("hidden")
         log.error("shown")
         while not (frame := await stream.read()):
             pass
         (line,) = base64.b64decode(frame["Data"]).decode().splitlines()
         assert line.endswith("shown")
-    async with streaming(make_app(FakeView()), "/v1/agent/monitor?plain=true&log_json=true") as stream:
+    async with streaming(make_app(MemoryNode()), "/v1/agent/monitor?plain=true&log_json=true") as stream:
         log.error("shown")
         assert (await stream.read())["@message"] == "shown"
-    assert not [one for one in logging.getLogger("shoal").handlers if type(one).__name__ == "LogLines"]
+    assert not [one for one in logging.getLogger("shoal").handlers if type(one).__name__ == "LogFollower"]

@@ -8,8 +8,12 @@ import trio
 
 from shoal.api.facade.node import Health
 from shoal.protocol.address import Address
-from tests.api.fake_view import FakeView
-from tests.api.http_client import make_app, serving
+from shoal.protocol.status import Status
+from tests.api.http_client import fetch, make_app, serving
+from tests.api.memory_node import (
+    MemoryNode,
+)
+from tests.api.observe import status_of
 
 
 def _client(address: Address) -> Any:
@@ -18,7 +22,7 @@ def _client(address: Address) -> Any:
 
 async def test_python_nomad_reads() -> None:
     """Each reading call returns the type that its own tests expect."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
 
         def read() -> tuple[Any, ...]:
             client = _client(address)
@@ -46,31 +50,28 @@ async def test_python_nomad_reads() -> None:
 
 async def test_python_nomad_writes() -> None:
     """Joins by text and by list, replaces the servers, forces a leave."""
-    view = FakeView()
+    view = MemoryNode()
+    view.set_status(3, Status.FAILED)
     async with serving(make_app(view)) as address:
 
         def write() -> tuple[Any, ...]:
             client = _client(address)
             return (
                 client.agent.join_agent("nope")["num_joined"],
-                client.agent.join_agent(["127.0.0.1:7946", "127.0.0.1"])["num_joined"],
-                client.agent.update_servers(["127.0.0.1:4829", "127.0.0.1"]),
-                client.agent.force_leave("nope"),
+                client.agent.join_agent(["127.0.0.1:4650", "127.0.0.1:4651"])["num_joined"],
+                client.agent.update_servers(["127.0.0.1:4648", "127.0.0.1:4650"]),
+                client.agent.force_leave("n3"),
             )
 
         assert await trio.to_thread.run_sync(write) == (0, 2, 200, 200)
-    assert view.calls == [
-        ("join", "nope"),
-        ("join", "127.0.0.1:7946", "127.0.0.1"),
-        ("replace_servers", "127.0.0.1:4829", "127.0.0.1"),
-        ("force_leave", "nope", False),
-    ]
+    assert (status_of(view, 3), status_of(view, 4)) == (Status.LEFT, Status.ALIVE)
+    assert (await fetch(view, "GET", "/v1/agent/servers")).json == ["127.0.0.1:4648", "127.0.0.1:4650"]
 
 
 async def test_python_nomad_errors() -> None:
     """A missing parameter raises its BadRequest, an unhealthy node its base exception with the JSON."""
-    view = FakeView()
-    view.is_ready = Health(False, "no seed answers")
+    view = MemoryNode()
+    view.health = lambda: Health(False, "no seed answers")
     async with serving(make_app(view)) as address:
 
         def provoke() -> Any:

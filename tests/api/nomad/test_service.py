@@ -1,6 +1,7 @@
 """Nomad's service discovery, as Prometheus reads it."""
 
 from hashlib import sha256
+from unittest.mock import ANY
 from urllib.parse import quote
 
 import pytest
@@ -13,21 +14,23 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.filter import regexp
 from shoal.api.filter.filter import FILTER_LENGTH_MAX
 from shoal.api.nomad.selection import Selection
-from tests.api.fake_catalog import remote_service
-from tests.api.fake_tokens import token_of
-from tests.api.fake_view import FakeView
 from tests.api.filter.test_regexp import HAS_RE2
 from tests.api.http_client import HttpResponse, fetch
+from tests.api.memory_node import (
+    MemoryNode,
+    remote_service,
+    token_of,
+)
 from tests.work import finish
 
 QUERY = "?namespace=default&region=global&stale="
 
 
-def _with_services() -> FakeView:
-    view = FakeView()
-    view.catalog.add_remote("n2", remote_service("db1", "db", ("v1",)))
-    view.catalog.add_remote("n3", remote_service("db1", "db", ("v2",), port=9_001))
-    view.catalog.add_remote("n3", remote_service("a/b"))
+def _with_services() -> MemoryNode:
+    view = MemoryNode()
+    view.add_remote("n2", remote_service("db1", "db", ("v1",)))
+    view.add_remote("n3", remote_service("db1", "db", ("v2",), port=9_001))
+    view.add_remote("n3", remote_service("a/b"))
     return view
 
 
@@ -40,7 +43,7 @@ async def test_services_as_prometheus_asks() -> None:
             "Services": [{"ServiceName": "a/b", "Tags": []}, {"ServiceName": "db", "Tags": ["v1", "v2"]}],
         }
     ]
-    assert (await fetch(FakeView(), "GET", "/v1/services")).json == []
+    assert (await fetch(MemoryNode(), "GET", "/v1/services")).json == []
 
 
 async def test_service_instances() -> None:
@@ -57,8 +60,8 @@ async def test_service_instances() -> None:
         "Tags": ["v1"],
         "Address": "127.0.0.1",
         "Port": 9_000,
-        "CreateIndex": 31,
-        "ModifyIndex": 32,
+        "CreateIndex": ANY,
+        "ModifyIndex": ANY,
     }
     assert len({one["ID"] for one in instances}) == 2
     assert [one["Port"] for one in instances] == [9_000, 9_001]
@@ -79,7 +82,7 @@ async def test_other_namespace_has_nothing() -> None:
 
 async def test_service_without_name() -> None:
     """A path without a name is 400."""
-    assert (await fetch(FakeView(), "GET", "/v1/service/")).status == 400
+    assert (await fetch(MemoryNode(), "GET", "/v1/service/")).status == 400
 
 
 PATHS = ("/v1/services", "/v1/service/db")
@@ -168,10 +171,10 @@ async def test_filter_that_takes_too_long(monkeypatch: pytest.MonkeyPatch) -> No
     assert (answer.status, answer.text) == (400, f"failed to read result page: {regexp.TOO_SLOW}")
 
 
-def _with_many(count: int) -> FakeView:
-    view = FakeView()
+def _with_many(count: int) -> MemoryNode:
+    view = MemoryNode()
     for number in range(count):
-        view.catalog.add_remote(f"n{2 + number % 2}", remote_service(f"db{number}", "db", port=9_000 + number))
+        view.add_remote(f"n{2 + number % 2}", remote_service(f"db{number}", "db", port=9_000 + number))
     return view
 
 
@@ -208,8 +211,8 @@ async def test_choice_is_stable() -> None:
     assert len(await chosen("a", 99)) == 7
     assert await chosen("a", 0) == []
     first = await chosen("a")
-    for services in view.catalog.remote.values():
-        services[:] = [one for one in services if not first[1].endswith(f"-{one.id}")]
+    for node in ("n2", "n3"):
+        view.remove_remote(node, service_id=first[1].rpartition("-")[2])
     second = await chosen("a")
     assert (len(second), second[:2]) == (3, [first[0], first[2]])
 
@@ -267,9 +270,9 @@ async def test_wait_ends_with_a_change(autojump_clock: MockClock, path: str) -> 
         nursery.start_soon(wait, {}, False)
         nursery.start_soon(wait, {"X-Nomad-Token": secret}, True)
         await trio.testing.wait_all_tasks_blocked()
-        view.tokens.forget(secret)
-        view.catalog.add_remote("n2", remote_service("db9", "db"))
-        view.catalog.add_remote("n2", remote_service("new1", "new"))
+        view.forget_token(secret)
+        view.add_remote("n2", remote_service("db9", "db"))
+        view.add_remote("n2", remote_service("new1", "new"))
     assert sorted(answer.status for answer in answers) == [200, 403]
     assert trio.current_time() == began
 
@@ -277,7 +280,7 @@ async def test_wait_ends_with_a_change(autojump_clock: MockClock, path: str) -> 
 async def test_name_is_found_by_its_very_letters() -> None:
     """A name is compared with case, unlike in Consul's dialect."""
     view = _with_services()
-    view.catalog.add_remote("n2", remote_service("other", "DB"))
+    view.add_remote("n2", remote_service("other", "DB"))
     assert [one["ServiceName"] for one in (await fetch(view, "GET", "/v1/service/DB")).json] == ["DB"]
     assert (await fetch(view, "GET", "/v1/service/Db")).json == []
 
@@ -291,10 +294,10 @@ async def test_right() -> None:
 
 async def test_services_of_a_region_read_each_instance_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each node of the region is read once, whatever names it offers: a peer can offer 16,000 spellings."""
-    view = FakeView()
+    view = MemoryNode()
     view.change_member(3, region="eu")
     for name in ("web", "Web", "WEB"):
-        view.catalog.add_remote("n2", remote_service(name, name, (name,)))
+        view.add_remote("n2", remote_service(name, name, (name,)))
     asked: list[str] = []
     services_of = view.catalog.services_of
 

@@ -6,8 +6,9 @@ import pytest
 
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
+from tests.api.observe import definitions, snapshot
 
 REGISTER = "/v1/agent/check/register"
 
@@ -29,24 +30,33 @@ TTL_MISSING = "Invalid check: TTL must be > 0 for TTL checks"
 INTERVAL_MISSING = "Invalid check: Interval must be > 0 for Script, HTTP, or TCP checks"
 
 
-async def _with_ttl(view: FakeView, id: str = "c") -> None:
+async def _with_ttl(view: MemoryNode, id: str = "c") -> None:
     assert (await fetch_consul(view, "PUT", REGISTER, {"ID": id, "Name": "n", "TTL": "10s"})).status == 200
-    view.calls.clear()
+
+
+def _kept(output: str) -> str:
+    size = len(output)
+    return output if size <= 4_096 else f"{output[:4_096]} ... (captured 4096 of {size} bytes)"
+
+
+def _result(view: MemoryNode) -> tuple[CheckStatus, str]:
+    check = view.services.checks()["c"].check
+    return check.status, check.output
 
 
 async def test_register_example_of_the_page() -> None:
     """The example of Consul's page is accepted: of its kinds of check the TTL counts."""
-    view = FakeView()
+    view = MemoryNode()
     answer = await fetch_consul(view, "PUT", REGISTER, PAGE_BODY)
     assert (answer.status, answer.body) == (200, b"")
     notes = "Ensure we don't oversubscribe memory"
     wanted = CheckDefinition("mem", "Memory utilization", notes, ttl_s=15, deregister_after_s=5_400)
-    assert view.calls == [("register_check", wanted)]
+    assert definitions(view) == {"mem": wanted}
 
 
 async def test_register_then_list() -> None:
     """A check's id defaults to its name, its status to critical, and the list has the keys of every version."""
-    view = FakeView()
+    view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"name": "mem", "ttl": "10s", "notes": "n"})
     assert (await fetch_consul(view, "GET", "/v1/agent/checks")).json == {
         "mem": {
@@ -81,8 +91,8 @@ async def test_register_then_list() -> None:
             CheckDefinition(http="http://x/", interval_s=10, method="POST", timeout_s=1),
         ),
         ({"tcp": "h:1", "interval": 1_000_000_000}, CheckDefinition(tcp="h:1", interval_s=1)),
-        ({"tcp": "h:1", "interval": 10}, CheckDefinition(tcp="h:1", interval_s=1e-8)),
-        ({"args": ["a", "b"], "interval": ".5s"}, CheckDefinition(args=("a", "b"), interval_s=0.5)),
+        ({"tcp": "h:1", "interval": 10}, CheckDefinition(tcp="h:1", interval_s=1)),  # raised to the minimum
+        ({"args": ["a", "b"], "interval": ".5m"}, CheckDefinition(args=("a", "b"), interval_s=30)),
         ({"ScriptArgs": ["a"], "interval": "+5s"}, CheckDefinition(args=("a",), interval_s=5)),
         ({"script": "x | y", "interval": "1s"}, CheckDefinition(args=("/bin/sh", "-c", "x | y"), interval_s=1)),
         (
@@ -110,10 +120,9 @@ async def test_register_then_list() -> None:
 )
 async def test_register_kinds(kind: dict[str, object], wanted: CheckDefinition) -> None:
     """Each kind of check, in each spelling, becomes exactly one kind of definition."""
-    view = FakeView()
+    view = MemoryNode(1, enable_script_checks=True)
     assert (await fetch_consul(view, "PUT", REGISTER, {"name": "c", **kind})).status == 200
-    _, check = view.calls[0]
-    assert check == replace(wanted, name="c")
+    assert definitions(view) == {"c": replace(wanted, id="c", name="c")}
 
 
 @pytest.mark.parametrize(
@@ -145,16 +154,17 @@ async def test_register_kinds(kind: dict[str, object], wanted: CheckDefinition) 
 )
 async def test_register_refused(body: object, sentence: str) -> None:
     """A malformed check is 400 with Consul's sentence, in Consul's order, and nothing is registered."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch_consul(view, "PUT", REGISTER, body)
     assert (answer.status, answer.text) == (400, sentence)
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 @pytest.mark.parametrize("key", ["ServiceID", "serviceid", "service_id"])
 async def test_register_for_a_service(key: str) -> None:
     """A check can belong to a service, which must be registered."""
-    view = FakeView()
+    view = MemoryNode()
     body = {"Name": "c", "TTL": "1s", key: "web"}
     answer = await fetch_consul(view, "PUT", REGISTER, body)
     assert (answer.status, answer.text) == (500, 'ServiceID "web" does not exist')
@@ -169,7 +179,7 @@ async def test_register_for_a_service(key: str) -> None:
 @pytest.mark.parametrize(("query", "output"), [("?note=all+is%20well", "all is well"), ("", ""), ("?note=", "")])
 async def test_ttl_by_note(method: str, word: str, status: str, query: str, output: str) -> None:
     """The note of pass, warn and fail becomes the output; without one the output is empty."""
-    view = FakeView()
+    view = MemoryNode()
     await _with_ttl(view, "a/c")
     answer = await fetch_consul(view, method, f"/v1/agent/check/{word}/a%2Fc{query}")
     assert (answer.status, answer.body) == (200, b"")
@@ -180,7 +190,7 @@ async def test_ttl_by_note(method: str, word: str, status: str, query: str, outp
 @pytest.mark.parametrize("id", ["nobody", "http", ""])
 async def test_ttl_of_another_kind(id: str) -> None:
     """An update of an unknown check, or of one without a TTL, is 500 with its id."""
-    view = FakeView()
+    view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "http", "HTTP": "u", "Interval": "1s"})
     for target in (f"pass/{id}", f"update/{id}"):
         answer = await fetch_consul(view, "PUT", f"/v1/agent/check/{target}", {"Status": "passing"})
@@ -189,11 +199,11 @@ async def test_ttl_of_another_kind(id: str) -> None:
 
 async def test_update_reads_the_body() -> None:
     """An update reads status and output from the body, keys in any case; only PUT is allowed."""
-    view = FakeView()
+    view = MemoryNode()
     await _with_ttl(view)
     answer = await fetch_consul(view, "PUT", "/v1/agent/check/update/c", {"status": "warning", "OUTPUT": "a\nb"})
     assert (answer.status, answer.body) == (200, b"")
-    assert view.calls == [("update_ttl", "c", CheckStatus.WARNING, "a\nb")]
+    assert _result(view) == (CheckStatus.WARNING, "a\nb")
     assert (await fetch_consul(view, "GET", "/v1/agent/check/update/c")).status == 405
 
 
@@ -202,7 +212,7 @@ async def test_update_reads_the_body() -> None:
 )
 async def test_update_status_is_exact(sent: str, shown: str) -> None:
     """Only exactly passing, warning and critical are statuses."""
-    view = FakeView()
+    view = MemoryNode()
     await _with_ttl(view)
     answer = await fetch_consul(view, "PUT", "/v1/agent/check/update/c", {"Status": sent})
     assert (answer.status, answer.text) == (400, f"Invalid check status: '{shown}'")
@@ -229,10 +239,10 @@ async def test_update_status_is_exact(sent: str, shown: str) -> None:
 )
 async def test_update_output_may_have_any_bytes(body: bytes, output: str) -> None:
     """An output that is not Unicode has U+FFFD for each bad byte, as in Consul 1.8.7; the node clips a long one."""
-    view = FakeView()
+    view = MemoryNode()
     await _with_ttl(view)
     assert (await fetch_consul(view, "PUT", "/v1/agent/check/update/c", body)).status == 200
-    assert view.calls == [("update_ttl", "c", CheckStatus.PASSING, output)]
+    assert _result(view) == (CheckStatus.PASSING, _kept(output))
 
 
 @pytest.mark.parametrize(
@@ -257,17 +267,18 @@ async def test_update_output_may_have_any_bytes(body: bytes, output: str) -> Non
 @pytest.mark.parametrize(("verb", "status"), [("pass", "passing"), ("warn", "warning"), ("fail", "critical")])
 async def test_note_may_have_any_bytes(query: str, output: str, verb: str, status: str) -> None:
     """A note with any bytes is accepted, as by Consul 1.8.7."""
-    view = FakeView()
+    view = MemoryNode()
     await _with_ttl(view)
     assert (await fetch_consul(view, "PUT", f"/v1/agent/check/{verb}/c?{query}")).status == 200
-    assert view.calls == [("update_ttl", "c", CheckStatus(status), output)]
+    assert _result(view) == (CheckStatus(status), _kept(output))
 
 
 @pytest.mark.parametrize("query", ["note=a%zzb", "note=%", "note=%2", "x=%zz&note=ok", "%zz=x&note=ok"])
 async def test_query_with_a_malformed_escape_is_refused(query: str) -> None:
     """Every route of Consul's refuses a malformed escape in the query before anything else, as Consul 1.8.7 does."""
-    view = FakeView()
+    view = MemoryNode()
     await _with_ttl(view)
+    before = snapshot(view)
     for method, target in (
         *(("PUT", f"/v1/agent/check/{verb}/c") for verb in ("pass", "warn", "fail")),
         *((method, "/v1/catalog/nodes") for method in ("GET", "HEAD", "OPTIONS", "POST")),
@@ -276,7 +287,7 @@ async def test_query_with_a_malformed_escape_is_refused(query: str) -> None:
         answer = await fetch_consul(view, method, f"{target}?{query}")
         assert answer.status == 500, target
         assert answer.text.startswith('Failed to decode query: invalid URL escape "%')
-    assert view.calls == []
+    assert snapshot(view) == before
     for path, status in (("/", 200), ("/v1/nothing", 404), ("/v1/agent/join", 301), ("//v1/agent/self", 301)):
         assert (await fetch_consul(view, "GET", f"{path}?{query}")).status == status, path
 
@@ -285,18 +296,19 @@ async def test_query_with_a_malformed_escape_is_refused(query: str) -> None:
 @pytest.mark.parametrize("key", ["Name", "ID", "ServiceID"])
 async def test_names_and_ids_are_strict(key: str, raw: bytes) -> None:
     """A name or id that is not Unicode is refused with its key: two of them would become one."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     fields = {"Name": b"n", "TTL": b"1s"} | {key: raw}
     body = b"{" + b",".join(b'"%s":"%s"' % (name.encode(), value) for name, value in fields.items()) + b"}"
     answer = await fetch_consul(view, "PUT", REGISTER, body)
-    assert (answer.status, view.calls) == (400, [])
+    assert (answer.status, snapshot(view)) == (400, before)
     assert answer.text == f"Request decode failed: {key.lower()} is not UTF-8, and names and ids must be"
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])
 async def test_deregister(method: str) -> None:
     """A check is removed and its service stays; an unknown id is 200, a missing one 500."""
-    view = FakeView()
+    view = MemoryNode()
     body = {"Name": "web", "Check": {"TTL": "1s"}}
     await fetch_consul(view, "PUT", "/v1/agent/service/register", body)
     assert (await fetch_consul(view, method, "/v1/agent/check/deregister/service:web")).status == 200
@@ -309,7 +321,7 @@ async def test_deregister(method: str) -> None:
 
 async def test_list_filter() -> None:
     """A filter selects checks."""
-    view = FakeView()
+    view = MemoryNode()
     for name, status in (("a", "passing"), ("b", "warning")):
         await fetch_consul(view, "PUT", REGISTER, {"Name": name, "TTL": "1s", "Status": status})
     answer = await fetch_consul(view, "GET", "/v1/agent/checks?filter=Status%20!=%20passing")

@@ -3,8 +3,8 @@
 import pytest
 
 from shoal.protocol.catalog.duration import read_duration
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ from tests.api.http_client import fetch_consul
 @pytest.mark.parametrize("field", ["TTL", "Interval", "Timeout"])
 async def test_malformed_duration_is_refused(field: str, text: str, words: str) -> None:
     """A malformed duration in any field is refused, and nothing is registered."""
-    view = FakeView()
+    view = MemoryNode()
     body = {"Name": "c", "TTL": "1s", field: text}
     answer = await fetch_consul(view, "PUT", "/v1/agent/check/register", body)
     assert (answer.status, answer.text) == (400, f"Request decode failed: time: {words}")

@@ -7,8 +7,8 @@ import pytest
 
 from shoal.api.consul.agent import host
 from shoal.api.consul.agent.host import read_host
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
 
 MEMORY_KEYS = {
     *("total", "available", "used", "usedPercent", "free", "active", "inactive", "wired", "laundry", "buffers"),
@@ -39,7 +39,7 @@ CPUINFO = (
 
 async def test_host_has_every_key() -> None:
     """All keys are there on every system, without an error."""
-    answer = await fetch_consul(FakeView(), "GET", "/v1/agent/host")
+    answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/host")
     assert answer.status == 200
     assert set(answer.json) == {"Memory", "CPU", "Host", "Disk", "CollectionTime", "Errors"}
     assert answer.json["Errors"] is None
@@ -52,7 +52,7 @@ async def test_host_has_every_key() -> None:
 
 async def test_host_requires_the_right() -> None:
     """Under access control /v1/agent/host requires agent:read."""
-    answer = await fetch_consul(FakeView(), "GET", "/v1/agent/host", acl=True)
+    answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/host", acl=True)
     assert (answer.status, answer.text) == (403, "Permission denied")
 
 

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from shoal.protocol.address import Address
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
 
 BY_ID = "/v1/agent/health/service/id"
 BY_NAME = "/v1/agent/health/service/name"
@@ -15,9 +15,9 @@ MAINTAIN_WEB = "/v1/agent/service/maintenance/w1?enable=true"
 UNKNOWN = {"AggregatedStatus": "critical", "Service": None, "Checks": None}
 
 
-async def _view(**statuses: str) -> FakeView:
+async def _view(**statuses: str) -> MemoryNode:
     """Return a node with the services `web` of these ids, each with a TTL check of that status."""
-    view = FakeView()
+    view = MemoryNode()
     for id, status in statuses.items():
         check = {"TTL": "10m", "Status": status}
         await fetch_consul(view, "PUT", "/v1/agent/service/register", {"ID": id, "Name": "web", "Check": check})
@@ -84,7 +84,7 @@ async def test_service_unknown_is_critical(path: str, reason: str, shape: Any) -
 )
 async def test_service_missing(path: str, sentence: str) -> None:
     """A request without an id or a name is 500, as in Consul."""
-    answer = await fetch_consul(FakeView(), "GET", path)
+    answer = await fetch_consul(MemoryNode(), "GET", path)
     assert (answer.status, answer.text) == (500, sentence)
 
 
@@ -143,7 +143,7 @@ async def test_service_id_with_slash_and_strange_letters() -> None:
 
 async def test_prefix_of_service_health_leads_to_the_route() -> None:
     """A path without the last slash is redirected to the route."""
-    answer = await fetch_consul(FakeView(), "GET", BY_ID)
+    answer = await fetch_consul(MemoryNode(), "GET", BY_ID)
     assert (answer.status, answer.headers["location"]) == (301, f"{BY_ID}/")
 
 
@@ -173,7 +173,7 @@ async def test_maintenance_check_has_its_type() -> None:
 )
 async def test_service_address_is_tagged_by_its_family(address: str, names: set[str]) -> None:
     """A service whose address is an IP has it under lan_ipvN and wan_ipvN too, with the port; a host name does not."""
-    view = FakeView()
+    view = MemoryNode()
     await fetch_consul(view, "PUT", "/v1/agent/service/register", {"Name": "web", "Address": address, "Port": 80})
     wanted = {name: {"Address": address, "Port": 80} for name in names}
     agents = (await fetch_consul(view, "GET", "/v1/agent/services")).json["web"]
@@ -186,7 +186,7 @@ async def test_service_address_is_tagged_by_its_family(address: str, names: set[
 
 async def test_service_tagged_address_given_goes_before_the_one_made() -> None:
     """A registered address under such a name is not replaced."""
-    view = FakeView()
+    view = MemoryNode()
     given = {"lan_ipv4": {"Address": "192.0.2.7", "Port": 7}, "virtual": {"Address": "192.0.2.8", "Port": 8}}
     service = {"Name": "web", "Address": "10.0.0.1", "Port": 80, "TaggedAddresses": given}
     await fetch_consul(view, "PUT", "/v1/agent/service/register", service)
@@ -203,7 +203,7 @@ async def test_service_tagged_address_given_goes_before_the_one_made() -> None:
 )
 async def test_node_address_is_tagged_by_its_family(host: str, names: list[str]) -> None:
     """Nodes have the same tagged addresses, without a port."""
-    view = FakeView()
+    view = MemoryNode()
     view.change_member(2, address=Address(host, 4648))
     node = (await fetch_consul(view, "GET", "/v1/catalog/node/n2")).json["Node"]
     assert node["TaggedAddresses"] == dict.fromkeys(names, host)

@@ -2,17 +2,17 @@
 
 import pytest
 
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
+from tests.api.observe import snapshot
 
 NODE = "/v1/agent/maintenance"
 SERVICE = "/v1/agent/service/maintenance"
 
 
-async def _with_service() -> FakeView:
-    view = FakeView()
+async def _with_service() -> MemoryNode:
+    view = MemoryNode()
     await fetch_consul(view, "PUT", "/v1/agent/service/register", {"Name": "web", "ID": "w/1"})
-    view.calls.clear()
     return view
 
 
@@ -23,18 +23,20 @@ async def test_maintenance_begins(word: str) -> None:
     assert (await fetch_consul(view, "PUT", f"{NODE}?enable={word}&reason=a%20b")).status == 200
     answer = await fetch_consul(view, "PUT", f"{SERVICE}/w%2F1?enable={word}")
     assert (answer.status, answer.body) == (200, b"")
-    assert view.calls == [("set_maintenance", None, True, "a b"), ("set_maintenance", "w/1", True, "")]
     checks = (await fetch_consul(view, "GET", "/v1/agent/checks")).json
     assert set(checks) == {"_node_maintenance", "_service_maintenance:w/1"}
+    assert checks["_node_maintenance"]["Notes"] == "a b"
 
 
 @pytest.mark.parametrize("word", ["0", "f", "F", "FALSE", "false", "False"])
 async def test_maintenance_ends(word: str) -> None:
     """Maintenance ends with every spelling of false."""
     view = await _with_service()
+    for target in (NODE, f"{SERVICE}/w%2F1"):
+        assert (await fetch_consul(view, "PUT", f"{target}?enable=true")).status == 200
     assert (await fetch_consul(view, "PUT", f"{NODE}?enable={word}")).status == 200
     assert (await fetch_consul(view, "PUT", f"{SERVICE}/w%2F1?enable={word}")).status == 200
-    assert view.calls == [("set_maintenance", None, False, ""), ("set_maintenance", "w/1", False, "")]
+    assert view.services.checks() == {}
 
 
 @pytest.mark.parametrize("acl", [False, True])
@@ -53,22 +55,23 @@ async def test_maintenance_ends(word: str) -> None:
 async def test_maintenance_arguments_come_before_the_right(target: str, status: int, text: str, acl: bool) -> None:
     """Malformed arguments are refused before the right is checked."""
     view = await _with_service()
+    before = snapshot(view)
     answer = await fetch_consul(view, "PUT", target, acl=acl)
     assert (answer.status, answer.text) == (status, text)
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 @pytest.mark.parametrize("word", ["true", "false"])
 async def test_maintenance_right_is_checked_before_existence(word: str) -> None:
     """The right is checked before the service's existence; an unknown service is 404, also to end a maintenance."""
-    answer = await fetch_consul(FakeView(), "PUT", f"{SERVICE}/x?enable={word}", acl=True)
+    answer = await fetch_consul(MemoryNode(), "PUT", f"{SERVICE}/x?enable={word}", acl=True)
     assert (answer.status, answer.text) == (403, "Permission denied: Missing service:write")
-    answer = await fetch_consul(FakeView(), "PUT", f"{SERVICE}/x?enable={word}")
+    answer = await fetch_consul(MemoryNode(), "PUT", f"{SERVICE}/x?enable={word}")
     assert (answer.status, answer.text) == (404, 'No service registered with ID "x"')
 
 
 async def test_maintenance_allows_put_alone() -> None:
     """GET is 405 before anything else."""
     for target in (NODE, f"{SERVICE}/", f"{SERVICE}/x?enable=true"):
-        answer = await fetch_consul(FakeView(), "GET", target)
+        answer = await fetch_consul(MemoryNode(), "GET", target)
         assert (answer.status, answer.headers["allow"]) == (405, "OPTIONS,PUT")

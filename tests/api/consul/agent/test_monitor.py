@@ -15,8 +15,8 @@ from hypothesis import strategies as st
 
 from shoal.api.facade.log import FIELDS, LINES_MAX, LOG_STREAMS_MAX, JsonLine, LogFollower, TextLine
 from shoal.node.process import log
-from tests.api.fake_view import FakeView
 from tests.api.http_client import RawClient, fetch_consul, make_consul_app, serving
+from tests.api.memory_node import MemoryNode
 
 _log = logging.getLogger("shoal.test")
 
@@ -24,7 +24,7 @@ _log = logging.getLogger("shoal.test")
 @pytest.mark.parametrize("level", ["x", "8", "information", "warning", "off"])
 async def test_monitor_level_unknown(level: str) -> None:
     """A level that Consul does not have is 400."""
-    answer = await fetch_consul(FakeView(), "GET", f"/v1/agent/monitor?loglevel={level}")
+    answer = await fetch_consul(MemoryNode(), "GET", f"/v1/agent/monitor?loglevel={level}")
     assert (answer.status, answer.text) == (400, f"Bad request: Unknown log level: {level}")
 
 
@@ -45,7 +45,7 @@ async def test_monitor_streams_from_its_level_upwards() -> None:
     shutdown = trio.Event()
     before = list(logging.getLogger("shoal").handlers)
     with trio.fail_after(10):
-        async with serving(make_consul_app(FakeView()), shutdown) as address:
+        async with serving(make_consul_app(MemoryNode()), shutdown) as address:
             client = await _open(address, "?loglevel=WARN")
             _log.info("not this")
             await trio.to_thread.run_sync(_log.warning, "this %s", "one\nand no other line")
@@ -57,7 +57,7 @@ async def test_monitor_streams_from_its_level_upwards() -> None:
 async def test_monitor_bounds_its_streams() -> None:
     """Beyond the limit of streams a further one is 429, until one ends."""
     with trio.fail_after(10):
-        async with serving(make_consul_app(FakeView())) as address:
+        async with serving(make_consul_app(MemoryNode())) as address:
             clients = [await _open(address) for _ in range(LOG_STREAMS_MAX)]
             client = await RawClient.connect(address)
             assert (await client.fetch("GET", "/v1/agent/monitor")).status == 429
@@ -90,7 +90,7 @@ JOIN = {
 async def test_monitor_shows_the_fields_of_an_event_as_json(query: str) -> None:
     """With `logjson` each line is an object with Consul's keys and the event's fields, the first line too."""
     with trio.fail_after(10):
-        async with serving(make_consul_app(FakeView())) as address:
+        async with serving(make_consul_app(MemoryNode())) as address:
             client = await _open(address, query)
             _log.warning("%s", "member-join", extra={FIELDS: JOIN})
             (line,) = re.findall(rb"\{.*\}", await client.read_until(b"}\n"))
@@ -103,7 +103,7 @@ async def test_monitor_shows_the_fields_of_an_event_as_json(query: str) -> None:
 async def test_monitor_shows_the_fields_of_an_event_as_text() -> None:
     """As text the event's name is followed by name, id, address and incarnation."""
     with trio.fail_after(10):
-        async with serving(make_consul_app(FakeView())) as address:
+        async with serving(make_consul_app(MemoryNode())) as address:
             client = await _open(address)
             _log.warning("%s", "member-join", extra={FIELDS: JOIN})
             text = (await client.read_until(b"incarnation=7\n")).decode()

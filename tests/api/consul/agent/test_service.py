@@ -8,9 +8,9 @@ import pytest
 
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
-from tests.api.fake_tokens import ADMIN_ID, ADMIN_TOKEN
-from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, fetch_consul
+from tests.api.memory_node import ADMIN_ID, ADMIN_TOKEN, MemoryNode
+from tests.api.observe import definitions, snapshot
 
 REGISTER = "/v1/agent/service/register"
 
@@ -33,17 +33,18 @@ PAGE_BODY = {
 
 async def test_register_example_of_the_page() -> None:
     """The example of Consul's page is accepted: of its kinds of check the TTL counts."""
-    view = FakeView()
+    view = MemoryNode()
     answer = await fetch_consul(view, "PUT", REGISTER, PAGE_BODY)
     assert (answer.status, answer.body) == (200, b"")
-    check = CheckDefinition(ttl_s=15, deregister_after_s=5_400)
+    [check] = definitions(view).values()
+    assert (check.ttl_s, check.deregister_after_s, check.http, check.args) == (15, 5_400, "", ())
     wanted = Service("redis1", "redis", ("master", "v1"), "127.0.0.1", 8_000)
-    assert view.calls == [("register_service", wanted, [check], False)]
+    assert view.services.services() == {"redis1": wanted}
 
 
 async def test_register_then_list() -> None:
     """A registered service is listed at once, with empty values instead of null."""
-    view = FakeView()
+    view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "web"})
     assert (await fetch_consul(view, "GET", "/v1/agent/services")).json == {
         "web": {
@@ -71,7 +72,7 @@ async def test_register_then_list() -> None:
 )
 async def test_registered_tagged_addresses_are_shown(path: str, steps: tuple[Any, ...], key: str) -> None:
     """Registered tagged addresses are on every route that shows the service, and can be used in a filter."""
-    view = FakeView()
+    view = MemoryNode()
 
     async def shown() -> Any:
         return reduce(getitem, steps, (await fetch_consul(view, "GET", path)).json)
@@ -106,16 +107,19 @@ async def test_registered_tagged_addresses_are_shown(path: str, steps: tuple[Any
 )
 async def test_register_spellings(body: dict[str, object]) -> None:
     """Keys in any case, numbers for durations, null and unknown keys: all register the same service."""
-    view = FakeView()
+    view = MemoryNode()
     assert (await fetch_consul(view, "PUT", REGISTER, body)).status == 200
     wanted = Service("w", "web", (), "", 80, enable_tag_override=True)
-    assert view.calls == [("register_service", wanted, [CheckDefinition(ttl_s=10)], False)]
+    assert view.services.services() == {"w": wanted}
+    assert definitions(view) == {
+        "service:w": CheckDefinition("service:w", "Service 'web' check", service_id="w", ttl_s=10)
+    }
 
 
 @pytest.mark.parametrize("content_type", [None, "application/json", "application/x-www-form-urlencoded", "text/plain"])
 async def test_register_ignores_the_content_type(content_type: str | None) -> None:
     """The body is read as JSON whatever its Content-Type."""
-    view = FakeView()
+    view = MemoryNode()
     headers = {"Content-Type": content_type} if content_type else {}
     assert (await fetch_consul(view, "PUT", REGISTER, {"Name": "web"}, headers)).status == 200
     assert "web" in view.services.services()
@@ -123,7 +127,7 @@ async def test_register_ignores_the_content_type(content_type: str | None) -> No
 
 async def test_register_with_everything() -> None:
     """Meta keeps its keys as they are, weights and tags are read, and `Check` comes before `Checks`, as in Consul."""
-    view = FakeView()
+    view = MemoryNode()
     body = {
         "name": "web",
         "meta": {"Some_Key": "v", "none": None},
@@ -133,19 +137,16 @@ async def test_register_with_everything() -> None:
         "checks": [{"http": "http://x/", "interval": "1m", "CheckID": "mine", "Name": "My check"}],
         "tagged_addresses": {"lan": {"address": "1.2.3.4", "port": 1}, "Elsewhere_4": {"Address": "x"}, "none": None},
     }
+    await fetch_consul(view, "PUT", REGISTER, {"Name": "web", "Check": {"CheckID": "replaced", "TTL": "1s"}})
     assert (await fetch_consul(view, "PUT", f"{REGISTER}?replace-existing-checks=true", body)).status == 200
-    _, service, checks, replaces = view.calls[0]
-    assert isinstance(service, Service)
-    assert isinstance(checks, list)
-    assert replaces is True
+    [service] = view.services.services().values()
     assert (service.id, service.meta, service.weights, service.tags) == (
-        "",
+        "web",
         (("Some_Key", "v"), ("none", "")),
         (10, 0),
         ("a", "b"),
     )
     assert service.tagged_addresses == (("Elsewhere_4", "x", 0), ("lan", "1.2.3.4", 1), ("none", "", 0))
-    assert [check.id for check in checks] == ["", "mine"]
     assert set(view.services.checks()) == {"mine", "service:web:1"}
     listed = (await fetch_consul(view, "GET", "/v1/agent/checks")).json
     assert listed["mine"]["Name"] == "My check"
@@ -206,35 +207,35 @@ async def test_register_with_everything() -> None:
 )
 async def test_register_refused(body: object, sentence: str) -> None:
     """A malformed service is 400 with Consul's sentence, and nothing is registered."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch_consul(view, "PUT", REGISTER, body)
     assert (answer.status, answer.text) == (400, sentence)
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 async def test_register_ignores_an_empty_check() -> None:
     """An empty check object, which some clients send, registers no check."""
-    view = FakeView()
+    view = MemoryNode()
     assert (await fetch_consul(view, "PUT", REGISTER, {"Name": "w", "Check": {"TTL": "", "HTTP": None}})).status == 200
     assert view.services.checks() == {}
 
 
 async def test_register_refused_by_the_node() -> None:
     """Scripts that are not enabled are 400, a disk that refuses the write is 500."""
-    view = FakeView()
-    view.services.script_checks_enabled = False
+    view = MemoryNode()
     body = {"Name": "w", "Check": {"Args": ["true"], "Interval": "1s"}}
     answer = await fetch_consul(view, "PUT", REGISTER, body)
-    assert (answer.status, answer.text) == (400, "Scripts are disabled on this agent")
-    view.services.disk_is_full = True
+    assert (answer.status, answer.text.startswith("Scripts are disabled on this agent")) == (400, True)
+    view.fill_disk()
     answer = await fetch_consul(view, "PUT", REGISTER, {"Name": "w"})
-    assert (answer.status, answer.text) == (500, "state.db cannot be written: the disk is full")
+    assert (answer.status, "state.db cannot be written: the disk is full" in answer.text) == (500, True)
 
 
 @pytest.mark.parametrize("acl", [False, True], ids=["open", "acl"])
 async def test_register_keeps_the_id_of_its_token(acl: bool) -> None:
     """The id of the token that authorized a registration is stored, and neither it nor a secret is ever shown."""
-    view = FakeView()
+    view = MemoryNode()
     secret = "secret-of-mine"
     for path, body in (
         ("service/register", {"Name": "w", "Token": secret}),
@@ -244,9 +245,10 @@ async def test_register_keeps_the_id_of_its_token(acl: bool) -> None:
     ):
         answer = await fetch_consul(view, "PUT", f"/v1/agent/{path}", body, headers=ADMIN, acl=acl)
         assert answer.status == 200
-    assert view.services.token_ids == [ADMIN_ID if acl else ""] * 4
-    assert secret not in str(view.calls)
-    assert ADMIN_TOKEN not in str(view.calls)
+    stored = "\n".join(view.store._connection.iterdump())
+    assert stored.count(f"'{ADMIN_ID}'") == (4 if acl else 0)
+    assert secret not in stored
+    assert ADMIN_TOKEN not in stored
     for path in ("agent/services", "agent/checks", "agent/service/w", "catalog/node/n1", "health/node/n1"):
         answer = await fetch_consul(view, "GET", f"/v1/{path}", headers=ADMIN, acl=acl)
         assert ADMIN_ID not in answer.text
@@ -269,7 +271,7 @@ PATHS = [
 @pytest.mark.parametrize(("sent", "id"), PATHS)
 async def test_deregister_decodes_once(method: str, sent: str, id: str) -> None:
     """What follows the prefix is the id, decoded once, whatever characters it has."""
-    view = FakeView()
+    view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "w", "ID": id, "Check": {"TTL": "1s"}})
     answer = await fetch_consul(view, method, f"/v1/agent/service/deregister/{sent}")
     assert (answer.status, answer.body) == (200, b"")
@@ -285,20 +287,21 @@ async def test_deregister_unknown_and_impossible() -> None:
         ("consul", 500, "Deregistering the consul service is not allowed"),
         ("%ff", 400, "the path is not percent-encoded UTF-8"),
     ):
-        answer = await fetch_consul(FakeView(), "PUT", f"/v1/agent/service/deregister/{path}")
+        answer = await fetch_consul(MemoryNode(), "PUT", f"/v1/agent/service/deregister/{path}")
         assert (answer.status, answer.text) == (status, text)
 
 
 async def test_deregister_id_may_contain_the_replacement_character() -> None:
     """An id may contain U+FFFD, if the client sent that."""
-    view = FakeView()
+    view = MemoryNode()
+    assert (await fetch_consul(view, "PUT", REGISTER, {"Name": "\ufffd"})).status == 200
     assert (await fetch_consul(view, "PUT", "/v1/agent/service/deregister/%EF%BF%BD")).status == 200
-    assert view.calls == [("deregister_service", "\ufffd")]
+    assert view.services.services() == {}
 
 
 async def test_list_filter() -> None:
     """A filter selects services."""
-    view = FakeView()
+    view = MemoryNode()
     for name, tags in (("web", ["v1"]), ("db", [])):
         await fetch_consul(view, "PUT", REGISTER, {"Name": name, "Tags": tags})
     answer = await fetch_consul(view, "GET", "/v1/agent/services?filter=Service%20==%20web%20and%20v1%20in%20Tags")

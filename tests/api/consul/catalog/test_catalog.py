@@ -1,15 +1,19 @@
 """The routes of catalog and status: which nodes and services they list, and in which order."""
 
-from dataclasses import replace
+from unittest.mock import ANY
 
 import pytest
 from trio.testing import MockClock
 
 from shoal.api.http.responses import RECENT_S
 from shoal.protocol.status import Status
-from tests.api.fake_catalog import FIRST_INDEX, place, remote_service
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_app, fetch_consul, make_consul_app
+from tests.api.memory_node import (
+    MemoryNode,
+    place,
+    remote_service,
+)
+from tests.api.observe import count_calls
 
 LISTINGS = (
     "/v1/catalog/nodes",
@@ -24,14 +28,14 @@ LISTINGS = (
 )
 
 
-def _with_services() -> FakeView:
+def _with_services() -> MemoryNode:
     """Return n1 to n4: `db` on n2 (twice) and n3, `web` on n4, which is in dc2."""
-    view = FakeView(4)
+    view = MemoryNode(4)
     view.change_member(4, datacenter="dc2")
-    view.catalog.add_remote("n2", remote_service("db1", "db", ("Master", "v1")))
-    view.catalog.add_remote("n2", remote_service("db2", "db", ("v1",)))
-    view.catalog.add_remote("n3", remote_service("db1", "db", ()))
-    view.catalog.add_remote("n4", remote_service("web"))
+    view.add_remote("n2", remote_service("db1", "db", ("Master", "v1")))
+    view.add_remote("n2", remote_service("db2", "db", ("v1",)))
+    view.add_remote("n3", remote_service("db1", "db", ()))
+    view.add_remote("n4", remote_service("web"))
     return view
 
 
@@ -55,14 +59,14 @@ async def test_nodes() -> None:
         "Datacenter": "dc1",
         "TaggedAddresses": dict.fromkeys(("lan", "lan_ipv4", "wan", "wan_ipv4"), "127.0.0.1"),
         "Meta": {"consul-network-segment": "", "rack": "r2"},
-        "CreateIndex": 11,
-        "ModifyIndex": 12,
+        "CreateIndex": ANY,
+        "ModifyIndex": ANY,
     }
 
 
 async def test_services() -> None:
     """Services are listed with their distinct tags; every node offers `consul`."""
-    assert (await fetch_consul(FakeView(), "GET", "/v1/catalog/services")).json == {"consul": []}
+    assert (await fetch_consul(MemoryNode(), "GET", "/v1/catalog/services")).json == {"consul": []}
     answer = await fetch_consul(_with_services(), "GET", "/v1/catalog/services")
     assert answer.json == {"consul": [], "db": ["Master", "v1"]}
 
@@ -105,8 +109,8 @@ async def test_service() -> None:
         "ServiceMeta": {},
         "ServicePort": 9_000,
         "ServiceEnableTagOverride": False,
-        "CreateIndex": 31,
-        "ModifyIndex": 32,
+        "CreateIndex": ANY,
+        "ModifyIndex": ANY,
     }
 
 
@@ -123,16 +127,16 @@ async def test_service_by_tags(query: str, count: int) -> None:
 
 async def test_service_consul_is_on_every_node() -> None:
     """Every node offers `consul` without a registration, at the port of its gossip."""
-    instances = (await fetch_consul(FakeView(), "GET", "/v1/catalog/service/consul")).json
+    instances = (await fetch_consul(MemoryNode(), "GET", "/v1/catalog/service/consul")).json
     assert [(one["Node"], one["ServicePort"]) for one in instances] == [("n1", 4647), ("n2", 4648), ("n3", 4649)]
-    entries = (await fetch_consul(FakeView(), "GET", "/v1/health/service/consul?passing")).json
+    entries = (await fetch_consul(MemoryNode(), "GET", "/v1/health/service/consul?passing")).json
     assert [entry["Checks"][0]["CheckID"] for entry in entries] == ["serfHealth"] * 3
 
 
 async def test_service_with_strange_name() -> None:
     """A name may contain characters that a path must escape."""
-    view = FakeView()
-    view.catalog.add_remote("n2", remote_service("1", "a#b/c d"))
+    view = MemoryNode()
+    view.add_remote("n2", remote_service("1", "a#b/c d"))
     for path in ("catalog/service", "health/service"):
         assert len((await fetch_consul(view, "GET", f"/v1/{path}/a%23b%2Fc%20d")).json) == 1
 
@@ -152,8 +156,8 @@ async def test_node() -> None:
         "Address": "",
         "Weights": {"Passing": 1, "Warning": 1},
         "EnableTagOverride": False,
-        "CreateIndex": 31,
-        "ModifyIndex": 32,
+        "CreateIndex": ANY,
+        "ModifyIndex": ANY,
     }
     unknown = await fetch_consul(view, "GET", "/v1/catalog/node/n9")
     assert (unknown.status, unknown.body) == (200, b"null")
@@ -177,10 +181,10 @@ async def test_node_services() -> None:
 
 async def test_names_in_any_case() -> None:
     """A service is found by its name in any case, and shown with the case that it was registered with."""
-    view = FakeView()
-    view.catalog.add_remote("n2", remote_service("a", "Web", ("A",)))
-    view.catalog.add_remote("n2", remote_service("b", "web", ("b",)))
-    view.catalog.add_remote("n3", remote_service("c", "WEB"))
+    view = MemoryNode()
+    view.add_remote("n2", remote_service("a", "Web", ("A",)))
+    view.add_remote("n2", remote_service("b", "web", ("b",)))
+    view.add_remote("n3", remote_service("c", "WEB"))
     app = make_consul_app(view)
     assert (await fetch_app(app, "GET", "/v1/catalog/services")).json == {
         "WEB": [],
@@ -199,7 +203,7 @@ async def test_names_in_any_case() -> None:
 
 async def test_checks_of_names_in_any_case() -> None:
     """Checks are found by the name of their service in any case; states are case-sensitive."""
-    view = FakeView()
+    view = MemoryNode()
     await fetch_consul(view, "PUT", "/v1/agent/service/register", {"Name": "Web", "ID": "A", "Check": {"TTL": "9s"}})
     for name in ("web", "WEB"):
         checks = (await fetch_consul(view, "GET", f"/v1/health/checks/{name}")).json
@@ -213,8 +217,8 @@ async def test_checks_of_names_in_any_case() -> None:
 )
 async def test_node_names_in_any_case(path: str) -> None:
     """A node is found by its name in any case, and shown with its own case."""
-    view = FakeView()
-    view.catalog.coordinates["n2"] = place(0.5)
+    view = MemoryNode()
+    view.set_coordinate(2, place(0.5))
     answer = (await fetch_consul(view, "GET", f"/v1/{path}")).json
     shown = answer["Node"] if isinstance(answer, dict) else answer[0]
     assert shown["Node"] == "n2"
@@ -237,7 +241,7 @@ async def test_node_names_in_any_case(path: str) -> None:
 )
 async def test_missing_name(path: str, sentence: str) -> None:
     """A path that ends at the prefix is 400."""
-    answer = await fetch_consul(FakeView(), "GET", path)
+    answer = await fetch_consul(MemoryNode(), "GET", path)
     assert (answer.status, answer.text) == (400, sentence)
 
 
@@ -257,7 +261,7 @@ async def test_missing_name(path: str, sentence: str) -> None:
 )
 async def test_bad_options(path: str, query: str, sentence: str) -> None:
     """Every listing refuses the same malformed options with the same sentences."""
-    answer = await fetch_consul(FakeView(), "GET", f"{path}?{query}")
+    answer = await fetch_consul(MemoryNode(), "GET", f"{path}?{query}")
     assert (answer.status, answer.text) == (400, sentence)
 
 
@@ -265,10 +269,10 @@ async def test_bad_options(path: str, query: str, sentence: str) -> None:
 @pytest.mark.parametrize("query", ["", "stale=", "consistent=1", "index=0", "index=&wait=", "pretty", "dc=dc1", "dc="])
 async def test_headers(path: str, query: str) -> None:
     """Every listing has the headers that clients require, whatever the request."""
-    answer = await fetch_consul(FakeView(), "GET", f"{path}?{query}")
+    answer = await fetch_consul(MemoryNode(), "GET", f"{path}?{query}")
     assert answer.status == 200
     assert answer.headers["content-type"] == "application/json"
-    assert int(answer.headers["x-consul-index"]) == FIRST_INDEX
+    assert int(answer.headers["x-consul-index"]) > 1
     assert answer.headers["x-consul-knownleader"] == "true"
     assert answer.headers["x-consul-lastcontact"] == "0"
     assert answer.headers["x-consul-effective-consistency"] == "stale"
@@ -289,16 +293,16 @@ async def test_headers(path: str, query: str) -> None:
 )
 async def test_cached(path: str, is_cached: bool) -> None:
     """With `cached` the headers of a cached answer are sent on the routes that Consul's agent caches, and no other."""
-    answer = await fetch_consul(FakeView(), "GET", f"{path}?cached")
+    answer = await fetch_consul(MemoryNode(), "GET", f"{path}?cached")
     wanted = ("HIT", "0") if is_cached else (None, None)
     assert (answer.headers.get("x-cache"), answer.headers.get("age")) == wanted
-    plain = await fetch_consul(FakeView(), "GET", path)
+    plain = await fetch_consul(MemoryNode(), "GET", path)
     assert not {"x-cache", "age"} & set(plain.headers)
 
 
 async def test_no_leader_is_known() -> None:
     """Where no member is alive, the header reports no leader."""
-    view = FakeView(1)
+    view = MemoryNode(1)
     view.set_status(1, Status.LEFT)
     assert (await fetch_consul(view, "GET", "/v1/catalog/nodes")).headers["x-consul-knownleader"] == "false"
 
@@ -317,23 +321,33 @@ async def test_node_meta() -> None:
     assert [node["Meta"]["consul-network-segment"] for node in shown] == [""] * 3
 
 
+async def _on_a_line() -> MemoryNode:
+    """Return n1, n3 and n2 on a line in this order, and the external node n4, which has no coordinate."""
+    view = MemoryNode()
+    view.set_coordinate(2, place(0.9))
+    view.set_coordinate(3, place(0.5))
+    body = {"Node": "n4", "Address": "10.0.0.4", "Check": {"Name": "c"}}
+    assert (await fetch_consul(view, "PUT", "/v1/catalog/register", body)).status == 200
+    return view
+
+
 @pytest.mark.parametrize(("near", "order"), [("n1", "n1 n3 n2 n4"), ("_agent", "n1 n3 n2 n4"), ("n2", "n2 n3 n1 n4")])
 async def test_near(near: str, order: str) -> None:
     """With `near` the nearest nodes come first, those without a coordinate last."""
-    view = FakeView(4)
-    view.catalog.coordinates |= {"n2": place(0.9), "n3": place(0.5)}
+    view = await _on_a_line()
     nodes = (await fetch_consul(view, "GET", f"/v1/catalog/nodes?near={near}")).json
     assert " ".join(node["Node"] for node in nodes) == order
     entries = (await fetch_consul(view, "GET", f"/v1/health/service/consul?near={near}")).json
-    assert " ".join(entry["Node"]["Node"] for entry in entries) == order
+    assert " ".join(entry["Node"]["Node"] for entry in entries) == order.removesuffix(" n4")
     checks = (await fetch_consul(view, "GET", f"/v1/health/state/any?near={near}")).json
     assert " ".join(check["Node"] for check in checks) == order
 
 
 async def test_nearest_to_a_node_is_itself() -> None:
     """A node is the nearest to itself, though its height counts twice and an adjustment may be negative."""
-    view = FakeView(3)
-    view.catalog.coordinates = {"n1": place(0.0, 0.001, -0.0005), "n2": place(0.0, 0.001), "n3": place(0.0, 0.001)}
+    view = MemoryNode(3)
+    view.set_coordinate(2, place(0.0, 0.001))
+    view.set_coordinate(3, place(0.0, 0.001, -0.0005))
     nodes = (await fetch_consul(view, "GET", "/v1/catalog/nodes?near=n2")).json
     assert nodes[0]["Node"] == "n2"
 
@@ -341,19 +355,17 @@ async def test_nearest_to_a_node_is_itself() -> None:
 @pytest.mark.parametrize("near", ["nobody", "n4", ""])
 async def test_near_a_node_without_a_coordinate(near: str) -> None:
     """Near a node that is unknown, or has no coordinate, the order is by name."""
-    view = FakeView(4)
-    view.catalog.coordinates |= {"n2": place(0.9), "n3": place(0.5)}
+    view = await _on_a_line()
     nodes = (await fetch_consul(view, "GET", f"/v1/catalog/nodes?near={near}")).json
     assert [node["Node"] for node in nodes] == ["n1", "n2", "n3", "n4"]
 
 
-async def test_near_is_hardly_stale(mock_clock: MockClock) -> None:
+async def test_near_is_hardly_stale(mock_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> None:
     """Coordinates change without a new index, so an answer with `near` is cached only for a moment."""
-    view = FakeView(3)
-    view.catalog.coordinates |= {"n2": place(0.9), "n3": place(0.5)}
+    view = await _on_a_line()
     app = make_consul_app(view)
     assert [node["Node"] for node in (await fetch_app(app, "GET", "/v1/catalog/nodes?near=n1")).json][1] == "n3"
-    view.catalog.coordinates["n3"] = place(2.0)
+    monkeypatch.setattr(type(view.node.engine), "coordinate", place(2.0))
     mock_clock.jump(RECENT_S)
     assert [node["Node"] for node in (await fetch_app(app, "GET", "/v1/catalog/nodes?near=n1")).json][1] == "n2"
 
@@ -363,11 +375,12 @@ async def test_answers_are_kept_while_their_index_stands() -> None:
     view = _with_services()
     app = make_consul_app(view)
     first = await fetch_app(app, "GET", "/v1/catalog/service/db")
-    view.catalog.remote["n3"] = [replace(remote_service("db1", "db"), port=1)]  # without a change of the index
+    builds = count_calls(view.catalog, "instances")
     assert (await fetch_app(app, "GET", "/v1/catalog/service/db")).body == first.body
+    assert builds == []
     for other in ("?tag=v1", "?pretty", "?dc=dc2", "?filter=ServicePort==1", "?node-meta=rack:r2"):
         assert (await fetch_app(app, "GET", f"/v1/catalog/service/db{other}")).body != first.body
-    view.catalog.service_changed("db", "n3")
+    view.add_remote("n3", remote_service("db1", "db", port=1))
     assert [one["ServicePort"] for one in (await fetch_app(app, "GET", "/v1/catalog/service/db")).json] == [
         9_000,
         9_000,
@@ -398,10 +411,13 @@ async def test_filters() -> None:
 
 async def test_status() -> None:
     """The leader is the alive member with the smallest id, the peers are the alive members; neither has an index."""
-    view = FakeView()
+    view = MemoryNode()
     answer = await fetch_consul(view, "GET", "/v1/status/leader")
     assert answer.json == "127.0.0.1:4647"
     assert "x-consul-index" not in answer.headers
-    view.set_status(1, Status.FAILED)
-    assert (await fetch_consul(view, "GET", "/v1/status/leader")).json == "127.0.0.1:4648"
-    assert (await fetch_consul(view, "GET", "/v1/status/peers")).json == ["127.0.0.1:4648", "127.0.0.1:4649"]
+    view.add_member(0)
+    assert (await fetch_consul(view, "GET", "/v1/status/leader")).json == "127.0.0.1:4646"
+    view.set_status(0, Status.FAILED)
+    view.set_status(2, Status.FAILED)
+    assert (await fetch_consul(view, "GET", "/v1/status/leader")).json == "127.0.0.1:4647"
+    assert (await fetch_consul(view, "GET", "/v1/status/peers")).json == ["127.0.0.1:4647", "127.0.0.1:4649"]

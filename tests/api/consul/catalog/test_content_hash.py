@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from tests.api.consul.agent.test_service import REGISTER
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
 
 CASES: list[tuple[dict[str, Any], str]] = [
     ({"Name": "foo", "Tags": ["bar", "baz"], "Port": 8000}, "6b13684bfe179e67"),
@@ -32,7 +32,7 @@ CASES: list[tuple[dict[str, Any], str]] = [
 @pytest.mark.parametrize(("body", "wanted"), CASES)
 async def test_content_hash_is_a_consuls(body: dict[str, Any], wanted: str) -> None:
     """The hash in the body and in the header is that of Consul."""
-    view = FakeView()
+    view = MemoryNode()
     assert (await fetch_consul(view, "PUT", REGISTER, body)).status == 200
     answer = await fetch_consul(view, "GET", f"/v1/agent/service/{body['Name']}")
     assert answer.json["ContentHash"] == answer.headers["x-consul-contenthash"] == wanted

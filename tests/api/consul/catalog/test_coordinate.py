@@ -4,19 +4,24 @@ import pytest
 from trio.testing import MockClock
 
 from shoal.api.http.responses import RECENT_S
-from tests.api.fake_catalog import FIRST_INDEX, place
-from tests.api.fake_view import FakeView
+from shoal.protocol.catalog.external import ExternalNode
 from tests.api.http_client import fetch_app, fetch_consul, make_consul_app
+from tests.api.memory_node import (
+    MemoryNode,
+    place,
+    run_now,
+)
 
-N1 = {"Vec": [0.0] * 8, "Error": 1.5, "Adjustment": 0.0, "Height": 0.0}
+N1 = {"Vec": [0.0] * 8, "Error": 1.5, "Adjustment": 0.0, "Height": 1e-5}
 N2 = {"Vec": [0.5] + [0.0] * 7, "Error": 1.5, "Adjustment": 0.001, "Height": 0.002}
 
 
-def _placed() -> FakeView:
-    """Return four nodes: n3 has no coordinate, n4 is in dc2."""
-    view = FakeView(4)
-    view.change_member(4, datacenter="dc2")
-    view.catalog.coordinates |= {"n2": place(0.5, 0.002, 0.001), "n4": place(0.0)}
+def _placed() -> MemoryNode:
+    """Return four nodes: n3 is external and has no coordinate, n4 is in dc2."""
+    view = MemoryNode(2)
+    view.add_member(4, datacenter="dc2")
+    view.set_coordinate(2, place(0.5, 0.002, 0.001))
+    run_now(view.external.register(ExternalNode("n3", "10.0.0.3", "", "dc1"), None, [], replace_node=True))
     return view
 
 
@@ -27,7 +32,7 @@ async def test_nodes_with_their_places() -> None:
         {"Node": "n1", "Segment": "", "Coord": N1},
         {"Node": "n2", "Segment": "", "Coord": N2},
     ]
-    assert int(answer.headers["x-consul-index"]) >= FIRST_INDEX
+    assert int(answer.headers["x-consul-index"]) > 1
     elsewhere = (await fetch_consul(_placed(), "GET", "/v1/coordinate/nodes?dc=dc2")).json
     assert [one["Node"] for one in elsewhere] == ["n4"]
 
@@ -83,21 +88,21 @@ async def test_data_centres() -> None:
         assert [[place["Node"] for place in one["Coordinates"]] for one in answer.json] == [["n1", "n2"], ["n4"]]
 
 
-async def test_coordinates_are_off() -> None:
+async def test_coordinates_are_off(monkeypatch: pytest.MonkeyPatch) -> None:
     """Where coordinates are off no node has one."""
-    view = FakeView()
-    view.catalog.coordinates.clear()
+    view = MemoryNode()
+    monkeypatch.setattr(type(view.node.engine), "coordinate", None)
     assert (await fetch_consul(view, "GET", "/v1/coordinate/nodes")).json == []
     answer = (await fetch_consul(view, "GET", "/v1/coordinate/datacenters")).json
     assert answer == [{"Datacenter": "dc1", "AreaID": "wan", "Coordinates": []}]
 
 
-async def test_places_are_hardly_stale(mock_clock: MockClock) -> None:
+async def test_places_are_hardly_stale(mock_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> None:
     """A coordinate changes without a new index, and is shown at most a moment later."""
     view = _placed()
     app = make_consul_app(view)
     first = await fetch_app(app, "GET", "/v1/coordinate/node/n1")
-    view.catalog.coordinates["n1"] = place(0.25)
+    monkeypatch.setattr(type(view.node.engine), "coordinate", place(0.25))
     mock_clock.jump(RECENT_S)
     assert (await fetch_app(app, "GET", "/v1/coordinate/node/n1")).json != first.json
 

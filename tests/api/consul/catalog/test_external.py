@@ -5,12 +5,12 @@ from typing import Any
 import pytest
 
 from shoal.protocol.catalog.check import Check, CheckStatus
-from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.fields import PARTS_MAX
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
+from tests.api.observe import snapshot, status_of
 
 REGISTER, DEREGISTER, PLACE = "/v1/catalog/register", "/v1/catalog/deregister", "/v1/coordinate/update"
 DB = {"Node": "db1", "Address": "10.0.0.9"}
@@ -28,16 +28,19 @@ async def test_whole_registration_is_read() -> None:
         "Check": {"CheckID": "c1", "Name": "alive", "Status": "passing", "ServiceID": "pg1", "Notes": "n"},
         "Checks": [{"Node": "db1", "Name": "disk", "Output": "full"}],
     }
-    view = FakeView()
+    view = MemoryNode()
     answer = await fetch_consul(view, "PUT", REGISTER, body)
     assert (answer.status, answer.json) == (200, True)
-    node = ExternalNode("db1", "10.0.0.9", uuid, "dc1", (("lan", "10.0.0.9"),), (("os", "bsd"),))
+    node = view.catalog.node("db1")
+    assert (node.id, node.address.host, node.datacenter) == (uuid, "10.0.0.9", "dc1")
+    assert (node.tagged_addresses, node.meta) == ({"lan": "10.0.0.9"}, {"os": "bsd"})
     service = Service("pg1", "pg", ("a",), port=5432, weights=(0, 0))
     checks = [
         Check("disk", "disk", CheckStatus.CRITICAL, output="full"),
         Check("c1", "alive", CheckStatus.PASSING, "n", service_id="pg1"),
     ]
-    assert view.calls == [("register external", node, service, checks, True)]
+    assert [one.value for one in view.catalog.services_of(node)] == [service]
+    assert [one.check for one in view.catalog.checks_of(node)] == checks[::-1]
 
 
 @pytest.mark.parametrize("path", [REGISTER, "/v1/agent/service/register"])
@@ -49,25 +52,28 @@ async def test_objects_are_counted_before_they_are_read(path: str) -> None:
         {**addresses, "Service": {"Service": "pg", **addresses}},
     ]
     for more in surplus:
-        view = FakeView()
+        view = MemoryNode()
+        before = snapshot(view)
         answer = await fetch_consul(view, "PUT", path, {**DB, "Name": "pg", **more})
-        assert (answer.status, view.calls) == (400, [])
+        assert (answer.status, snapshot(view)) == (400, before)
         assert answer.text.endswith(f"has {PARTS_MAX + 1} objects, at most {PARTS_MAX}")
 
 
 async def test_own_data_centre_is_not_searched_for(monkeypatch: pytest.MonkeyPatch) -> None:
     """To list the data centres reads every member."""
-    view = FakeView()
+    view = MemoryNode()
     monkeypatch.setattr(view.catalog, "datacenters", pytest.fail)
     assert [(await fetch_consul(view, "PUT", path, DB)).status for path in (REGISTER, DEREGISTER)] == [200, 200]
 
 
 async def test_service_alone_leaves_the_node_as_it_is() -> None:
     """With SkipNodeUpdate a service is registered without the node's address."""
-    view = FakeView()
+    view = MemoryNode()
+    await fetch_consul(view, "PUT", REGISTER, DB)
     body = {"Node": "db1", "SkipNodeUpdate": True, "Service": {"Service": "pg"}}
     assert (await fetch_consul(view, "PUT", REGISTER, body)).status == 200
-    assert view.calls == [("register external", ExternalNode("db1", "", "", "dc1"), Service("", "pg"), [], False)]
+    [instance] = (await fetch_consul(view, "GET", "/v1/catalog/service/pg")).json
+    assert (instance["Node"], instance["Address"]) == ("db1", "10.0.0.9")
 
 
 @pytest.mark.parametrize(
@@ -90,18 +96,20 @@ async def test_service_alone_leaves_the_node_as_it_is() -> None:
 )
 async def test_registration_is_refused_with_consuls_sentence(body: Any, status: int, words: str) -> None:
     """A malformed registration is refused with Consul's sentence, and changes nothing."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch_consul(view, "PUT", REGISTER, body)
-    assert (answer.status, view.calls) == (status, [])
+    assert (answer.status, snapshot(view)) == (status, before)
     assert words in answer.text
 
 
 async def test_write_about_a_member_is_refused() -> None:
     """A write about a member is 400 with one sentence, why and what to use instead; nothing is changed."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     for path, verb in ((REGISTER, "register"), (DEREGISTER, "deregister")):
         answer = await fetch_consul(view, "PUT", path, {"Node": "n2", "Address": "10.0.0.2", "ServiceID": "web"})
-        assert (answer.status, view.calls) == (400, [])
+        assert (answer.status, snapshot(view)) == (400, before)
         assert "a member signs what the catalog says of it" in answer.text
         assert f"PUT /v1/agent/service/{verb}" in answer.text
         assert "\n" not in answer.text
@@ -110,35 +118,35 @@ async def test_write_about_a_member_is_refused() -> None:
 
 async def test_deregistration_evicts_a_member_that_has_failed() -> None:
     """Deregistering a failed member evicts it; a live one, and its services, stay."""
-    view = FakeView()
+    view = MemoryNode()
     view.set_status(2, Status.FAILED)
+    before = snapshot(view)
     assert (await fetch_consul(view, "PUT", DEREGISTER, {"Node": "n2", "ServiceID": "web"})).status == 400
     assert (await fetch_consul(view, "PUT", DEREGISTER, {"Node": "n3"})).status == 400
-    assert view.calls == []
+    assert snapshot(view) == before
     answer = await fetch_consul(view, "PUT", DEREGISTER, {"Node": "n2"})
-    assert (answer.status, answer.json, view.calls) == (200, True, [("force_leave", "n2", False)])
+    assert (answer.status, answer.json, status_of(view, 2)) == (200, True, Status.LEFT)
 
 
 async def test_deregistration_removes_service_check_or_node() -> None:
     """A deregistration removes a service, a check, or the node; an unknown one is no error."""
-    view = FakeView()
-    for more in ({"ServiceID": "pg"}, {"CheckID": "disk"}, {}):
+    view = MemoryNode()
+    await fetch_consul(view, "PUT", REGISTER, {**DB, "Service": {"Service": "pg"}, "Check": {"Name": "disk"}})
+    for more, left in (({"ServiceID": "pg"}, (0, 1)), ({"CheckID": "disk"}, (0, 0)), ({}, None), ({}, None)):
         answer = await fetch_consul(view, "PUT", DEREGISTER, {"Node": "db1", **more})
         assert (answer.status, answer.json) == (200, True)
-    assert view.calls == [
-        ("deregister external", "db1", "pg", ""),
-        ("deregister external", "db1", "", "disk"),
-        ("deregister external", "db1", "", ""),
-    ]
+        node = view.catalog.node("db1")
+        assert (node and (len(view.catalog.services_of(node)), len(view.catalog.checks_of(node)))) == left
 
 
 async def test_coordinate_is_read() -> None:
     """A coordinate is read from integers and floats, and a malformed one is refused."""
-    view = FakeView()
+    view = MemoryNode()
+    await fetch_consul(view, "PUT", REGISTER, DB)
     coordinate = {"Vec": [0, 0.5, 0, 0, 0, 0, 0, 0], "Error": 1.5, "Adjustment": 0, "Height": 0.5}
     answer = await fetch_consul(view, "PUT", PLACE, {"Node": "db1", "Segment": "", "Coord": coordinate})
     assert (answer.status, answer.text) == (200, "")
-    assert view.calls == [("place external", "db1", ((0, 0.5, 0, 0, 0, 0, 0, 0), 1.5, 0.0, 0.5))]
+    assert (await fetch_consul(view, "GET", "/v1/coordinate/node/db1")).json[0]["Coord"] == coordinate
     assert (await fetch_consul(view, "PUT", PLACE, {"Node": "n2", "Coord": coordinate})).status == 200, "a member"
     for coord in (None, {"Vec": "x"}, {"Vec": [True]}, {"Vec": [10**400]}):
         assert (await fetch_consul(view, "PUT", PLACE, {"Node": "db1", "Coord": coord})).status in (400, 500)
