@@ -7,7 +7,6 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
-from shoal.protocol.swim.member_events import describe_reactions
 from shoal.simulations.checkers import ALL_CHECKERS, Checker
 from shoal.simulations.checkers.false_positives import FalsePositives
 from tests.protocol.swim.bench import ME, started
@@ -19,7 +18,11 @@ BLOCK = re.compile(r"(?<=<!-- drawn: )(\w+)( -->\n).*?(?=<!-- end -->)", re.DOTA
 
 def draw_reactions() -> str:
     """Return the table of member events and their handlers."""
-    return describe_reactions(started(ME).reactions)
+    rows = ["| Event | Published when | Handlers, in order |", "|---|---|---|"]
+    for event, chosen in started(ME).reactions.items():
+        names = ", ".join(f"`{reaction.__qualname__.lstrip('_')}`" for reaction in chosen)
+        rows.append(f"| {event.name} | {event.value} | {names} |")
+    return "\n".join(rows) + "\n"
 
 
 def draw_laws() -> str:

@@ -112,6 +112,12 @@ class Context:
         others = (self.times.find(id) for id in self.membership.live_ids())
         return self.membership.live_count - sum(times is not None and times.differs for times in others)
 
+    def disagreeing_since(self, at: float) -> list[MemberId]:
+        """Return the live members that have not shown our own view hash since a time: they may lack what came then."""
+        find, own_id = self.times.find, self.own_id
+        others = [(id, find(id)) for id in self.membership.live_ids() if id != own_id]
+        return [id for id, times in others if times is None or times.agreed_at < at]
+
     # --- effects --------------------------------------------------------------------------------
 
     def emit(self, effect: Effect) -> None:

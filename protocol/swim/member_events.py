@@ -13,7 +13,7 @@ from shoal.protocol.ulid import MemberId
 class MemberEvent(Enum):
     """An internal event. Its value describes when it is published."""
 
-    ALIVE = "A newer record shows that the member is running."
+    ALIVE = "The member joined, restarted, refuted a suspicion, or changed its name or address."
     SUSPECTED = "A member has become a suspect, and this node should corroborate the accusation."
     FAILED = "The suspicion timed out without a refutation."
     UNREACHABLE = "The member failed and was not pruned, so it may come back."
@@ -30,12 +30,3 @@ Reaction = Callable[[float, MemberId], None]
 """A handler. Takes the time and the member's ID, or this node's own ID if the event is not about another member."""
 Reactions = Mapping[MemberEvent, tuple[Reaction, ...]]
 Publish = Callable[[float, MemberEvent, MemberId], None]
-
-
-def describe_reactions(reactions: Reactions) -> str:
-    """Return a Markdown table of the events and their handlers."""
-    rows = ["| Event | Published when | Handlers, in order |", "|---|---|---|"]
-    for event, chosen in reactions.items():
-        names = ", ".join(f"`{reaction.__qualname__.lstrip('_')}`" for reaction in chosen)
-        rows.append(f"| {event.name} | {event.value} | {names} |")
-    return "\n".join(rows) + "\n"

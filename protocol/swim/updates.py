@@ -10,16 +10,16 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
-from shoal.protocol.swim.effects import ChangeKind, KeyChangeReceived, RevocationDropped, RevocationMerged
+from shoal.protocol.swim.effects import ChangeKind, KeyChangeReceived
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import NEVER, Member
 from shoal.protocol.swim.members.membership import MergeOutcome, MergeResult
 from shoal.protocol.swim.members.merge import add_statement
-from shoal.protocol.swim.members.revocations import revocation_rank
 from shoal.protocol.swim.own_record import OwnRecord
+from shoal.protocol.swim.reaper import Reaper
+from shoal.protocol.swim.revocation_handler import RevocationHandler
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact, fact_id
@@ -44,14 +44,8 @@ RECORDS_PERIOD = 0.25
 """New records of one known member merged at once, and the probe intervals between two after that: twice what one that
 is accused without end needs. More would be a line of log, an event and a broadcast each, at its author's pace."""
 
-REVOCATIONS_BURST = 256
-REVOCATIONS_PERIOD = 0.125
-"""New revocations merged from gossip at once, and the probe intervals between two after that: each is a write to the
-disk and a broadcast. A sync brings what is refused here."""
 CORRECTIONS_BURST = 1
 """Corrections of one sender about one subject at once, before one per probe interval."""
-SENDERS_MAX = 8
-"""Members, on average, that send a peer its own revocation: its datagrams are not answered any more."""
 
 
 class UpdateHandler:
@@ -63,22 +57,23 @@ class UpdateHandler:
         gossip: Gossiper,
         local: OwnRecord,
         facts: FactPublisher,
-        keys: KeySharing,
         suspicions: SuspicionTable,
+        reaper: Reaper,
+        revocations: RevocationHandler,
     ) -> None:
         self._context = context
         self._gossip = gossip
         self._local = local
         self._facts = facts
-        self._keys = keys
         self._suspicions = suspicions
+        self._reaper = reaper
+        self._revocations = revocations
         self._accusations = Budget(context.settings.probe_interval_s, ACCUSATIONS_BURST)
         self._records = Budget(context.settings.probe_interval_s * RECORDS_PERIOD, RECORDS_BURST)
-        self._passes_on = True
+        self._relays_revocation = True
         """Whether gossip takes on the revocation that is being merged."""
-        self._revocations = Budget(context.settings.probe_interval_s * REVOCATIONS_PERIOD, REVOCATIONS_BURST)
         self._corrections = Budget(context.settings.probe_interval_s, CORRECTIONS_BURST)
-        self._answers: list[Claim] = []
+        self._replies: list[Claim] = []
         self._accused: frozenset[tuple[MemberId, int]] = frozenset()
         """Subjects and incarnations that the claims of the message under way accuse."""
         self._unannounced: list[MemberId] = []
@@ -89,9 +84,9 @@ class UpdateHandler:
 
     def pop_replies(self) -> list[Claim]:
         """Hand over the claims with which the last sender is to be corrected."""
-        if not self._answers:
+        if not self._replies:
             return []
-        answers, self._answers = self._answers, []
+        answers, self._replies = self._replies, []
         return list(dict.fromkeys(answers))
 
     def _own_member(self) -> Member:
@@ -112,7 +107,7 @@ class UpdateHandler:
         forgotten = [
             claim for claim in claims if self._allows_synced(now, claim) and not self.accept(now, sender, claim)
         ]
-        self._passes_on = True
+        self._relays_revocation = True
         self._end(now)
         return forgotten
 
@@ -123,7 +118,7 @@ class UpdateHandler:
         """
         statement = claim.statement
         if type(statement) is Revocation:
-            self._passes_on = self._allows_revocation(now, statement)
+            self._relays_revocation = self._revocations.allows(now, statement)
         return type(statement) is not Fact or self._facts.allows_synced(now, statement)
 
     def accept_gossip(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> None:
@@ -135,13 +130,15 @@ class UpdateHandler:
         self._end(now)
 
     def _allows_gossiped(self, now: float, statement: Statement) -> bool:
-        if type(statement) is Revocation and not self._allows_revocation(now, statement):
+        if type(statement) is Revocation and not self._revocations.allows(now, statement):
             return False
         return type(statement) is not Fact or self._facts.allows_gossiped(now, statement)
 
     def _begin(self, claims: Sequence[Claim]) -> None:
-        self._facts.begin_message()
-        self._accused = _accused_in(claims)
+        kinds = {type(claim.statement) for claim in claims}
+        if Fact in kinds:
+            self._facts.begin_message()
+        self._accused = _accused_in(claims) if Accusation in kinds else frozenset()
         self._is_merging, self._has_newcomers = True, False
 
     def _end(self, now: float) -> None:
@@ -157,7 +154,7 @@ class UpdateHandler:
             if member is not None and member.status is Status.ALIVE:
                 member.listed_accused_incarnation = NEVER
                 self._context.change(now, ChangeKind.JOIN, member, by=id)
-                self._look_for_conflict(now, member)
+                self._check_name_conflict(now, member)
         self._unannounced.clear()
 
     def accept(self, now: float, sender: MemberId, claim: Claim) -> bool:
@@ -185,7 +182,7 @@ class UpdateHandler:
                 self._gossip.record_heard(statement)
                 if isinstance(statement, Accusation) and applied.status_before is not None:
                     self._suspicions.handle_accused(now, member, claim, applied.status_before)
-                self._arm_reap(now, member)
+                self._reaper.schedule(now, member)
             case MergeOutcome.STALE if member is not None:
                 self._correct(now, sender, member)
             case MergeOutcome.FORGOTTEN:
@@ -202,11 +199,14 @@ class UpdateHandler:
     def _accept_other(self, now: float, sender: MemberId, statement: Revocation | Fact | KeyChange) -> None:
         """Merge what is about nobody's membership."""
         if isinstance(statement, Revocation):
-            self._merge_revocation(now, sender, statement)
+            better = self._revocations.merge(now, statement, relay=self._relays_revocation)
+            if better is not None and self._may_correct(now, sender, statement.subject):
+                self._context.counters.corrections += 1
+                self._replies.append(better)
         elif isinstance(statement, Fact):
             better = self._facts.merge(now, statement)
             if better is not None and self._may_correct(now, sender, fact_id(statement.owner, statement.key)):
-                self._answers.append(better)
+                self._replies.append(better)
         else:
             self._context.emit(KeyChangeReceived(sender, statement))
 
@@ -215,7 +215,7 @@ class UpdateHandler:
         held = self._context.membership.revocations.get(subject)
         if held is not None and held.revoked and self._may_correct(now, sender, subject):
             self._context.counters.corrections += 1
-            self._answers.append(Claim(held))
+            self._replies.append(Claim(held))
 
     def _send_leave(self, now: float, record: Record) -> None:
         """Send this node's leave to a peer that introduces itself; only the introduction has its key."""
@@ -251,12 +251,12 @@ class UpdateHandler:
         elif isinstance(statement, Eviction):
             by = statement.issuer
         if self._local.answer_claim(now, claim):
-            self._context.membership.admission.record_heal(now)  # its accuser was cut off from this node, or is lying
+            self._context.membership.admission.record_heal(now)  # the accuser was cut off from this node, or is lying
             self._context.record_evidence(now, self._own_member(), "refuted", by=by)
             self._context.trace("refute", by, incarnation=self._local.incarnation)
-            self._answers.append(Claim(self._local.record))
+            self._replies.append(Claim(self._local.record))
         elif statement.raw != self._local.record.raw and self._may_correct(now, sender, self._context.own_id):
-            self._answers.append(Claim(self._local.record))
+            self._replies.append(Claim(self._local.record))
 
     def _may_correct(self, now: float, sender: MemberId, subject: MemberId) -> bool:
         return sender != self._context.own_id and self._corrections.take(now, (sender, subject))
@@ -265,7 +265,7 @@ class UpdateHandler:
         """Answer an outdated claim with what beats it, once per probe interval and subject."""
         if self._may_correct(now, sender, member.id):
             self._context.counters.corrections += 1
-            self._answers.extend(member.claims(now))
+            self._replies.extend(member.claims(now))
 
     def send_forgotten(self, now: float, subject: MemberId) -> None:
         """Send a subject the incarnation at which it was reaped or pruned here."""
@@ -281,14 +281,14 @@ class UpdateHandler:
                 self._context.record_evidence(
                     now, self._own_member(), "refuted", note="had been reaped, pruned or accused elsewhere"
                 )
-                self._answers.append(Claim(self._local.record))
+                self._replies.append(Claim(self._local.record))
             return
         member = self._context.membership.get(id)
         if member is not None and not member.is_live and member.record.incarnation <= incarnation:
             self._context.membership.set_gone_at(member, now - age_s)
-            self._arm_reap(now, member)
+            self._reaper.schedule(now, member)
 
-    # --- news -----------------------------------------------------------------------------------
+    # --- new statements -------------------------------------------------------------------------
 
     def _handle_news(self, now: float, member: Member, applied: MergeResult, claim: Claim) -> None:
         statement = claim.statement
@@ -303,22 +303,25 @@ class UpdateHandler:
             self._context.record_evidence(now, member, "evicted", by=statement.issuer)
             if before is Status.FAILED:
                 self._context.change(now, ChangeKind.LEAVE, member, by=statement.issuer)
-            self._prune_if_asked(now, member)
+            self._reaper.prune_if_requested(now, member)
 
     def _handle_record(self, now: float, member: Member, applied: MergeResult, claim: Claim) -> None:
         context, record, before = self._context, member.record, applied.record_before
         self._gossip.broadcast(now, claim)
         if before is not None and before.incarnation == record.incarnation and not record.has_left:
-            if member.is_live:  # an equivocator: the larger digest of two records of one incarnation
+            if member.is_live:  # equivocation: two records with one incarnation, and the larger digest won
                 context.change(now, ChangeKind.UPDATE, member, by=member.id)
+            return
+        if self._is_routine_update(member, applied):
+            self._announce(now, member, applied)
             return
         self._suspicions.clear(member.id)
         if record.has_left:
             context.publish(now, MemberEvent.LEFT, member.id)
-            self._arm_reap(now, member)
+            self._reaper.schedule(now, member)
             if before is not None and applied.status_before is not Status.LEFT:
                 context.change(now, ChangeKind.LEAVE, member, by=member.id)
-            self._reap_surplus(now)
+            self._reaper.reap_surplus(now)
             return
         context.timers.disarm(Timer.REAP, member.id)
         context.publish(now, MemberEvent.ALIVE, member.id)
@@ -329,6 +332,14 @@ class UpdateHandler:
             self._has_newcomers = True
             if not self._is_merging:
                 self._context.publish(now, MemberEvent.SEATS_CHANGED, self._context.own_id)
+
+    def _is_routine_update(self, member: Member, applied: MergeResult) -> bool:
+        """Return whether a record only updates a member that stays alive, so that no component needs to react."""
+        before, record = applied.record_before, member.record
+        if before is None or applied.status_before is not Status.ALIVE or record.has_left:
+            return False
+        is_unmoved = (before.start, before.name, before.address) == (record.start, record.name, record.address)
+        return is_unmoved and member.id not in self._context.awaited  # an awaited member is synced with
 
     def _announce(self, now: float, member: Member, applied: MergeResult) -> None:
         """Report the changes that a new record brings; those of a newcomer that came accused wait for its answer."""
@@ -342,119 +353,11 @@ class UpdateHandler:
         for kind in kinds:
             self._context.change(now, kind, member, by=member.id)
         if before is None or before.name != record.name or ChangeKind.JOIN in kinds:
-            self._look_for_conflict(now, member)
+            self._check_name_conflict(now, member)
 
-    # --- revocations ----------------------------------------------------------------------------
-
-    def _allows_revocation(self, now: float, revocation: Revocation) -> bool:
-        """Return whether the budget for revocations from gossip allows one more."""
-        held = self._context.membership.revocations.get(revocation.subject)
-        if held is not None and revocation_rank(revocation) <= revocation_rank(held):
-            return True
-        return self._revocations.take(now)
-
-    def _merge_revocation(self, now: float, sender: MemberId, revocation: Revocation) -> None:
-        context, subject = self._context, revocation.subject
-        held = context.membership.revocations.get(subject)
-        is_news = context.membership.revocations.merge(revocation, context.member_s(now, subject))
-        for dropped in context.membership.revocations.pop_dropped():
-            self._gossip.queue.forget_revocation(dropped)
-            context.emit(RevocationDropped(dropped))
-        if not is_news:
-            if held is not None and held.raw != revocation.raw and self._may_correct(now, sender, subject):
-                context.counters.corrections += 1
-                self._answers.append(Claim(held))
-            return
-        context.emit(RevocationMerged(revocation, context.membership.revocations.member_s(subject)))
-        if self._passes_on:
-            self._gossip.broadcast(now, Claim(revocation))
-        if revocation.revoked:
-            self._keys.record_revocation(revocation)
-            if subject == context.own_id:
-                context.publish(now, MemberEvent.SELF_REVOKED, subject)
-            else:
-                self._remove_revoked(now, revocation)
-
-    def _remove_revoked(self, now: float, revocation: Revocation) -> None:
-        """Remove a revoked peer everywhere, and see that it receives its revocation."""
-        context, subject = self._context, revocation.subject
-        key, address = context.public_key(subject), context.address(subject)
-        tells = (
-            revocation.issuer == context.own_id or context.rng.random() * context.membership.live_count < SENDERS_MAX
-        )
-        if tells and key is not None and address is not None:
-            self._gossip.send_to_former(subject, key, address, Claim(revocation))
-        self._gossip.queue.drop(subject)
-        context.publish(now, MemberEvent.REVOKED, subject)
-        member = context.membership.get(subject)
-        if member is None:
-            return
-        if not member.record.has_left:
-            context.change(now, ChangeKind.LEAVE, member, status=Status.LEFT, by=revocation.issuer, note="revoked")
-        self._suspicions.clear(subject)
-        context.timers.disarm(Timer.REAP, subject)
-        context.change(now, ChangeKind.REAP, member, status=Status.LEFT, by=revocation.issuer, note="revoked")
-        self._facts.drop(subject)
-        context.membership.drop(member)
-        context.publish(now, MemberEvent.REMOVED, subject)
-
-    # --- conflicts, failures, reaping -----------------------------------------------------------
-
-    def _look_for_conflict(self, now: float, member: Member) -> None:
+    def _check_name_conflict(self, now: float, member: Member) -> None:
         if self._context.membership.names.is_disputed(member.record.name):
             self._context.change(now, ChangeKind.CONFLICT, member, note="another live member has this name")
-
-    def handle_failed(self, now: float, id: MemberId) -> None:
-        """Arm the reaping of a member that failed, or prune it at once if that was asked."""
-        member = self._context.membership.get(id)
-        if member is None:
-            return
-        self._arm_reap(now, member)
-        if not self._prune_if_asked(now, member):
-            self._context.publish(now, MemberEvent.UNREACHABLE, id)
-        self._reap_surplus(now)
-
-    def _reap_surplus(self, now: float) -> None:
-        """Reap before their time those gone for longest: who joins and leaves under ever new ids fills no memory."""
-        while (member := self._context.membership.surplus()) is not None:
-            self._forget(now, member, member.gone_at)
-
-    def _prune_if_asked(self, now: float, member: Member) -> bool:
-        eviction = member.entry.eviction
-        if eviction is None or not eviction.prune or member.status is not Status.LEFT:
-            return False
-        self._forget(now, member, gone_at=now - self._context.settings.reap_after_s)
-        self._context.publish(now, MemberEvent.LEFT, member.id)
-        return True
-
-    def _arm_reap(self, now: float, member: Member) -> None:
-        if not member.is_live:
-            at = max(now, member.gone_at + self._context.settings.reap_after_s)
-            self._context.timers.arm(at, Timer.REAP, member.id)
-
-    def _forget(self, now: float, member: Member, gone_at: float) -> None:
-        self._suspicions.clear(member.id)
-        self._context.timers.disarm(Timer.REAP, member.id)
-        self._context.change(now, ChangeKind.REAP, member)
-        self._facts.drop(member.id)
-        self._context.membership.forget(member, gone_at)
-        self._context.publish(now, MemberEvent.REMOVED, member.id)
-
-    def forget_peer_state(self, now: float, id: MemberId) -> None:
-        """Drop what was measured of a member that is off the list, and what it showed."""
-        del now
-        self._context.times.forget(id)
-        self._gossip.proofs.forget(id)
-        self._keys.forget(id)
-
-    def handle_reap_timer(self, now: float, id: MemberId) -> None:
-        member = self._context.membership.get(id)
-        if member is None or member.is_live or id == self._context.own_id:
-            return
-        if now >= member.gone_at + self._context.settings.reap_after_s:
-            self._forget(now, member, member.gone_at)
-        else:
-            self._arm_reap(now, member)
 
 
 def _accused_in(claims: Sequence[Claim]) -> frozenset[tuple[MemberId, int]]:

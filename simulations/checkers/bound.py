@@ -121,7 +121,7 @@ def _budgets(node: Node) -> tuple[Budget, ...]:
         engine.updates._corrections,
         updates._accusations,
         updates._records,
-        updates._revocations,
+        engine.revocation_handler._budget,
         engine.facts._gossiped,
         engine.facts._synced,
         engine.facts._watermarks,

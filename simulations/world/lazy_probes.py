@@ -45,7 +45,10 @@ class LazyProbes:
     def _wake(self, pinged: tuple[Node, int]) -> None:
         node, life = pinged
         if node.running and node.life == life:
-            self._world.perform(node, "packet", node.engine.handle_settled_ping(node.now(self._world.schedule.now)))
+            engine, now = node.engine, node.now(self._world.schedule.now)
+            engine.check_stall(now)
+            engine.prober.begin_early(now)  # as after answering a real ping
+            self._world.perform(node, "packet", engine.context.drain())
 
 
 def _can_agree(node: Node, target: Node) -> bool:

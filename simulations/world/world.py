@@ -153,7 +153,7 @@ class World:
     def _engine(
         self, profile: Profile, settings: Settings, incarnation: int, key: bytes, index: int, shared_view: SharedView
     ) -> Engine:
-        return Engine(
+        engine = Engine(
             profile,
             settings,
             incarnation=incarnation,
@@ -162,8 +162,10 @@ class World:
             room=self.transport.room(index),
             shared_view=shared_view,
             credit=self.transport.credit(index),
-            settle_probe=None if self._lazy_probes is None else self._lazy_probes.of(index),
         )
+        if self._lazy_probes is not None:
+            engine.prober.settle = self._lazy_probes.of(index)
+        return engine
 
     def twin(self, node: Node, address: Address) -> Node:
         """Start a second process from a copy of a node's data directory."""

@@ -57,10 +57,10 @@ class Prober:
         relayed_acks: RelayedAckCheck,
         accuse: Accuse,
         measure: Measure,
-        settle: SettleProbe | None = None,
     ) -> None:
         """`measure` gets the round trip of each answered probe."""
-        self._settle = settle
+        self.settle: SettleProbe | None = None
+        """Set by the simulator to skip probes whose result it already knows."""
         self._context = context
         self._gossip = gossip
         self._relayed_acks = relayed_acks
@@ -143,7 +143,7 @@ class Prober:
     ) -> None:
         context = self._context
         context.counters.probes += 1
-        if self._settle is not None and (rtt_s := self._settle(now, target)) is not None:
+        if self.settle is not None and (rtt_s := self.settle(now, target)) is not None:
             context.times.of(target).add(rtt_s)
             self._measure(now, target, rtt_s)
             context.timers.arm(now + context.settings.probe_interval_s + early_s, Timer.PROBE)

@@ -108,7 +108,7 @@ class Facts:
         """Return an owner's fact under a key, also one that is kept beside the others."""
         owned = self._owned.get(owner)
         held = None if owned is None else owned.facts.get(key)
-        return self.overflow.get(owner, key) if held is None else held
+        return self.overflow.get(owner, key) if held is None and self.overflow.size else held
 
     def find(self, id: FactId) -> Fact | None:
         """Find a fact by its id."""
@@ -151,8 +151,8 @@ class Facts:
             return FactOutcome.NEWS
         if _rank(fact) <= owned.floor:
             return FactOutcome.REFUSED
-        beside = self.overflow.get(fact.owner, fact.key)
-        is_known = beside is not None and beside.raw == fact.raw  # and maybe there is room for it now
+        previous = self.get(fact.owner, fact.key)
+        is_known = previous is not None and previous.raw == fact.raw  # in the overflow store; it may fit here now
         self._owned[fact.owner] = owned
         self._put(owned, fact)
         while len(owned.facts) > FACTS_MAX or owned.size > FACTS_SIZE_MAX:
@@ -162,8 +162,8 @@ class Facts:
         if self.get(fact.owner, fact.key) is fact:
             return FactOutcome.KNOWN if is_known else FactOutcome.NEWS
         self._dropped = [old for old in self._dropped if old is not fact]  # it was not published
-        if (replaced := held or beside) is not None:
-            self._dropped.append(replaced)
+        if previous is not None:
+            self._dropped.append(previous)
         return FactOutcome.REFUSED
 
     def _drop_smallest(self, owned: _Owned) -> _Rank:
@@ -245,7 +245,8 @@ class Facts:
         id = fact_id(fact.owner, fact.key)
         mark = blake2b(fact.raw, digest_size=DIGEST_SIZE, person=_MARK_PERSON).digest()
         owned.facts[fact.key] = fact
-        self.overflow.forget(fact.owner, fact.key)
+        if self.overflow.size:
+            self.overflow.forget(fact.owner, fact.key)
         owned.size += len(fact.raw)
         if owned.smallest is not None and fact.key != WATERMARK_KEY:
             heappush(owned.smallest, (_rank(fact), fact.key))

@@ -74,6 +74,7 @@ class KeyRepair:
         if now >= max(check.due_at, self._changed_at + self._context.settings.probe_interval_s):
             self._prune()
             self._checks[peer] = check
+            self._keys.may_differ = True
             check.asked_at, check.due_at = now, now + check.backoff_s
             check.backoff_s = min(2 * check.backoff_s, BACKOFF_LONGEST_S)
             self._keys.ask(now, peer)

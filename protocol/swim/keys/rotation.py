@@ -88,7 +88,7 @@ def rotate(intake: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Sig
     began = clock()
     engine.keys.begin_rotation(began)
     try:
-        yield from _ask(clock, began + AGREE_LONGEST_S, lambda: engine.disagreeing_since(began))
+        yield from _ask(clock, began + AGREE_LONGEST_S, lambda: engine.context.disagreeing_since(began))
         sponsors = keyring.sponsors()
         yield from _make_room(keyring, sign)
         before = keyring.key_ids

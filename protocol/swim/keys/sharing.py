@@ -90,6 +90,8 @@ class KeySharing:
         """The held key that was added last. Every datagram names it."""
         self.changed_at = -inf
         """When the held keys or the key in use last changed; never, if not since the start."""
+        self.may_differ = False
+        """True once this node's keys have changed or a member has been checked. Until then, repair is idle."""
         self._members: dict[bytes, frozenset[MemberId]] = {}
         """Who may have the key of a rotation, by its id."""
         self._kept: dict[bytes, tuple[MemberId, float]] = {}
@@ -136,7 +138,7 @@ class KeySharing:
         """
         is_start = not self.key_ids
         if not is_start and digest != self.digest:
-            self.changed_at = now
+            self.changed_at, self.may_differ = now, True
         self.newest_key_id = newest_key_id
         self._just_revoked.clear()
         self._changes, self.key_ids, self.digest, self._operator = changes, key_ids, digest, operator

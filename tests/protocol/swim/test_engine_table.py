@@ -182,7 +182,7 @@ def test_engine_answers_an_outdated_statement_once(state: str, name: str) -> Non
 def test_engine_sends_forgotten_to_the_subject_alone() -> None:
     """A reaped member that sends its old record learns that it was forgotten; a third member learns nothing."""
     engine = in_state("failed")
-    engine.updates.handle_reap_timer(NOW + 86_401, ABOUT)
+    engine.reaper.handle_timer(NOW + 86_401, ABOUT)
     engine.context.drain()
     for sender, expected in ((PEER, []), (SUBJECT, [Forgotten(ABOUT, FIRST)])):
         effects = deliver_claim(engine, NOW, INPUTS["equal record"], sender=sender)
@@ -223,7 +223,7 @@ def test_engine_answers_a_ping_of_the_alive_with_an_ack_alone() -> None:
 def test_engine_answers_a_ping_of_a_reaped_member_with_forgotten() -> None:
     """A ping of a reaped member is answered with the forgotten incarnation: its address is still in the book."""
     engine = in_state("failed")
-    engine.updates.handle_reap_timer(NOW + 86_401, ABOUT)
+    engine.reaper.handle_timer(NOW + 86_401, ABOUT)
     assert status(engine) is None
     engine.context.drain()
     messages = messages_to(deliver_message(engine, NOW, Ping(7), sender=SUBJECT), ABOUT)

@@ -1,21 +1,21 @@
 """The table of member events: each has its reactions, and they run in their order."""
 
-from shoal.protocol.swim.member_events import MemberEvent, Reaction, describe_reactions
+from shoal.protocol.swim.member_events import MemberEvent, Reaction
 from shoal.protocol.ulid import MemberId
 from tests.protocol.swim.bench import ME, PEER, started
 
 TABLE = {
     "ALIVE": "Reconnector.handle_alive, Prober.watch, Streams.handle_alive, SeatConflict.handle_alive",
     "SUSPECTED": "Corroborator.begin",
-    "FAILED": "UpdateHandler.handle_failed",
+    "FAILED": "Reaper.handle_failed",
     "UNREACHABLE": "Reconnector.handle_failed",
     "LEFT": "Reconnector.forget",
     "REVOKED": "Streams.close_with, Reconnector.forget",
-    "REMOVED": "UpdateHandler.forget_peer_state",
+    "REMOVED": "Reaper.forget_peer_state",
     "LONG_LIVED": "Reconnector.handle_long_lived",
     "SEATS_CHANGED": "SeatConflict.settle",
     "SELF_REVOKED": "LeaveSequence.handle_revoked",
-    "SELF_INVITED": "Engine._return",
+    "SELF_INVITED": "Engine._rejoin",
 }
 
 
@@ -37,10 +37,3 @@ def test_event_runs_its_reactions_in_order_before_it_returns() -> None:
     engine.reactions = {MemberEvent.LEFT: (reaction(1), reaction(2))}
     engine.context.publish(3.0, MemberEvent.LEFT, PEER.id)
     assert calls == [(1, 3.0, PEER.id), (2, 3.0, PEER.id)]
-
-
-def test_table_is_printed_with_when_each_event_is_published() -> None:
-    """The table prints as Markdown: a line for each event under two lines of head, with when it is published."""
-    lines = describe_reactions(started(ME).reactions).splitlines()
-    assert len(lines) == 2 + len(MemberEvent)
-    assert lines[3] == f"| SUSPECTED | {MemberEvent.SUSPECTED.value} | `Corroborator.begin` |"

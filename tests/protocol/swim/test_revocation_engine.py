@@ -21,9 +21,9 @@ from shoal.protocol.swim.effects import (
 )
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.revocations import revocation_rank
+from shoal.protocol.swim.revocation_handler import REVOCATIONS_BURST
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.swim.timers import Timer
-from shoal.protocol.swim.updates import REVOCATIONS_BURST
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import (
     Claim,
@@ -82,7 +82,7 @@ def in_state(state: str) -> Engine:
     if state == "reaped":
         member = engine.membership.get(ABOUT)
         assert member is not None
-        engine.updates._forget(0.5, member, 0.5)
+        engine.reaper.reap(0.5, member, 0.5)
     if state == "left":
         deliver_claim(engine, 0.5, SUBJECT.record(FIRST, has_left=True))
     if state in ("revoked", "reinstated"):

@@ -6,6 +6,7 @@ from shoal.protocol.swim.effects import ChangeKind, RevocationMerged
 from shoal.protocol.swim.members import revocations as revocations_module
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.revocations import Revocations
+from shoal.protocol.swim.revocation_handler import RevocationHandler
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
@@ -51,7 +52,7 @@ def test_revoked_stay_off_reports_an_engine_that_keeps_the_revoked(monkeypatch: 
     """The checker reports an engine that stores a revocation, and keeps the member on its list."""
     harness = CheckerHarness()
     harness.world.crash(harness.nodes[4])
-    monkeypatch.setattr(UpdateHandler, "_remove_revoked", lambda self, now, revocation: None)
+    monkeypatch.setattr(RevocationHandler, "_remove_revoked", lambda self, now, revocation: None)
     harness.world.revoke(harness.nodes[0], harness.nodes[4].id)
     assert harness.complainers() == {"out-stays-out"}
 
@@ -124,20 +125,20 @@ def test_removed_with_cause_reports_an_engine_that_reaps_too_early() -> None:
     harness = CheckerHarness()
     harness.crash(harness.nodes[4], 30.0)
     one = harness.nodes[0]
-    one.engine.updates._forget(harness.world.now, one.engine.membership.get(harness.nodes[4].id), harness.world.now)  # type: ignore[arg-type]
+    one.engine.reaper.reap(harness.world.now, one.engine.membership.get(harness.nodes[4].id), harness.world.now)  # type: ignore[arg-type]
     harness.world.perform(one, "timer", one.engine.context.drain())
     assert "removed-with-cause" in harness.complainers()
 
 
 def test_persisted_first_reports_a_revocation_that_is_sent_before_it_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
     """The checker reports a revocation that is sent before it is stored: a crash would make the node forget it."""
-    take = UpdateHandler._merge_revocation
+    take = RevocationHandler.merge
 
-    def send_before_storing(self: UpdateHandler, now: float, sender: MemberId, revocation: Revocation) -> None:
-        take(self, now, sender, revocation)
+    def send_before_storing(self: RevocationHandler, now: float, revocation: Revocation, *, relay: bool) -> None:
+        take(self, now, revocation, relay=relay)
         self._context._outbox.sort(key=lambda effect: isinstance(effect, RevocationMerged))
 
-    monkeypatch.setattr(UpdateHandler, "_merge_revocation", send_before_storing)
+    monkeypatch.setattr(RevocationHandler, "merge", send_before_storing)
     harness = CheckerHarness()
     revoke(harness)
     assert "persisted-first" in harness.complainers()
@@ -155,16 +156,16 @@ def test_genuine_reports_a_revocation_that_its_issuer_did_not_sign() -> None:
 
 def test_silent_after_leave_reports_a_revoked_node_that_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
     """The checker reports a revoked node that has left, and goes on to contact its former peers."""
-    take = UpdateHandler._merge_revocation
+    take = RevocationHandler.merge
 
-    def go_on(self: UpdateHandler, now: float, sender: MemberId, revocation: Revocation) -> None:
-        take(self, now, sender, revocation)
+    def go_on(self: RevocationHandler, now: float, revocation: Revocation, *, relay: bool) -> None:
+        take(self, now, revocation, relay=relay)
         self._context.silent = False
         for node in harness.nodes:
             if node.engine.context is self._context:
                 node.engine.reconnector.seek(now)
 
-    monkeypatch.setattr(UpdateHandler, "_merge_revocation", go_on)
+    monkeypatch.setattr(RevocationHandler, "merge", go_on)
     harness = CheckerHarness()
     revoke(harness, run_s=10.0)
     assert "silent-after-leave" in harness.complainers()

@@ -1,0 +1,112 @@
+"""Construction of the engine's components, in dependency order.
+
+A component is given the components that it calls directly, all of which are built before it. To reach one that is built
+later, it publishes a `MemberEvent`.
+"""
+
+from random import Random
+
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.context import Context, Sign
+from shoal.protocol.swim.detector.corroboration import Corroborator
+from shoal.protocol.swim.detector.datagram_check import DatagramCheck
+from shoal.protocol.swim.detector.ping import Pinger
+from shoal.protocol.swim.detector.probe import Prober
+from shoal.protocol.swim.detector.relayed_ack import RelayedAckCheck
+from shoal.protocol.swim.detector.stall import StallDetector
+from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
+from shoal.protocol.swim.dispatch import Dispatcher
+from shoal.protocol.swim.duplicate_identity import DuplicateCheck
+from shoal.protocol.swim.facts.coordinate_tracker import CoordinateTracker
+from shoal.protocol.swim.facts.publisher import FactPublisher
+from shoal.protocol.swim.facts.vivaldi import Coordinate
+from shoal.protocol.swim.gossip.gossiper import Gossiper, Room, default_capacity
+from shoal.protocol.swim.keys.repair import KeyRepair
+from shoal.protocol.swim.keys.sharing import KeySharing
+from shoal.protocol.swim.leave import LeaveSequence
+from shoal.protocol.swim.member_events import Publish
+from shoal.protocol.swim.members.address_proof import Credit
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.members.shared_view import SharedView
+from shoal.protocol.swim.own_record import OwnRecord, Profile
+from shoal.protocol.swim.reaper import Reaper
+from shoal.protocol.swim.reconnect import Reconnector
+from shoal.protocol.swim.revocation_handler import RevocationHandler
+from shoal.protocol.swim.seat_conflict import SeatConflict
+from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.sync.join_check import JoinCheck
+from shoal.protocol.swim.sync.streams import Streams
+from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.fact import Fact
+
+
+class Components:
+    """The state of one node. Callers may read it; changes go through the inputs of `Engine`."""
+
+    def __init__(
+        self,
+        profile: Profile,
+        settings: Settings,
+        *,
+        incarnation: int,
+        sign: Sign,
+        rng: Random,
+        publish: Publish,
+        capacity: Room | None,
+        credit: Credit | None,
+        shared_view: SharedView,
+    ) -> None:
+        self.context = context = Context(profile.id, settings, rng, publish, shared_view)
+        self.membership = context.membership
+        self.counters = context.counters
+        self.stall_detector = StallDetector(context)
+        self.gossip = gossip = Gossiper(context, capacity or default_capacity, credit)
+        self.local = local = OwnRecord(context, gossip, profile, incarnation, sign)
+        self.pinger = pinger = Pinger(context, gossip)
+        self.facts = facts = FactPublisher(context, gossip, local, sign, self._push_fact)
+        self.keys = keys = KeySharing(context, gossip)
+        self.key_repair = KeyRepair(context, keys)
+        self.coordinates = CoordinateTracker(context, gossip, facts)
+        measure = self.coordinates.measure
+        self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, sign)
+        self.relayed_acks = relayed_acks = RelayedAckCheck(context, gossip, pinger, suspicions.accuse)
+        self.prober = prober = Prober(context, gossip, relayed_acks, suspicions.accuse, measure)
+        self.corroborator = corroborator = Corroborator(context, gossip, pinger, suspicions)
+        self.datagram_check = check = DatagramCheck(context, pinger)
+        self.reaper = reaper = Reaper(context, gossip, facts, keys, suspicions)
+        self.revocation_handler = RevocationHandler(context, gossip, keys, reaper)
+        self.updates = updates = UpdateHandler(
+            context, gossip, local, facts, suspicions, reaper, self.revocation_handler
+        )
+        self.streams = streams = Streams(context, gossip, local, pinger, prober, corroborator, check, updates, keys)
+        self.reconnector = Reconnector(context, gossip, pinger, streams)
+        self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions)
+        self.duplicates = DuplicateCheck(context, pinger)
+        self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.duplicates, updates, keys)
+        self.seat_conflict = SeatConflict(context, gossip, local, streams, self.leave_sequence)
+        self.dispatcher = Dispatcher(
+            context, gossip, local, prober, corroborator, pinger, streams, updates, self.seat_conflict, check, keys
+        )
+        self.public_key = gossip.public_key
+        """Returns the public key of any known peer, by ID."""
+
+    @property
+    def own_member(self) -> Member:
+        """This node's entry in the member list."""
+        member = self.membership.get(self.context.own_id)
+        if member is None:
+            raise InvalidRequest("the engine was not started")
+        return member
+
+    @property
+    def coordinate(self) -> Coordinate | None:
+        """This node's network coordinate, or None if coordinates are disabled."""
+        return self.coordinates.own
+
+    def round_trip_s(self, id: MemberId) -> float | None:
+        """Return the smoothed round-trip time of this node's probes of a member, if it has been measured."""
+        return self.context.times.rtt_s(id)
+
+    def _push_fact(self, now: float, fact: Fact) -> None:
+        self.streams.push.record_fact(now, fact)

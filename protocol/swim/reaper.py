@@ -1,0 +1,98 @@
+"""Removal of members from the list: reaping after a timeout, pruning on request, and revocation.
+
+A failed or departed member stays on the list for `Settings.reap_after_s`. Reaping leaves a tombstone with its last
+incarnation, so that stale gossip cannot bring it back.
+"""
+
+from shoal.protocol.status import Status
+from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
+from shoal.protocol.swim.effects import ChangeKind
+from shoal.protocol.swim.facts.publisher import FactPublisher
+from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.keys.sharing import KeySharing
+from shoal.protocol.swim.member_events import MemberEvent
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.timers import Timer
+from shoal.protocol.ulid import MemberId
+
+
+class Reaper:
+    """Owns the reap timers, and cleans up after a member is removed."""
+
+    def __init__(
+        self, context: Context, gossip: Gossiper, facts: FactPublisher, keys: KeySharing, suspicions: SuspicionTable
+    ) -> None:
+        self._context = context
+        self._gossip = gossip
+        self._facts = facts
+        self._keys = keys
+        self._suspicions = suspicions
+
+    def handle_failed(self, now: float, id: MemberId) -> None:
+        """Arm the reaping of a member that failed, or prune it at once if that was asked."""
+        member = self._context.membership.get(id)
+        if member is None:
+            return
+        self.schedule(now, member)
+        if not self.prune_if_requested(now, member):
+            self._context.publish(now, MemberEvent.UNREACHABLE, id)
+        self.reap_surplus(now)
+
+    def reap_surplus(self, now: float) -> None:
+        """Reap before their time those gone for longest: who joins and leaves under ever new ids fills no memory."""
+        while (member := self._context.membership.surplus()) is not None:
+            self.reap(now, member, member.gone_at)
+
+    def prune_if_requested(self, now: float, member: Member) -> bool:
+        """Reap a member at once if it was forced to leave with `prune`. Return whether it was reaped."""
+        eviction = member.entry.eviction
+        if eviction is None or not eviction.prune or member.status is not Status.LEFT:
+            return False
+        self.reap(now, member, gone_at=now - self._context.settings.reap_after_s)
+        self._context.publish(now, MemberEvent.LEFT, member.id)
+        return True
+
+    def schedule(self, now: float, member: Member) -> None:
+        """Set the reap timer of a member that has failed or left."""
+        if not member.is_live:
+            at = max(now, member.gone_at + self._context.settings.reap_after_s)
+            self._context.timers.arm(at, Timer.REAP, member.id)
+
+    def reap(self, now: float, member: Member, gone_at: float) -> None:
+        """Remove a member, and leave a tombstone that dates from `gone_at`."""
+        self._suspicions.clear(member.id)
+        self._context.timers.disarm(Timer.REAP, member.id)
+        self._context.change(now, ChangeKind.REAP, member)
+        self._facts.drop(member.id)
+        self._context.membership.forget(member, gone_at)
+        self._context.publish(now, MemberEvent.REMOVED, member.id)
+
+    def forget_peer_state(self, now: float, id: MemberId) -> None:
+        """Drop what was measured of a member that is off the list, and what it showed."""
+        del now
+        self._context.times.forget(id)
+        self._gossip.proofs.forget(id)
+        self._keys.forget(id)
+
+    def handle_timer(self, now: float, id: MemberId) -> None:
+        """Reap a member whose time on the list is up."""
+        member = self._context.membership.get(id)
+        if member is None or member.is_live or id == self._context.own_id:
+            return
+        if now >= member.gone_at + self._context.settings.reap_after_s:
+            self.reap(now, member, member.gone_at)
+        else:
+            self.schedule(now, member)
+
+    def remove_revoked(self, now: float, member: Member, issuer: MemberId) -> None:
+        """Remove a revoked member. It needs no tombstone, because the revocation keeps it out."""
+        context, subject = self._context, member.id
+        if not member.record.has_left:
+            context.change(now, ChangeKind.LEAVE, member, status=Status.LEFT, by=issuer, note="revoked")
+        self._suspicions.clear(subject)
+        context.timers.disarm(Timer.REAP, subject)
+        context.change(now, ChangeKind.REAP, member, status=Status.LEFT, by=issuer, note="revoked")
+        self._facts.drop(subject)
+        context.membership.drop(member)
+        context.publish(now, MemberEvent.REMOVED, subject)
