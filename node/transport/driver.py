@@ -157,7 +157,9 @@ class Driver:
             _log.warning("%s is muted for %d s: it sent a false statement: %s", sender, MUTE_S, error)
             return
         effects = self.engine.handle_introduced(now, opened.sender, packet, opened.introduction, opened.newest_key_id)
-        self.perform(tag_key_changes(effects, sealing_key_id(datagram)) if packet.claims else effects)
+        if packet.claims and KeyChangeReceived in map(type, effects):
+            effects = tag_key_changes(effects, sealing_key_id(datagram))
+        self.perform(effects)
 
     # --- time -----------------------------------------------------------------------------------
 

@@ -1,7 +1,7 @@
 """Construction of the engine's components, in dependency order.
 
 A component is given the components that it calls directly, all of which are built before it. To reach one that is built
-later, it publishes a `MemberEvent`.
+later, it publishes a `MemberEvent`. The one exception is `FactPublisher.push`.
 """
 
 from random import Random
@@ -38,7 +38,6 @@ from shoal.protocol.swim.sync.join_check import JoinCheck
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.fact import Fact
 
 
 class Components:
@@ -64,7 +63,7 @@ class Components:
         self.gossip = gossip = Gossiper(context, capacity or default_capacity, credit)
         self.local = local = OwnRecord(context, gossip, profile, incarnation, sign)
         self.pinger = pinger = Pinger(context, gossip)
-        self.facts = facts = FactPublisher(context, gossip, local, sign, self._push_fact)
+        self.facts = facts = FactPublisher(context, gossip, local, sign)
         self.keys = keys = KeySharing(context, gossip)
         self.key_repair = KeyRepair(context, keys)
         self.coordinates = CoordinateTracker(context, gossip, facts)
@@ -80,6 +79,7 @@ class Components:
             context, gossip, local, facts, suspicions, reaper, self.revocation_handler
         )
         self.streams = streams = Streams(context, gossip, local, pinger, prober, corroborator, check, updates, keys)
+        facts.push = streams.push.record_fact
         self.reconnector = Reconnector(context, gossip, pinger, streams)
         self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions)
         self.duplicates = DuplicateCheck(context, pinger)
@@ -107,6 +107,3 @@ class Components:
     def round_trip_s(self, id: MemberId) -> float | None:
         """Return the smoothed round-trip time of this node's probes of a member, if it has been measured."""
         return self.context.times.rtt_s(id)
-
-    def _push_fact(self, now: float, fact: Fact) -> None:
-        self.streams.push.record_fact(now, fact)

@@ -52,14 +52,13 @@ WATERMARKS_PERIOD = WATERMARK_INTERVALS / 4
 class FactPublisher:
     """Owned by one Engine; `now` in seconds of its clock, `unix_ms` by the wall."""
 
-    def __init__(
-        self, context: Context, gossip: Gossiper, local: OwnRecord, sign: Sign, push: Callable[[float, Fact], None]
-    ) -> None:
+    def __init__(self, context: Context, gossip: Gossiper, local: OwnRecord, sign: Sign) -> None:
         self._context = context
         self._gossip = gossip
         self._local = local
         self._sign = sign
-        self._push = push
+        self.push: Callable[[float, Fact], None]
+        """Receives each new fact (`FactPush.record_fact`). `Components` sets it, because syncs depend on this class."""
         self._version = local.incarnation
         """The largest that this node has used, or met as its own; incarnations begin at the unix time in ms, too."""
         self._standing = 0
@@ -186,7 +185,7 @@ class FactPublisher:
     def _spread(self, now: float, fact: Fact) -> None:
         self._context.emit(FactMerged(fact.owner, fact))
         self._gossip.broadcast_fact(now, fact)
-        self._push(now, fact)
+        self.push(now, fact)
 
     def _merge(self, now: float, fact: Fact) -> FactOutcome:
         """Merge a fact, and emit which others were dropped for it."""

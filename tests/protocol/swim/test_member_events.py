@@ -1,8 +1,9 @@
 """The table of member events: each has its reactions, and they run in their order."""
 
+from shoal.protocol.swim.effects import Changed, ChangeKind
 from shoal.protocol.swim.member_events import MemberEvent, Reaction
 from shoal.protocol.ulid import MemberId
-from tests.protocol.swim.bench import ME, PEER, started
+from tests.protocol.swim.bench import FIRST, ME, PEER, deliver_claim, started
 
 TABLE = {
     "ALIVE": "Reconnector.handle_alive, Prober.watch, Streams.handle_alive, SeatConflict.handle_alive",
@@ -37,3 +38,18 @@ def test_event_runs_its_reactions_in_order_before_it_returns() -> None:
     engine.reactions = {MemberEvent.LEFT: (reaction(1), reaction(2))}
     engine.context.publish(3.0, MemberEvent.LEFT, PEER.id)
     assert calls == [(1, 3.0, PEER.id), (2, 3.0, PEER.id)]
+
+
+def test_alive_is_published_only_when_a_record_changes_how_a_member_is_reached() -> None:
+    """New tags are reported as an update without running the ALIVE handlers; a new name runs them."""
+    engine = started(ME)
+    deliver_claim(engine, 0.0, PEER.record(FIRST))
+    published: list[MemberId] = []
+    engine.reactions = {**engine.reactions, MemberEvent.ALIVE: (lambda now, id: published.append(id),)}
+
+    effects = deliver_claim(engine, 0.1, PEER.record(FIRST + 1, tags={"role": "web"}))
+    assert [one.change.kind for one in effects if isinstance(one, Changed)] == [ChangeKind.UPDATE]
+    assert published == []
+
+    deliver_claim(engine, 0.2, PEER.record(FIRST + 2, name="renamed"))
+    assert published == [PEER.id]
