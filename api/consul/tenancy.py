@@ -1,14 +1,14 @@
 """Query parameters and headers that address another namespace, partition or cluster.
 
 Shoal has none of these, and ignoring one would mix the services of different teams. So they are rejected before any
-route, cache or replay sees the request. `protocol.catalog.unsupported` does the same for bodies.
+route, cache or replay sees the request. `protocol.catalog.registration` does the same for bodies.
 """
 
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from shoal.api.http.query import Query
-from shoal.protocol.catalog.unsupported import NAMESPACE, PARTITION, PEER, SAMENESS_GROUP, Unsupported
+from shoal.protocol.catalog.registration import NAMESPACE, PARTITION, PEER, SAMENESS_GROUP, Unsupported
 
 _NAMESPACED: Final = (
     *("/v1/agent/service", "/v1/agent/check", "/v1/agent/health/", "/v1/health/", "/v1/catalog/service"),

@@ -12,7 +12,7 @@ from quart import request
 
 from shoal.api.http.responses import quote_input
 from shoal.protocol.catalog.duration import parse_duration
-from shoal.protocol.catalog.text import is_unicode, replace_surrogates
+from shoal.protocol.catalog.fields import is_unicode, replace_surrogates
 from shoal.protocol.error import InvalidRequest
 from shoal.turns import take_turn
 

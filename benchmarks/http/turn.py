@@ -19,9 +19,8 @@ from shoal.api.app import build_consul_app, build_http_app
 from shoal.benchmarks.figure import Figure, figure
 from shoal.benchmarks.http.server import ANY_PORT, fill
 from shoal.node.agent.view import AgentView
-from shoal.protocol.catalog.check import Check, CheckStatus
-from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.check import Check, CheckStatus, check_key
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.wire.fact import Fact
 
 MEMBER_COUNT = 16_000

@@ -6,10 +6,10 @@ from uuid import UUID
 from shoal.api.facade.catalog import CatalogNode, Coordinate, Offer, SyncView, TopicWatch
 from shoal.node.node import RESERVED_TAGS, Node
 from shoal.node.services.listings import NodeFacts
-from shoal.node.services.naming import serf_health
 from shoal.node.services.node_list import datacenter_of
 from shoal.node.services.topic_index import Topic
 from shoal.protocol.address import Address
+from shoal.protocol.catalog.check import serf_health
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service

@@ -14,6 +14,7 @@ from shoal.node.agent.tls import open_tls
 from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
 from shoal.node.config.config import Config
+from shoal.node.services.inventory import Inventory
 from shoal.node.services.restore import open_services
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.preview import preview_store
@@ -39,6 +40,7 @@ def check_start(config: Config) -> None:
     if config.serves_http:
         open_tls(config)
     _read_license_id(config)
+    Inventory().plan_configured(config.definitions.services, config.definitions.checks)  # applies the quota
     if config.key_file is not None:
         read_key_file(config.key_file)
     for address in (config.http, config.consul_http):

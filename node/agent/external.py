@@ -7,10 +7,9 @@ from shoal.api.facade.external import MemberNamed
 from shoal.node.agent.stored import stored
 from shoal.node.node import Node
 from shoal.node.services.external_registry import REMEMBERED_MAX
-from shoal.node.services.naming import name_service
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, external_id
-from shoal.protocol.catalog.service import NoSuchService, Service
+from shoal.protocol.catalog.service import NoSuchService, Service, name_service
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.facts import vivaldi

@@ -13,9 +13,17 @@ from shoal.node.config.duplicate_keys import collect, occurrences
 from shoal.node.config.suggestion import find_typo, suggest, unknown_sentence
 from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, format_duration
 from shoal.protocol.catalog.fields import Fields, Undecoded, fold_key
-from shoal.protocol.catalog.registration import ABSENT_KINDS, CHECK_FIELDS, SERVICE_FIELDS
+from shoal.protocol.catalog.registration import (
+    ABSENT_KINDS,
+    CHECK_FIELDS,
+    NAMESPACE,
+    OF_SERVICE,
+    SERVICE_FIELDS,
+    TENANCY,
+    Unsupported,
+    reject_unsupported,
+)
 from shoal.protocol.catalog.text import quote, shorten
-from shoal.protocol.catalog.unsupported import NAMESPACE, OF_SERVICE, TENANCY, Unsupported, reject_unsupported
 from shoal.protocol.error import InvalidRequest
 
 NANOSECONDS_MIN: Final = SECOND // 10

@@ -15,14 +15,11 @@ from shoal.node.config.config import Definitions
 from shoal.node.config.definition_rules import DefinitionRules, find_blocks, reject_typo
 from shoal.node.config.duplicate_keys import collect, occurrences
 from shoal.node.config.parse import ConfigError
-from shoal.node.services.checks.result import clip_text
-from shoal.node.services.naming import check_definition, name_checks, name_service
-from shoal.node.services.quota import ServiceQuota, check_need, service_need
-from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.protocol.catalog.check import clip_text
+from shoal.protocol.catalog.definition import CheckDefinition, check_definition, name_checks
 from shoal.protocol.catalog.fields import Fields, Undecoded
-from shoal.protocol.catalog.key import check_key, service_key
 from shoal.protocol.catalog.registration import read_check, read_service
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, name_service
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 
@@ -156,7 +153,7 @@ class DefinitionReader:
         """Return all definitions, once every file was read.
 
         Raises:
-            ConfigError: a check of a service that no file defines, a program that may not run, or too many of them.
+            ConfigError: a check belongs to a service that no file defines, or runs a program without permission.
         """
         for check in self._checks.values():
             where = f"in {self.files[f'check {check.id}']}: check {quote(check.id)}"
@@ -164,12 +161,6 @@ class DefinitionReader:
                 raise ConfigError(f"{where} is of the service {quote(check.service_id)}, which no file defines")
             if check.runs_programs and not scripts_enabled:
                 raise ConfigError(f"{where} runs a program: allow that with enable_script_checks, as a flag or in TOML")
-        services = {service_key(one.id): service_need(one) for one in self._services.values()}
-        try:
-            checks = {check_key(one.id): check_need(one.begin(), one) for one in self._checks.values()}
-            ServiceQuota().check(services | checks)
-        except InvalidRequest as error:
-            raise ConfigError(f"the files define too much: {error}") from None
         return Definitions(tuple(self._services.values()), tuple(self._checks.values()), self._all_warnings())
 
     def _all_warnings(self) -> tuple[str, ...]:

@@ -17,12 +17,11 @@ from shoal.node.services.external_entries import AHEAD_MAX_MS, ExternalEntries
 from shoal.node.services.listings import Listings, NodeFacts
 from shoal.node.services.node_list import NodeList
 from shoal.node.services.removal_queue import Removal, RemovalQueue
-from shoal.protocol.catalog.check import Check
-from shoal.protocol.catalog.external import LETTER, ExternalEntry, ExternalKey, ExternalNode, Part, external_id
-from shoal.protocol.catalog.key import CatalogKind, check_key, read_key, service_key
+from shoal.protocol.catalog.check import CHECK_PREFIX, Check, check_key
+from shoal.protocol.catalog.external import EXTERNAL_PREFIX, ExternalEntry, ExternalKey, ExternalNode, Part, external_id
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY, NODE_SCOPE, Manifest, decode_token, external_token
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import SERVICE_PREFIX, Service, service_key
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import FactDropped, FactMerged
@@ -135,24 +134,22 @@ class Catalog:
     def _put(self, owner: MemberId, key: bytes, value: bytes, metadata: bytes = b"", *, is_lost: bool = False) -> None:
         """Store a value. A malformed one acts as a removal, so the result does not depend on what was there before.
 
-        `is_lost` means that the fact was dropped without a tombstone, so its owner may still publish it.
+        `is_lost` means that the fact was dropped without a tombstone, so its owner may still publish it. Other keys
+        are ignored: they are watermarks, or come from a later version.
         """
         listings = self.listings
         if key == COORDINATE_KEY:
             listings.put_coordinate(owner, _decode(value, Coordinate.decode))
         elif key == NODE_MANIFEST_KEY:
             listings.put_manifests(owner, NODE_SCOPE, _decode_manifests(value), is_unknown=is_lost)
-        elif key.startswith(LETTER):
+        elif key.startswith(EXTERNAL_PREFIX):
             if external := _decode(key, ExternalKey.decode):
                 self._put_external(owner, external, value, metadata, is_lost=is_lost)
-        elif (own := _decode(key, read_key)) is None:  # a watermark, or a kind of a later version
-            return
-        elif own.kind is CatalogKind.SERVICE:
-            service = _decode(value, partial(Service.decode, own.id))
-            listings.put_service(owner, own.id, service, _decode_manifests(metadata))
-        else:
-            check = _decode(value, partial(Check.decode, own.id))
-            listings.put_check(owner, own.id, check, decode_token(metadata), is_lost=is_lost)
+        elif key.startswith(SERVICE_PREFIX) and (id := _decode_id(key)):
+            listings.put_service(owner, id, _decode(value, partial(Service.decode, id)), _decode_manifests(metadata))
+        elif key.startswith(CHECK_PREFIX) and (id := _decode_id(key)):
+            check = _decode(value, partial(Check.decode, id))
+            listings.put_check(owner, id, check, decode_token(metadata), is_lost=is_lost)
 
     def _put_external(self, owner: MemberId, key: ExternalKey, value: bytes, metadata: bytes, *, is_lost: bool) -> None:
         """Store a member's entry for an external node, and list the newest entry under that key."""
@@ -220,6 +217,14 @@ def _decode(data: bytes, decode: Callable[[bytes], T]) -> T | None:
     except MalformedMessage as error:
         _log.debug("dropped a malformed fact: %s", error)
         return None
+
+
+def _decode_id(key: bytes) -> str:
+    """Return the ID that follows the prefix of a key; empty if it is not UTF-8."""
+    try:
+        return key[1:].decode()
+    except UnicodeDecodeError:
+        return ""
 
 
 def _decode_manifests(data: bytes) -> tuple[Manifest, ...]:

@@ -17,8 +17,8 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.services.external_entries import ExternalEntries
+from shoal.node.services.inventory import FACT_OVERHEAD
 from shoal.node.services.publisher import Publish
-from shoal.node.services.quota import FACT_OVERHEAD
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.external import ExternalStore
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
@@ -33,7 +33,7 @@ publish."""
 REMEMBERED_MAX = 1_000
 """Deregistrations that are published; of more the oldest are dropped."""
 SIZE_MAX = 384 * 1_024
-"""Bytes of them, beside `quota.PUBLISHED_SIZE_MAX` for services and checks."""
+"""Bytes of them, beside `inventory.PUBLISHED_SIZE_MAX` for services and checks."""
 REMEMBERED_MS = 30 * 86_400 * 1_000
 """For how long a deregistration is published."""
 SETTLE_PAUSE_S = 1.0

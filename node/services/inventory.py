@@ -6,19 +6,45 @@ then applies it.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import trio
 
-from shoal.node.services.checks.result import clip_text
 from shoal.node.services.checks.threshold import Threshold
-from shoal.node.services.naming import maintenance_check, maintenance_id
-from shoal.node.services.quota import NOTHING, Need, ServiceQuota, check_need, service_need
-from shoal.node.storage.services import CONFIGURED, NODE, Edit, Registered
-from shoal.protocol.catalog.check import Check, CheckKind
+from shoal.node.storage.services import CONFIGURED, NODE, Edit, Registered, encode_definition
+from shoal.protocol.catalog.check import Check, CheckKind, check_key, clip_text, maintenance_check, maintenance_id
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.service import NoSuchService, Service
+from shoal.protocol.catalog.service import NoSuchService, Service, service_key
+from shoal.protocol.error import InvalidRequest
+
+SERVICES_MAX = 2_048
+CHECKS_MAX = 4_096
+"""Maintenance counts. Services and checks leave as many facts again for the tombstones of removed ones."""
+PUBLISHED_SIZE_MAX = 3_500 * 1_024
+"""Bytes of their facts; a node publishes at most 4 MiB of facts of all kinds."""
+FACT_OVERHEAD = 128
+"""Bytes of a fact beside key and value: owner, version, signature, metadata, heads."""
+DEFINITION_SIZE_MAX = 16 * 1_024
+"""Bytes of a check's definition as JSON: its arguments and headers stay on this node."""
+DEFINITIONS_SIZE_MAX = 16 * 1_024 * 1_024
+
+
+class Need(NamedTuple):
+    """What one service or check uses, in the order of `_LIMITS`."""
+
+    services: int
+    checks: int
+    facts_size: int
+    definitions_size: int
+
+
+NOTHING = Need(0, 0, 0, 0)
+_LIMITS = (
+    ("services", SERVICES_MAX),
+    ("checks", CHECKS_MAX),
+    ("bytes of services and checks", PUBLISHED_SIZE_MAX),
+    ("bytes of definitions of checks", DEFINITIONS_SIZE_MAX),
+)
 
 
 @dataclass(slots=True)
@@ -49,7 +75,8 @@ class Inventory:
         self.services: dict[str, Service] = {}
         self.checks: dict[str, HeldCheck] = {}
         self._token_ids: dict[Registered, str] = {}
-        self._quota = ServiceQuota()
+        self._needs: dict[bytes, Need] = {}
+        self._used = NOTHING
 
     # --- planning -------------------------------------------------------------------------------
 
@@ -67,7 +94,7 @@ class Inventory:
             for id in self._checks_of(service.id)
             if replace_checks and self.checks[id].definition is not None and id not in named
         ]
-        edit = self._plan_checks(checks, dropped, token_id, {service_key(service.id): service_need(service)})
+        edit = self._plan_checks(checks, dropped, token_id, {service_key(service.id): _service_need(service)})
         if self.services.get(service.id) != service or self._token_id("services", service.id) != token_id:
             edit.services[service.id] = service
         return edit
@@ -90,8 +117,8 @@ class Inventory:
         needs: Mapping[bytes, Need],
     ) -> Edit:
         """Return what changes: a check that stands as it is, registered with the same token, does not."""
-        check_needs = {check_key(one.id): check_need(one.begin(), one) for one in checks}
-        self._quota.check({**check_needs, **{check_key(id): NOTHING for id in dropped}, **needs})
+        check_needs = {check_key(one.id): _check_need(one.begin(), one) for one in checks}
+        self._check_quota({**check_needs, **{check_key(id): NOTHING for id in dropped}, **needs})
         changed = {
             one.id: one
             for one in checks
@@ -117,7 +144,7 @@ class Inventory:
             for id, held in self.checks.items()
             if id not in defined and (held.check.service_id in gone or self._token_id("checks", id) == CONFIGURED)
         )
-        needs = {service_key(id): service_need(service) for id, service in wanted.items()}
+        needs = {service_key(id): _service_need(service) for id, service in wanted.items()}
         edit = self._plan_checks(
             checks, list(removal.checks), CONFIGURED, needs | {service_key(id): NOTHING for id in gone}
         )
@@ -155,7 +182,7 @@ class Inventory:
             return Edit(maintenance={service_id or NODE: None})
         check = maintenance_check(service_id, clip_text(reason))
         if service_id is not None:  # the node's own has no quota: an operator can always set it
-            self._quota.check({check_key(id): check_need(check, None)})
+            self._check_quota({check_key(id): _check_need(check, None)})
         return Edit(maintenance={service_id or NODE: check.notes}, token_id=token_id)
 
     def plan_removal(self, service_id: str) -> Edit:
@@ -175,6 +202,17 @@ class Inventory:
             else:
                 edit.checks[held.check.id] = None
         return edit
+
+    def _check_quota(self, wanted: Mapping[bytes, Need]) -> None:
+        """Check that some needs fit in place of what the same keys use now.
+
+        Raises:
+            InvalidRequest: one sentence, which limit is exceeded; what only shrinks is never refused.
+        """
+        for number, (what, most) in enumerate(_LIMITS):
+            grown = sum(need[number] - self._needs.get(key, NOTHING)[number] for key, need in wanted.items())
+            if grown > 0 and self._used[number] + grown > most:
+                raise InvalidRequest(f"this node would have {self._used[number] + grown} {what}, at most {most}")
 
     def _require_service(self, id: str | None) -> None:
         if id is not None and id not in self.services:
@@ -203,24 +241,48 @@ class Inventory:
     def put_service(self, service: Service) -> None:
         """Add a service, or replace it."""
         self.services[service.id] = service
-        self._quota.put(service_key(service.id), service_need(service))
+        self._set_need(service_key(service.id), _service_need(service))
 
     def put_check(self, held: HeldCheck) -> None:
         """Add a check, or replace it."""
         self.checks[held.check.id] = held
-        self._quota.put(check_key(held.check.id), check_need(held.check, held.definition))
+        self._set_need(check_key(held.check.id), _check_need(held.check, held.definition))
 
     def drop_service(self, id: str) -> Service:
         """Remove a service, and return it."""
         self._token_ids.pop(("services", id), None)
-        self._quota.put(service_key(id), NOTHING)
+        self._set_need(service_key(id), NOTHING)
         return self.services.pop(id)
 
     def drop_check(self, id: str) -> None:
         """Remove a check."""
         self._token_ids.pop(("checks", id), None)
-        self._quota.put(check_key(id), NOTHING)
+        self._set_need(check_key(id), NOTHING)
         del self.checks[id]
+
+    def _set_need(self, key: bytes, need: Need) -> None:
+        """Set what a key uses from now on; `NOTHING`: it is removed."""
+        before = self._needs.pop(key, NOTHING)
+        if need != NOTHING:
+            self._needs[key] = need
+        self._used = Need(*(taken - old + new for taken, old, new in zip(self._used, before, need, strict=True)))
+
+
+def _service_need(service: Service) -> Need:
+    """Return what a service uses."""
+    return Need(1, 0, len(service_key(service.id)) + len(service.encode()) + FACT_OVERHEAD, 0)
+
+
+def _check_need(check: Check, definition: CheckDefinition | None) -> Need:
+    """Return what a check uses, with the longest output that is published.
+
+    Raises:
+        InvalidRequest: its definition is too large.
+    """
+    size = 0 if definition is None else len(encode_definition(definition))
+    if size > DEFINITION_SIZE_MAX:
+        raise InvalidRequest(f"check {check.id!r} has a definition of {size} bytes, at most {DEFINITION_SIZE_MAX}")
+    return Need(0, 1, len(check_key(check.id)) + check.size_max + FACT_OVERHEAD, size)
 
 
 def _describe(before: object, after: object) -> str:

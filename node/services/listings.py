@@ -14,12 +14,10 @@ from dataclasses import dataclass, field
 
 import trio
 
-from shoal.node.services.completeness import Completeness
-from shoal.node.services.naming import SERF_HEALTH_ID, serf_health
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, SERVICES, Topic, TopicIndex
-from shoal.protocol.catalog.check import Check, CheckStatus, is_pending_id
+from shoal.protocol.catalog.check import SERF_HEALTH_ID, Check, CheckStatus, is_pending_id, serf_health
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
-from shoal.protocol.catalog.manifest import Manifest, pending_check, pending_id
+from shoal.protocol.catalog.manifest import Completeness, Manifest, pending_check, pending_id
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.ulid import MemberId

@@ -19,8 +19,7 @@ from typing import Protocol
 import trio
 
 from shoal.node.services.checks.schedule import DueTimes
-from shoal.protocol.catalog.check import Check, CheckStatus
-from shoal.protocol.catalog.key import check_key, service_key
+from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.manifest import (
     NODE_MANIFEST_KEY,
     NODE_SCOPE,
@@ -30,7 +29,7 @@ from shoal.protocol.catalog.manifest import (
     make_token,
     worst,
 )
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.error import InvalidRequest
 
 OUTPUT_EVERY_S = 10.0

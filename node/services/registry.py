@@ -18,18 +18,17 @@ from shoal.node.process.log import log_event
 from shoal.node.process.periodic import sleep_until_due
 from shoal.node.services.checks.alias import CheckSource
 from shoal.node.services.checks.perform import perform
-from shoal.node.services.checks.result import CheckResult, clip_text, show_duration
+from shoal.node.services.checks.result import CheckResult, show_duration
 from shoal.node.services.checks.runner import CheckRunner, Perform
 from shoal.node.services.checks.threshold import Threshold
 from shoal.node.services.checks.ttl import TtlChecks
 from shoal.node.services.inventory import HeldCheck, Inventory
-from shoal.node.services.naming import check_definition, maintenance_check, maintenance_id, name_checks, name_service
 from shoal.node.services.publisher import Publish, ServicePublisher
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import CONFIGURED, Edit, Registered, ServiceStore
-from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
-from shoal.protocol.catalog.definition import CheckDefinition, NotTtl
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus, clip_text, maintenance_check, maintenance_id
+from shoal.protocol.catalog.definition import CheckDefinition, NotTtl, check_definition, name_checks
+from shoal.protocol.catalog.service import Service, name_service
 from shoal.protocol.error import InvalidRequest
 
 REAP_EVERY_S = 30.0

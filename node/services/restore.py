@@ -15,13 +15,12 @@ from typing import TypeVar
 
 from shoal.node.config.config import Config
 from shoal.node.config.load import log_warnings
-from shoal.node.services.naming import check_definition, maintenance_check, name_service
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.services import CONFIGURED, NODE, Edit, ServiceStore, StoredServices, StoredState
 from shoal.node.storage.store import Store
-from shoal.protocol.catalog.check import CheckKind, CheckStatus
-from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.check import CheckKind, CheckStatus, maintenance_check
+from shoal.protocol.catalog.definition import CheckDefinition, check_definition
+from shoal.protocol.catalog.service import Service, name_service
 from shoal.protocol.error import InvalidRequest
 
 Filed = TypeVar("Filed", Service, CheckDefinition)

@@ -12,17 +12,26 @@ from shoal.protocol.catalog.bounds import (
     CHECK_ID_SIZE_MAX,
     CHECK_NAME_LENGTH_MAX,
     FACT_SIZE_MAX,
+    KEPT_OUTPUT_SIZE_MAX,
     NOTES_LENGTH_MAX,
     NOTES_SIZE_MAX,
     OUTPUT_SIZE_MAX,
     SERVICE_ID_LENGTH_MAX,
-    read_id,
-    read_text,
 )
 from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.error import InvalidRequest, MalformedMessage
-from shoal.protocol.wire.field import FIELDS_MAX, expect_fields, expect_int, pack, unpack
+from shoal.protocol.wire.field import (
+    FIELDS_MAX,
+    expect_any_text,
+    expect_fields,
+    expect_int,
+    expect_text_id,
+    pack,
+    unpack,
+)
 
+CHECK_PREFIX = b"c"
+SERF_HEALTH_ID = "serfHealth"
 NODE_MAINTENANCE_ID = "_node_maintenance"
 SERVICE_MAINTENANCE_PREFIX = "_service_maintenance:"
 """Followed by the id of the service."""
@@ -31,6 +40,7 @@ PENDING_ID = "_pending_checks"
 CHECK_KIND_MAX = 255
 """Of all versions."""
 _FIELD_COUNT = 6
+_DEFAULT_NOTES = "Maintenance mode is enabled for this {}, but no reason was provided. This is a default message."
 
 
 class CheckStatus(Enum):
@@ -110,21 +120,21 @@ class Check:
         Raises:
             MalformedMessage: any field of another type or beyond its bound.
         """
-        read_id(id, "check id", CHECK_ID_LENGTH_MAX, CHECK_ID_SIZE_MAX)
+        expect_text_id(id, "check id", CHECK_ID_LENGTH_MAX, CHECK_ID_SIZE_MAX)
         if (size := 1 + len(id.encode()) + len(data)) > FACT_SIZE_MAX:
             raise MalformedMessage(f"a check of {size} bytes with its notes and definition, at most {FACT_SIZE_MAX}")
         fields = unpack(data, FIELDS_MAX)
         name, status, notes, output, service_id, kind = expect_fields(fields, "check", _FIELD_COUNT)
-        read_text(output, "output", OUTPUT_SIZE_MAX)
+        expect_any_text(output, "output", OUTPUT_SIZE_MAX)
         if len(output.encode()) > OUTPUT_SIZE_MAX:
             raise MalformedMessage(f"output is not at most {OUTPUT_SIZE_MAX} bytes")
         return cls(
             id,
-            read_text(name, "check name", CHECK_NAME_LENGTH_MAX, 1),
+            expect_any_text(name, "check name", CHECK_NAME_LENGTH_MAX, 1),
             _STATUSES[expect_int(status, "check status", len(_STATUSES) - 1)],
-            read_text(notes, "notes", NOTES_LENGTH_MAX),
+            expect_any_text(notes, "notes", NOTES_LENGTH_MAX),
             output,
-            read_text(service_id, "service id", SERVICE_ID_LENGTH_MAX),
+            expect_any_text(service_id, "service id", SERVICE_ID_LENGTH_MAX),
             _read_kind(kind),
             ExternalDefinition.from_wire(fields[_FIELD_COUNT]) if len(fields) > _FIELD_COUNT else None,
         )
@@ -149,9 +159,51 @@ class Check:
         return self
 
 
+def check_key(id: str) -> bytes:
+    """Return the key of a check's fact."""
+    return CHECK_PREFIX + id.encode()
+
+
+def serf_health(is_failed: bool) -> Check:
+    """Return the check that the catalog shows of each member: whether it is alive."""
+    status = CheckStatus.CRITICAL if is_failed else CheckStatus.PASSING
+    output = "Agent not live or unreachable" if is_failed else "Agent alive and reachable"
+    return Check(SERF_HEALTH_ID, "Serf Health Status", status, output=output)
+
+
+def maintenance_id(service_id: str | None) -> str:
+    """Return the id of the maintenance of a service, or (None) of the node."""
+    return NODE_MAINTENANCE_ID if service_id is None else SERVICE_MAINTENANCE_PREFIX + service_id
+
+
+def maintenance_check(service_id: str | None, reason: str) -> Check:
+    """Return the check that stands while a service, or (None) the node, is in maintenance: critical.
+
+    Raises:
+        InvalidRequest: the reason is no Unicode text.
+    """
+    what = "node" if service_id is None else "service"
+    check = Check(
+        maintenance_id(service_id),
+        f"{what.capitalize()} Maintenance Mode",
+        notes=reason or _DEFAULT_NOTES.format(what),
+        service_id=service_id or "",
+    )
+    return check.checked()
+
+
 def is_pending_id(id: str) -> bool:
     """Return whether an ID is reserved for the check that stands in for missing ones."""
     return id.partition(":")[0] == PENDING_ID
+
+
+def clip_text(text: str, size_max: int = KEPT_OUTPUT_SIZE_MAX) -> str:
+    """Return the beginning of a text, with a note of its whole size if it was longer."""
+    data = text.encode(errors="replace")
+    if len(data) <= size_max:
+        return data.decode()
+    kept = data[:size_max].decode(errors="replace")
+    return f"{kept} ... (captured {size_max} of {len(data)} bytes)"
 
 
 def clip_output(text: str) -> str:

@@ -1,10 +1,12 @@
 """How a check is run, as it was registered; `check.py` has what all members see of it."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Self
 
 from shoal.protocol.catalog.bounds import KEPT_OUTPUT_SIZE_MAX
-from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
+from shoal.protocol.catalog.check import SERF_HEALTH_ID, Check, CheckKind, CheckStatus, clip_text, is_pending_id
+from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 
 INTERVAL_MIN_S = 1.0
@@ -158,3 +160,40 @@ class CheckDefinition:
     def runs_like(self, other: "CheckDefinition") -> bool:
         """Return whether another definition is run in the same way, whatever its name and notes."""
         return replace(self, name="", notes="", status=None) == replace(other, name="", notes="", status=None)
+
+
+def name_checks(service: Service, checks: Sequence[CheckDefinition]) -> list[CheckDefinition]:
+    """Return a service's checks with default ids and names where they have none, and long notes clipped.
+
+    Of two checks with one id the last counts, as in Consul.
+
+    Raises:
+        InvalidRequest: one is out of bounds.
+    """
+    ids = [f"service:{service.id}" + (f":{number}" if len(checks) > 1 else "") for number in range(1, len(checks) + 1)]
+    named = [
+        replace(
+            definition,
+            id=definition.id or id,
+            name=definition.name or f"Service '{service.name}' check",
+            notes=clip_text(definition.notes),
+            service_id=service.id,
+        )
+        for id, definition in zip(ids, checks, strict=True)
+    ]
+    return list({definition.id: check_definition(definition) for definition in named}.values())
+
+
+def check_definition(definition: CheckDefinition) -> CheckDefinition:
+    """Return a check with its name as id where it has none, and its times raised to the minimum.
+
+    Raises:
+        InvalidRequest: it is out of bounds, or its id is reserved for the node's own checks.
+    """
+    if not definition.name:
+        raise InvalidRequest("a check must have a name")
+    named = replace(definition, id=definition.id or definition.name)
+    if named.id == SERF_HEALTH_ID or Check(named.id, named.name).is_maintenance or is_pending_id(named.id):
+        raise InvalidRequest(f"the node itself makes the check {named.id!r}: give this one another id")
+    named.begin()
+    return named.checked()

@@ -20,16 +20,24 @@ from shoal.protocol.catalog.bounds import (
     META_VALUE_LENGTH_MAX,
     TAGGED_ADDRESS_NAME_LENGTH_MAX,
     TAGGED_ADDRESSES_MAX,
-    read_pairs,
-    read_text,
 )
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import ULID_SIZE, MemberId
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX
-from shoal.protocol.wire.field import FIELDS_MAX, U63_MAX, expect_blob, expect_fields, expect_int, pack, unpack
+from shoal.protocol.wire.field import (
+    FIELDS_MAX,
+    U63_MAX,
+    expect_any_text,
+    expect_blob,
+    expect_fields,
+    expect_int,
+    expect_pairs,
+    pack,
+    unpack,
+)
 from shoal.protocol.wire.text import fold_name
 
-LETTER = b"x"
+EXTERNAL_PREFIX = b"x"
 """The first byte of an entry's key, as `s` and `c` are for a member's own services and checks."""
 WRITTEN_MAX = U63_MAX - 1
 """Leaves room for a later entry."""
@@ -74,7 +82,7 @@ class ExternalKey:
 
     def _encode_strictly(self) -> bytes:
         _check_names(self.node, self.part, self.id)
-        key = LETTER + self.part.value + self.node.encode() + _SEPARATOR.encode() + self.id.encode()
+        key = EXTERNAL_PREFIX + self.part.value + self.node.encode() + _SEPARATOR.encode() + self.id.encode()
         if len(key) > FACT_KEY_SIZE_MAX:
             raise MalformedMessage(
                 f"an external node's name and an id of {len(key)} bytes, at most {FACT_KEY_SIZE_MAX}"
@@ -84,7 +92,7 @@ class ExternalKey:
     @staticmethod
     def is_one(key: bytes) -> bool:
         """Return whether a fact's key is an entry's."""
-        return key[:1] == LETTER
+        return key[:1] == EXTERNAL_PREFIX
 
     @classmethod
     def decode(cls, key: bytes) -> Self | None:
@@ -107,9 +115,9 @@ class ExternalKey:
 
 
 def _check_names(node: str, part: Part, id: str) -> None:
-    read_text(node, "external node's name", EXTERNAL_NODE_NAME_LENGTH_MAX, 1)
+    expect_any_text(node, "external node's name", EXTERNAL_NODE_NAME_LENGTH_MAX, 1)
     named = part in (Part.SERVICE, Part.CHECK)
-    read_text(id, "id at an external node", CHECK_ID_LENGTH_MAX if named else 0, int(named))
+    expect_any_text(id, "id at an external node", CHECK_ID_LENGTH_MAX if named else 0, int(named))
     if _SEPARATOR in node or _SEPARATOR in id:
         raise MalformedMessage("a name or id with a NUL in it")
 
@@ -172,18 +180,18 @@ class ExternalNode:
         fields = expect_fields(unpack(data, max(META_MAX, FIELDS_MAX)), "external node", _FIELD_COUNT)
         name, address, uuid, datacenter, tagged_addresses, meta = fields
         return cls(
-            read_text(name, "external node's name", EXTERNAL_NODE_NAME_LENGTH_MAX, 1),
-            read_text(address, "external node's address", ADDRESS_LENGTH_MAX),
-            read_text(uuid, "external node's id", UUID_LENGTH),
-            read_text(datacenter, "data centre", DATACENTER_LENGTH_MAX),
-            read_pairs(
+            expect_any_text(name, "external node's name", EXTERNAL_NODE_NAME_LENGTH_MAX, 1),
+            expect_any_text(address, "external node's address", ADDRESS_LENGTH_MAX),
+            expect_any_text(uuid, "external node's id", UUID_LENGTH),
+            expect_any_text(datacenter, "data centre", DATACENTER_LENGTH_MAX),
+            expect_pairs(
                 tagged_addresses,
                 "tagged addresses",
                 TAGGED_ADDRESSES_MAX,
                 TAGGED_ADDRESS_NAME_LENGTH_MAX,
                 ADDRESS_LENGTH_MAX,
             ),
-            read_pairs(meta, "meta", META_MAX, META_KEY_LENGTH_MAX, META_VALUE_LENGTH_MAX),
+            expect_pairs(meta, "meta", META_MAX, META_KEY_LENGTH_MAX, META_VALUE_LENGTH_MAX),
         )
 
     def checked(self) -> Self:

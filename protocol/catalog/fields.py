@@ -8,16 +8,17 @@ Text may have any bytes, as in Go: what is not Unicode becomes U+FFFD, so that n
 output. Only names and ids are strict: two of them would become one.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from math import isfinite
 from typing import Any, Final
 
 from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, read_duration
-from shoal.protocol.catalog.text import is_unicode, replace_surrogates
 from shoal.protocol.error import InvalidRequest
 
 _INTEGER_MAX: Final = (1 << 63) - 1
+_SURROGATE: Final = re.compile("[\ud800-\udfff]")
 PARTS_MAX: Final = 4_096
 """Objects in one list or object: as many checks as a node may have. A body has room for 340,000."""
 
@@ -44,6 +45,16 @@ class IgnoredKey:
 
     def __str__(self) -> str:
         return ".".join(self.path)
+
+
+def is_unicode(text: str) -> bool:
+    """Return whether UTF-8 can encode a text."""
+    return text.isascii() or _SURROGATE.search(text) is None
+
+
+def replace_surrogates(text: str) -> str:
+    """Return a text with U+FFFD for each byte, or half a surrogate pair, that is not Unicode."""
+    return text if text.isascii() else _SURROGATE.sub("\N{REPLACEMENT CHARACTER}", text)
 
 
 def fold_key(key: str) -> str:

@@ -4,17 +4,17 @@ Where a check names several kinds, the first of TTL, HTTP, TCP, gRPC, Docker and
 shows all of them in one example. A kind without its interval does not count, and an alias allows no other kind.
 """
 
+import re
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
-from shoal.protocol.catalog.bounds import PORT_MAX, WEIGHT_MAX
+from shoal.protocol.catalog.bounds import META_KEY_LENGTH_MAX, META_MAX, META_VALUE_LENGTH_MAX, PORT_MAX, WEIGHT_MAX
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.protocol.catalog.fields import Fields
-from shoal.protocol.catalog.meta import check_meta
+from shoal.protocol.catalog.fields import Fields, Undecoded
 from shoal.protocol.catalog.service import Service
-from shoal.protocol.catalog.text import quote
-from shoal.protocol.catalog.unsupported import OF_SERVICE, TENANCY, reject_unsupported
+from shoal.protocol.catalog.text import quote, shorten
 from shoal.protocol.error import InvalidRequest
 
 ABSENT_KINDS: Final = {"udp": "UDP", "h2ping": "H2PING", "osservice": "OSService"}
@@ -50,7 +50,76 @@ CHECK_FIELDS: Final = (
 _ANY_ADDRESSES: Final = frozenset({"0.0.0.0", "::", "[::]"})
 """A service may listen there, but no client can connect to it; exactly these are refused."""
 
+RESERVED_META_PREFIX: Final = "consul-"
+_META_KEY: Final = re.compile(r"[a-zA-Z0-9_-]+\Z")
 _STATUSES: Final = {status.value: status for status in CheckStatus}
+
+
+class Unsupported(NamedTuple):
+    """A field that requests a Consul feature that Shoal lacks.
+
+    Ignoring it would register the wrong thing, such as a proxy as a plain service. It is therefore
+    rejected unless its value is blank. Clients routinely send null, false, "" and objects that contain only those.
+    """
+
+    key: str
+    feature: str
+    """In the plural."""
+    default: str = ""
+    """A value that is accepted, in lower case, because it names the only choice that exists here."""
+
+    def accepts(self, value: str) -> bool:
+        """Return whether a value asks for nothing but the default."""
+        return value.lower() in ("", self.default)
+
+    @property
+    def reason(self) -> str:
+        """Why any other value is rejected."""
+        return f"there are no {self.feature} here"
+
+
+NAMESPACE: Final = Unsupported("Namespace", "namespaces", "default")
+PARTITION: Final = Unsupported("Partition", "admin partitions", "default")
+PEER: Final = Unsupported("PeerName", "peered clusters")
+SAMENESS_GROUP: Final = Unsupported("SamenessGroup", "sameness groups")
+
+TENANCY: Final = (NAMESPACE, PARTITION, PEER, SAMENESS_GROUP)
+"""Rejected in every body, service and check."""
+OF_SERVICE: Final = (
+    *TENANCY,
+    Unsupported("Kind", "mesh proxies or gateways", "typical"),
+    Unsupported("Proxy", "mesh proxies"),
+    Unsupported("ProxyDestination", "mesh proxies"),
+    Unsupported("SocketPath", "services on Unix sockets"),
+    Unsupported("Ports", "services with several ports"),
+)
+OF_COORDINATE: Final = (*TENANCY, Unsupported("Segment", "network segments"))
+
+
+def reject_unsupported(fields: Fields, table: Iterable[Unsupported]) -> None:
+    """Check that an object asks for none of the features in a table.
+
+    Raises:
+        Undecoded: it does.
+    """
+    for row in table:
+        name = row.key.lower()
+        if fields.is_set(name) and not (row.default and row.accepts(fields.text(name))):
+            raise Undecoded(f"{row.reason}, so leave {row.key} out")
+
+
+def reject_connect(fields: Fields) -> None:
+    """Check that a service does not ask to join the mesh. Even an empty `SidecarService` asks for a proxy.
+
+    Only requests are checked. In a definition file `Connect` is ignored: the service itself is correct without it, and
+    an error would keep the agent from starting.
+
+    Raises:
+        Undecoded: it does.
+    """
+    connect = fields.part("connect")
+    if connect is not None and (connect.part("sidecarservice") is not None or fields.is_set("connect")):
+        raise Undecoded("there is no service mesh here, so leave Connect out")
 
 
 def read_status(text: str) -> CheckStatus | None:
@@ -248,3 +317,31 @@ def _read_weights(fields: Fields | None) -> tuple[int, int]:
     if max(passing, warning) > WEIGHT_MAX:
         raise InvalidRequest(f"Invalid Weights: DNS Weight must be between 0 and {WEIGHT_MAX}")
     return passing, warning
+
+
+def check_meta(meta: Mapping[str, str]) -> None:
+    """Apply Consul's rules for Meta, with its messages. Lengths are in bytes, although the messages say characters.
+
+    Raises:
+        InvalidRequest: there are too many pairs, or one is invalid.
+    """
+    if len(meta) > META_MAX:
+        raise InvalidRequest(f"Invalid Service Meta: Node metadata cannot contain more than {META_MAX} key/value pairs")
+    for key, value in meta.items():
+        if error := _meta_error(key, value):
+            pair = f"('{shorten(key)}', '{shorten(value)}')"
+            raise InvalidRequest(f"Invalid Service Meta: Couldn't load metadata pair {pair}: {error}")
+
+
+def _meta_error(key: str, value: str) -> str:
+    if not key:
+        return "Key cannot be blank"
+    if not _META_KEY.match(key):
+        return "Key contains invalid characters"
+    if len(key) > META_KEY_LENGTH_MAX:
+        return f"Key is too long (limit: {META_KEY_LENGTH_MAX} characters)"
+    if key.startswith(RESERVED_META_PREFIX):
+        return f"Key prefix '{RESERVED_META_PREFIX}' is reserved for internal use"
+    if len(value.encode()) > META_VALUE_LENGTH_MAX:
+        return f"Value is too long (limit: {META_VALUE_LENGTH_MAX} characters)"
+    return ""

@@ -1,6 +1,6 @@
 """A service of a member, and its encoding."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Self
 
 from shoal.protocol.catalog.bounds import (
@@ -18,13 +18,21 @@ from shoal.protocol.catalog.bounds import (
     TAGGED_ADDRESSES_MAX,
     TAGS_MAX,
     WEIGHT_MAX,
-    read_id,
-    read_pairs,
-    read_text,
 )
 from shoal.protocol.error import InvalidRequest, MalformedMessage
-from shoal.protocol.wire.field import FIELDS_MAX, expect_bool, expect_fields, expect_int, pack, unpack
+from shoal.protocol.wire.field import (
+    FIELDS_MAX,
+    expect_any_text,
+    expect_bool,
+    expect_fields,
+    expect_int,
+    expect_pairs,
+    expect_text_id,
+    pack,
+    unpack,
+)
 
+SERVICE_PREFIX = b"s"
 _ARRAY_MAX = max(TAGS_MAX, META_MAX, FIELDS_MAX)
 _FIELD_COUNT = 8
 
@@ -66,7 +74,7 @@ class Service:
         Raises:
             MalformedMessage: any field of another type or beyond its bound.
         """
-        read_id(id, "service id", SERVICE_ID_LENGTH_MAX, SERVICE_ID_SIZE_MAX)
+        expect_text_id(id, "service id", SERVICE_ID_LENGTH_MAX, SERVICE_ID_SIZE_MAX)
         if (size := 1 + len(id.encode()) + len(data)) > FACT_SIZE_MAX:
             raise MalformedMessage(f"a service of {size} bytes with its tags and meta, at most {FACT_SIZE_MAX}")
         fields = expect_fields(unpack(data, _ARRAY_MAX), "service", _FIELD_COUNT)
@@ -74,11 +82,11 @@ class Service:
         passing, warning = expect_fields(weights, "weights", 2)
         return cls(
             id,
-            read_text(name, "service name", SERVICE_NAME_LENGTH_MAX, 1),
+            expect_any_text(name, "service name", SERVICE_NAME_LENGTH_MAX, 1),
             _read_tags(tags),
-            read_text(address, "address", ADDRESS_LENGTH_MAX),
+            expect_any_text(address, "address", ADDRESS_LENGTH_MAX),
             expect_int(port, "port", PORT_MAX),
-            read_pairs(meta, "meta", META_MAX, META_KEY_LENGTH_MAX, META_VALUE_LENGTH_MAX),
+            expect_pairs(meta, "meta", META_MAX, META_KEY_LENGTH_MAX, META_VALUE_LENGTH_MAX),
             expect_bool(enable_tag_override, "enable_tag_override"),
             (expect_int(passing, "weight", WEIGHT_MAX), expect_int(warning, "weight", WEIGHT_MAX)),
             _read_tagged_addresses(tagged_addresses),
@@ -105,10 +113,26 @@ class Service:
             raise InvalidRequest(f"service {self.id[:SERVICE_ID_LENGTH_MAX]!r}: {error}") from None
 
 
+def service_key(id: str) -> bytes:
+    """Return the key of a service's fact."""
+    return SERVICE_PREFIX + id.encode()
+
+
+def name_service(service: Service) -> Service:
+    """Validate a service for registration. Its ID defaults to its name.
+
+    Raises:
+        InvalidRequest: it has no name, or exceeds a limit.
+    """
+    if not service.name:
+        raise InvalidRequest("a service must have a name")
+    return replace(service, id=service.id or service.name, meta=tuple(sorted(service.meta))).checked()
+
+
 def _read_tags(value: Any) -> tuple[str, ...]:
     if type(value) is not tuple or len(value) > TAGS_MAX:
         raise MalformedMessage(f"tags are not an array of at most {TAGS_MAX}")
-    return tuple(read_text(tag, "tag", TAG_LENGTH_MAX) for tag in value)
+    return tuple(expect_any_text(tag, "tag", TAG_LENGTH_MAX) for tag in value)
 
 
 def _read_tagged_addresses(value: Any) -> tuple[tuple[str, str, int], ...]:
@@ -117,9 +141,9 @@ def _read_tagged_addresses(value: Any) -> tuple[tuple[str, str, int], ...]:
     found: list[tuple[str, str, int]] = []
     for item in value:
         name, address, port = expect_fields(item, "tagged address", 3)
-        read_text(name, "tagged address's name", TAGGED_ADDRESS_NAME_LENGTH_MAX, 1)
+        expect_any_text(name, "tagged address's name", TAGGED_ADDRESS_NAME_LENGTH_MAX, 1)
         if found and name <= found[-1][0]:
             raise MalformedMessage("tagged addresses are not in order of names, each once")
-        read_text(address, "tagged address", ADDRESS_LENGTH_MAX)
+        expect_any_text(address, "tagged address", ADDRESS_LENGTH_MAX)
         found.append((name, address, expect_int(port, "tagged address's port", PORT_MAX)))
     return tuple(found)

@@ -160,3 +160,37 @@ def expect_text(value: Any, what: str, length_max: int) -> str:
     if refused is not None:
         raise MalformedMessage(f"{what} has {refused}, which no text here may have")
     return value
+
+
+def expect_any_text(value: Any, what: str, length_max: int, length_min: int = 0) -> str:
+    """Accept text with any characters, including line breaks."""
+    if type(value) is not str or not length_min <= len(value) <= length_max:
+        raise MalformedMessage(f"{what} is not text of {length_min} to {length_max} characters")
+    return value
+
+
+def expect_text_id(value: str, what: str, length_max: int, size_max: int) -> str:
+    """Accept nonempty Unicode text of at most `length_max` characters and `size_max` bytes."""
+    try:
+        size = len(expect_any_text(value, what, length_max, 1).encode())
+    except UnicodeEncodeError:
+        raise MalformedMessage(f"{what} is no Unicode text") from None
+    if size > size_max:
+        raise MalformedMessage(f"{what} has {size} bytes, at most {size_max}")
+    return value
+
+
+def expect_pairs(
+    value: Any, what: str, count_max: int, key_length_max: int, text_length_max: int
+) -> tuple[tuple[str, str], ...]:
+    """Accept key-value pairs of any text, sorted by key and without duplicate keys."""
+    if type(value) is not tuple or len(value) > count_max:
+        raise MalformedMessage(f"{what} are not an array of at most {count_max}")
+    pairs: list[tuple[str, str]] = []
+    for pair in value:
+        key, text = expect_tuple(pair, what, 2)
+        expect_any_text(key, f"key of {what}", key_length_max, 1)
+        if pairs and key <= pairs[-1][0]:
+            raise MalformedMessage(f"keys of {what} are not in order, each once")
+        pairs.append((key, expect_any_text(text, f"value of {what}", text_length_max)))
+    return tuple(pairs)

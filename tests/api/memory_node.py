@@ -36,9 +36,8 @@ from shoal.node.storage.store import Store, StoredToken
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, hash_secret, token_id
 from shoal.node.version import VERSION
 from shoal.protocol.address import Address, split_host_port
-from shoal.protocol.catalog.check import Check
-from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.check import Check, check_key
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.status import Status

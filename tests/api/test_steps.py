@@ -26,10 +26,9 @@ from shoal.api.http.steps import JsonList, JsonObject, Steps, sort, write_json
 from shoal.api.native import service
 from shoal.benchmarks.http.server import ANY_PORT, fill
 from shoal.node.agent.view import AgentView
-from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import Part
-from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.wire.fact import Fact
 from tests.api.http_client import HttpResponse, RawClient, fetch_app, serving
 from tests.api.read_routes import READS, target_of

@@ -6,8 +6,7 @@ import pytest
 
 from shoal.client import Client
 from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
-from shoal.protocol.catalog.key import service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.simulations.processes.agent_process import COMMAND, wait_until
 from tests.compatibility.write_data import STRANGER
 from tests.end_to_end.cluster import Cluster

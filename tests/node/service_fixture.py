@@ -15,9 +15,8 @@ from shoal.node.services.restore import open_services
 from shoal.node.storage.database import Batch, Statement
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.store import Store
-from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.protocol.catalog.key import check_key
 from shoal.protocol.catalog.service import Service
 
 WEB = Service("web1", "web", ("a",), "10.0.0.1", 80, tagged_addresses=(("lan", "10.1.0.1", 81),))

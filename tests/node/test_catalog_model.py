@@ -16,10 +16,9 @@ from shoal.node.services import removal_queue
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.changes import pop_changes
 from shoal.node.services.removal_queue import GONE_AT_ONCE
-from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id
-from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Effect
@@ -195,6 +194,15 @@ def test_external_node_is_shown_under_the_name_in_its_key_alone(name: str, is_sh
     for version, one in enumerate(("x", name), 1):
         node.receive(sign_fact(PEER, key, version, ExternalEntry(version, ExternalNode(one, "host").encode()).encode()))
     assert external_names(node.catalog) == [name] * is_shown
+
+
+@pytest.mark.parametrize("id", [b"", b"\xff", b"x" * 321], ids=len)
+def test_fact_with_an_invalid_id_is_ignored(id: bytes) -> None:
+    """The ID is empty, not UTF-8 or too long."""
+    node = FedNode()
+    node.receive(sign_fact(PEER, b"s" + id, 1, Service("a", "web").encode()))
+    node.receive(sign_fact(PEER, b"c" + id, 2, Check("a", "up").encode()))
+    assert node.catalog.of(PEER.id).is_empty
 
 
 def _offers(who: Author, numbers: range) -> list[Statement]:

@@ -7,8 +7,7 @@ from trio.testing import MockClock
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.removal_queue import GONE_AT_ONCE, GONE_PER_FACT
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
-from shoal.protocol.catalog.key import service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.swim.effects import Changed, FactDropped, FactMerged
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts import store as facts_module

@@ -10,10 +10,9 @@ from functools import cache, partial
 import pytest
 
 from shoal.node.services.catalog import Catalog
-from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
-from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.wire.fact import Fact, encode_fact

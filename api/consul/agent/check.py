@@ -23,10 +23,9 @@ from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EXPRESSION, NOTE, PRETTY
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import NotTtl
-from shoal.protocol.catalog.registration import read_check, read_status
+from shoal.protocol.catalog.registration import TENANCY, read_check, read_status, reject_unsupported
 from shoal.protocol.catalog.service import NoSuchService
 from shoal.protocol.catalog.text import quote
-from shoal.protocol.catalog.unsupported import TENANCY, reject_unsupported
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 

@@ -26,9 +26,8 @@ from shoal.api.http.responses import Problem, RawResponse, empty_answer, encode_
 from shoal.api.http.steps import JsonObject, Steps
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
-from shoal.protocol.catalog.registration import OWN_SERVICE, read_service
+from shoal.protocol.catalog.registration import OWN_SERVICE, read_service, reject_connect
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
-from shoal.protocol.catalog.unsupported import reject_connect
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 

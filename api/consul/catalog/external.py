@@ -33,10 +33,18 @@ from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.catalog.fields import Fields
-from shoal.protocol.catalog.registration import STATUS_BAD, read_common_fields, read_status, reject_dot_segments
+from shoal.protocol.catalog.registration import (
+    OF_COORDINATE,
+    STATUS_BAD,
+    TENANCY,
+    read_common_fields,
+    read_status,
+    reject_connect,
+    reject_dot_segments,
+    reject_unsupported,
+)
 from shoal.protocol.catalog.service import NoSuchService, Service
 from shoal.protocol.catalog.text import quote
-from shoal.protocol.catalog.unsupported import OF_COORDINATE, TENANCY, reject_connect, reject_unsupported
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 

@@ -11,9 +11,8 @@ from shoal.benchmarks.micro.roster import make_engine
 from shoal.benchmarks.micro.scale import Scale
 from shoal.benchmarks.progress import Progress
 from shoal.node.services.catalog import Catalog
-from shoal.protocol.catalog.check import Check, CheckStatus
-from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.check import Check, CheckStatus, check_key
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.swim.effects import Changed, FactMerged
 from shoal.protocol.wire.fact import encode_fact
 from shoal.protocol.wire.message import Claim

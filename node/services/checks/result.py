@@ -58,15 +58,6 @@ class Tail:
         return f"Captured {self._size_max} of {self.size} bytes\n...\n{self.last()}"
 
 
-def clip_text(text: str, size_max: int = KEPT_OUTPUT_SIZE_MAX) -> str:
-    """Return the beginning of a text, with a note of its whole size if it was longer."""
-    data = text.encode(errors="replace")
-    if len(data) <= size_max:
-        return data.decode()
-    kept = data[:size_max].decode(errors="replace")
-    return f"{kept} ... (captured {size_max} of {len(data)} bytes)"
-
-
 def show_duration(seconds: float) -> str:
     """Format a time as Go does: 30s, 1m30s, 500ms."""
     if seconds < 1:

@@ -4,9 +4,8 @@ from collections.abc import Sequence
 
 from shoal.node.catalog_sync import CatalogSync
 from shoal.node.services.catalog import Catalog
-from shoal.node.services.naming import serf_health
 from shoal.node.services.topic_index import NODES, Topic
-from shoal.protocol.catalog.check import Check
+from shoal.protocol.catalog.check import Check, serf_health
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId

@@ -9,10 +9,9 @@ from shoal.api.facade.catalog import CatalogView
 from shoal.node.agent.catalog import AgentCatalog
 from shoal.node.node import Node
 from shoal.node.services.catalog import Catalog
-from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
-from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.swim.facts import vivaldi

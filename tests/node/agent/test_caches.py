@@ -17,11 +17,10 @@ from shoal.node.embedding.view import MembersView
 from shoal.node.services.catalog import Catalog
 from shoal.node.startup import bring_up
 from shoal.protocol.address import Address
-from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
-from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate

@@ -12,10 +12,9 @@ from shoal.node.agent.catalog import AgentCatalog
 from shoal.node.agent.services import AgentServices
 from shoal.node.config.config import Config
 from shoal.node.node import Node
-from shoal.node.services.naming import SERF_HEALTH_ID
 from shoal.node.startup import bring_up
 from shoal.protocol.catalog.bounds import OUTPUT_SIZE_MAX
-from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.wire.message import Claim

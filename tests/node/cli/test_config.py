@@ -140,6 +140,13 @@ def test_check_finds_what_a_start_would(run: Run, arguments: list[str], sentence
     assert result.stderr.count("\n") == 1
 
 
+def test_check_applies_the_service_quota(run: Run, directory: Path) -> None:
+    (directory / "many.toml").write_text("\n".join(f"[[service]]\nname = 's{n}'" for n in range(2_049)))
+    result = run("config", "check", "--config-dir", str(directory))
+    assert result.exit_code == 2
+    assert "at most 2048" in result.stderr
+
+
 def test_check_prints_warnings_and_succeeds(run: Run, directory: Path) -> None:
     (directory / "40-consul.hcl").write_text('bootstrap_expect = 3\nservice { name = "cache", owner = "me" }')
     result = run("config", "check", "--config-dir", str(directory))

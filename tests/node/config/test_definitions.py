@@ -15,9 +15,8 @@ from shoal.node.config.definitions import KEYS, DefinitionReader
 from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.protocol.catalog.registration import ABSENT_KINDS, CHECK_FIELDS, SERVICE_FIELDS
+from shoal.protocol.catalog.registration import ABSENT_KINDS, CHECK_FIELDS, OF_SERVICE, SERVICE_FIELDS
 from shoal.protocol.catalog.service import Service
-from shoal.protocol.catalog.unsupported import OF_SERVICE
 from shoal.protocol.escape import escape
 
 TOML = """
@@ -143,7 +142,6 @@ def test_definitions_may_run_programs_where_scripts_are_enabled(tmp_path: Path) 
         ("[[check]]\nname = 'a'\nttl = '9'", 'check "a": time: missing unit in duration "9"'),
         ("[[check]]\nname = 'a'\nttl = '9s'\nservice_id = 'x'", 'is of the service "x", which no file defines'),
         ("[[check]]\nname = 'serfHealth'\nttl = '9s'", "the node itself makes the check 'serfHealth'"),
-        ("\n".join(f"[[service]]\nname = 's{n}'" for n in range(2_049)), "2049 services, at most 2048"),
     ],
 )  # fmt: skip
 def test_definitions_that_are_wrong_are_one_sentence(text: str, sentence: str, tmp_path: Path) -> None:

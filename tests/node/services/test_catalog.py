@@ -7,9 +7,8 @@ import trio.testing
 
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.topic_index import ALL_CHECKS, COORDINATES, NODES, SERVICES, Topic
-from shoal.protocol.catalog.check import Check, CheckStatus
-from shoal.protocol.catalog.key import check_key, service_key
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.check import Check, CheckStatus, check_key
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate

@@ -14,9 +14,8 @@ from shoal.node.storage.external import ExternalStore
 from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, external_id
-from shoal.protocol.catalog.key import service_key
 from shoal.protocol.catalog.manifest import worst
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.swim.effects import FactMerged
 from shoal.protocol.swim.facts import publisher
 from shoal.protocol.wire.fact import WATERMARK_KEY

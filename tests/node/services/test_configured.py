@@ -9,7 +9,7 @@ import trio
 from trio.testing import MockClock
 
 from shoal.node.config.config import Definitions
-from shoal.node.services import quota
+from shoal.node.services import inventory
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
@@ -87,7 +87,7 @@ async def test_configured_services_beyond_the_quota_change_nothing(
     """If files and others together have too many, nothing changes; a replacement of equal number fits."""
     registry = await fixture.start()
     await registry.register_service(DB)
-    monkeypatch.setattr(quota, "_LIMITS", (("services", 2), *quota._LIMITS[1:]))
+    monkeypatch.setattr(inventory, "_LIMITS", (("services", 2), *inventory._LIMITS[1:]))
     with pytest.raises(InvalidRequest, match="this node would have 3 services, at most 2"):
         await registry.configure(Definitions((WEB, Service("api", "api"))))
     assert list(registry.services()) == ["web1", "db"]

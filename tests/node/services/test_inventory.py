@@ -3,8 +3,8 @@
 import pytest
 
 from shoal.node.services.inventory import HeldCheck, Inventory
-from shoal.node.services.naming import maintenance_check
 from shoal.node.storage.services import Edit
+from shoal.protocol.catalog.check import maintenance_check
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import NoSuchService, Service
 

@@ -9,14 +9,13 @@ import trio
 from trio.testing import MockClock
 
 from shoal.node.config.config import Definitions
-from shoal.node.services import quota
+from shoal.node.services import inventory
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.storage.services import encode_definition
-from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
+from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus, check_key
 from shoal.protocol.catalog.definition import CheckDefinition, NotTtl
-from shoal.protocol.catalog.key import check_key, service_key
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY
-from shoal.protocol.catalog.service import NoSuchService, Service
+from shoal.protocol.catalog.service import NoSuchService, Service, service_key
 from shoal.protocol.error import InvalidRequest
 from tests.node.service_fixture import WEB, ServiceFixture, tcp, ttl
 
@@ -159,7 +158,7 @@ async def test_node_has_room_for_so_many(
 ) -> None:
     """Beyond the limits a registration is refused; changes, removals and the node's own maintenance are not."""
     size = 3 * len(encode_definition(ttl("service:b:2"))) + 100
-    monkeypatch.setattr(quota, "_LIMITS", (("services", 2), ("checks", 3), ("bytes", 5_000), ("bytes", size)))
+    monkeypatch.setattr(inventory, "_LIMITS", (("services", 2), ("checks", 3), ("bytes", 5_000), ("bytes", size)))
     registry = await fixture.start()
     await registry.register_service(Service("a", "a"), [ttl()])
     await registry.register_service(Service("b", "b"), [ttl(), ttl()])

@@ -17,11 +17,10 @@ from shoal.node.storage.database import Statement
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import Edit, Registered, ServiceStore, StoredState
 from shoal.node.storage.store import Store
-from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
+from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus, check_key
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.protocol.catalog.key import check_key, service_key
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import Service, service_key
 from tests.node.service_fixture import WEB, ServiceFixture, refusing, tcp, ttl
 
 PASSING, WARNING, CRITICAL = CheckStatus

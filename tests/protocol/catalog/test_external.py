@@ -6,8 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from shoal.protocol.catalog.check import CHECK_PREFIX
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id
-from shoal.protocol.catalog.key import read_key
+from shoal.protocol.catalog.service import SERVICE_PREFIX
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.wire.field import pack, unpack
 from shoal.protocol.wire.text import fold_name
@@ -38,7 +39,7 @@ def test_key_is_no_other_kind_of_fact() -> None:
     """The key of an entry is no service's or check's: versions without external nodes pass it on and show nothing."""
     key = ExternalKey("db1", Part.SERVICE, "web").encode()
     assert key == b"xsdb1\0web"
-    assert read_key(key) is None
+    assert not key.startswith((SERVICE_PREFIX, CHECK_PREFIX))
     assert ExternalKey.decode(b"sweb") is None
 
 

@@ -4,7 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.node.services.checks.result import Tail, clip_text, show_duration
+from shoal.node.services.checks.result import Tail, show_duration
+from shoal.protocol.catalog.check import clip_text
 
 
 @given(st.lists(st.binary(max_size=3_000), max_size=12))
