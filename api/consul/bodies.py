@@ -1,7 +1,6 @@
-"""The bodies that Consul's dialect reads, for the documentation; the tests compare them with what is read.
+"""The request bodies of the Consul dialect, for OpenAPI. A test compares them with the fields that the handlers read.
 
-Keys may be written in any case, with underscores or without; unknown ones are logged and ignored, and null is a
-missing value.
+Keys match regardless of case and underscores. Unknown keys are logged and ignored, and null counts as missing.
 """
 
 from typing import Any, TypedDict

@@ -1,15 +1,15 @@
-"""The parsed form of a filter: matches, and how they are joined."""
+"""The syntax tree of a filter: matches, combined with `and`, `or` and `not`."""
 
 from dataclasses import dataclass
 from enum import Enum
 
 
 class BadFilter(ValueError):
-    """A filter that is malformed, or names what does not exist. The text is the reason."""
+    """The filter is malformed or selects an unknown field."""
 
 
 class Operator(Enum):
-    """The operators of a match; the value is the name in refusals."""
+    """The operators of a match; the value is the name used in error messages."""
 
     EQUAL = "Equal"
     NOT_EQUAL = "Not Equal"
@@ -23,7 +23,7 @@ class Operator(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """A selector, an operator and a value (None: the operator takes none)."""
+    """A selector, an operator and a value (None for a unary operator)."""
 
     selector: tuple[str, ...]
     operator: Operator
@@ -32,23 +32,23 @@ class Match:
 
 @dataclass(frozen=True, slots=True)
 class Not:
-    """The opposite of an expression."""
+    """The negation of an expression."""
 
     part: "Expression"
 
 
 @dataclass(frozen=True, slots=True)
-class Every:
+class And:
     """Expressions joined by `and`."""
 
     parts: tuple["Expression", ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Some:
+class Or:
     """Expressions joined by `or`."""
 
     parts: tuple["Expression", ...]
 
 
-Expression = Match | Not | Every | Some
+Expression = Match | Not | And | Or

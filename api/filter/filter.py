@@ -1,19 +1,18 @@
-"""Filters of lists, in Consul's language: which entries a listing keeps.
+"""Compile a filter expression into a predicate on the entries of a listing.
 
     Service == web and "v1" in Tags
     not (Checks.Status == critical or Node.Meta["rack"] != r1)
 
-A filter is parsed (`grammar`), checked against the fields of the listing (`schema`), and compiled into a test of one
-entry. A match inside a list of structs is true if it is true of any of them, with negated operators too: `Checks.Status
-!= passing` keeps what has a check that is not passing. A key that a map lacks differs from everything: only `==`, `in`
-and `contains` are false for it. `matches` needs an extra package (`regexp`).
+A match on a list of structs succeeds if it succeeds for any element, even with a negated operator: `Checks.Status !=
+passing` keeps the entries that have a check that is not passing. For a key that a map lacks, `==`, `in`, `contains` and
+`is not empty` are false, and every other operator is true.
 """
 
 import operator
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from shoal.api.filter.expression import BadFilter, Every, Expression, Match, Not, Operator, Some
+from shoal.api.filter.expression import And, BadFilter, Expression, Match, Not, Operator, Or
 from shoal.api.filter.grammar import parse_filter
 from shoal.api.filter.literal import INVALID, parse_integer
 from shoal.api.filter.regexp import BadRegexp, Regexp, TimeSpent
@@ -25,7 +24,7 @@ FILTER_LENGTH_MAX: Final = 1_024
 
 Filter = Callable[[Mapping[str, Any]], bool]
 _Test = Callable[[Any], bool]
-"""Of a field's value; None: the entry does not show it."""
+"""A predicate on a field's value, which is None if the entry lacks the field."""
 
 _EQUALITY: Final = frozenset({Operator.EQUAL, Operator.NOT_EQUAL})
 _PRESENCE: Final = frozenset({Operator.IN, Operator.NOT_IN})
@@ -48,7 +47,6 @@ _OPPOSITES: Final = {
     Operator.NOT_MATCHES: Operator.MATCHES,
 }
 _FALSE_WITHOUT_KEY: Final = frozenset({Operator.EQUAL, Operator.IN, Operator.NOT_EMPTY})
-"""False for a key that a map lacks; all other operators are true, `matches` too."""
 
 _ZEROS: Final[dict[FieldKind, Any]] = {
     FieldKind.TEXT: "",
@@ -57,11 +55,11 @@ _ZEROS: Final[dict[FieldKind, Any]] = {
     FieldKind.TEXTS: (),
     FieldKind.MAP: {},
 }
-"""The value of a field that an entry does not show."""
+"""The value of a field that an entry lacks."""
 
 
-def keep_all(_shape: Mapping[str, Any]) -> bool:
-    """Keep everything: the filter of a request without one."""
+def keep_all(_entry: Mapping[str, Any]) -> bool:
+    """The filter of a request that has none."""
     return True
 
 
@@ -69,7 +67,7 @@ def read_expression(text: str) -> Expression:
     """Parse a filter, without a schema.
 
     Raises:
-        BadFilter: it is too long, or malformed.
+        BadFilter: if it is too long or malformed.
     """
     if len(text) > FILTER_LENGTH_MAX:
         raise BadFilter(f"it has {len(text)} characters, at most {FILTER_LENGTH_MAX}")
@@ -77,11 +75,10 @@ def read_expression(text: str) -> Expression:
 
 
 def bind_filter(expression: Expression, schema: Schema) -> Filter:
-    """Compile an expression into a test of entries with the fields of a schema.
+    """Compile an expression into a predicate on entries with the given schema.
 
     Raises:
-        BadFilter: an unknown selector, an operator that its field does not have, or a value of another type, in the
-            words of go-bexpr; the first from left to right.
+        BadFilter: for the leftmost unknown selector, unsupported operator or mistyped value, with go-bexpr's message.
     """
     return _bind(expression, schema, TimeSpent())
 
@@ -92,13 +89,13 @@ def _bind(expression: Expression, schema: Schema, spent: TimeSpent) -> Filter:
             return _bind_match(expression, Field(FieldKind.STRUCT, schema), spent)
         case Not(part):
             kept = _bind(part, schema, spent)
-            return lambda shape: not kept(shape)
-        case Every(parts):
+            return lambda entry: not kept(entry)
+        case And(parts):
             every = [_bind(part, schema, spent) for part in parts]
-            return lambda shape: all(keep(shape) for keep in every)
-        case Some(parts):
+            return lambda entry: all(keep(entry) for keep in every)
+        case Or(parts):
             some = [_bind(part, schema, spent) for part in parts]
-            return lambda shape: any(keep(shape) for keep in some)
+            return lambda entry: any(keep(entry) for keep in some)
 
 
 def _bind_match(match: Match, whole: Field, spent: TimeSpent) -> Filter:
@@ -124,18 +121,18 @@ def _quoted(selector: tuple[str, ...]) -> str:
 
 
 def _inside(kind: FieldKind, name: str, test: _Test, without_key: bool) -> _Test:
-    """Wrap the test of a field into one of the struct or map that contains it."""
+    """Lift a predicate on a field to the struct or map that contains the field."""
     if kind is FieldKind.MAP:
-        return lambda held: test(held[name]) if held and name in held else without_key
+        return lambda actual: test(actual[name]) if actual and name in actual else without_key
     if kind is FieldKind.STRUCTS:
-        return lambda held: any(test(one.get(name)) for one in held or ())
-    return lambda held: test(held.get(name) if held else None)
+        return lambda actual: any(test(one.get(name)) for one in actual or ())
+    return lambda actual: test(actual.get(name) if actual else None)
 
 
 def _bind_test(match: Match, kind: FieldKind, spent: TimeSpent) -> _Test:
     applied = _OPPOSITES.get(match.operator, match.operator)
     test = _bind_plain_test(applied, "" if match.value is None else match.value, kind, match.selector, spent)
-    return test if applied is match.operator else lambda held: not test(held)
+    return test if applied is match.operator else lambda actual: not test(actual)
 
 
 def _bind_plain_test(
@@ -145,19 +142,19 @@ def _bind_plain_test(
         return operator.not_
     zero = _ZEROS[kind]
     if applied is Operator.IN:
-        return lambda held: value in (held or zero)
+        return lambda actual: value in (actual or zero)
     if applied is Operator.EQUAL:
         wanted = _coerce(value, kind, selector)
-        return lambda held: (zero if held is None else held) == wanted
+        return lambda actual: (zero if actual is None else actual) == wanted
     try:
         regexp = Regexp(value, spent)
     except BadRegexp as error:
         raise BadFilter(str(error)) from None
-    return lambda held: regexp.is_in(held or "")
+    return lambda actual: regexp.is_in(actual or "")
 
 
 def _coerce(value: str, kind: FieldKind, selector: tuple[str, ...]) -> str | bool | int:
-    """Convert a value to the type of its field; refuse it in the words of Go."""
+    """Convert a value to the type of its field, or fail with Go's message."""
     try:
         if kind is FieldKind.INTEGER:
             return parse_integer(value)
@@ -166,6 +163,6 @@ def _coerce(value: str, kind: FieldKind, selector: tuple[str, ...]) -> str | boo
     except ValueError as error:
         reader, why = ("ParseInt", str(error)) if kind is FieldKind.INTEGER else ("ParseBool", INVALID)
         reason = f"strconv.{reader}: parsing {quote(value)}: {why}"
-        sentence = f"Failed to coerce value {quote(value)} for selector {_quoted(selector)}: {reason}"
-        raise BadFilter(sentence) from None
+        message = f"Failed to coerce value {quote(value)} for selector {_quoted(selector)}: {reason}"
+        raise BadFilter(message) from None
     return value

@@ -1,4 +1,4 @@
-"""The grammar of filters, that of go-bexpr 0.1.2, which Consul 1.8 has.
+"""A recursive descent parser for the grammar of go-bexpr 0.1.2, the version in Consul 1.8.
 
     Filter   <- _? Or _? EOF
     Or       <- And (_ "or" _ And)*          And <- Not (_ "and" _ Not)*
@@ -7,22 +7,22 @@
     Selector <- name ("." name / "[" String "]")*
     Value    <- Selector / Number / String   String <- `...` / "..." as Go quotes
 
-The alternatives are tried in this order, with backtracking. Consul parses the content of brackets again for each, so
-that nine pairs of brackets take it seconds; here the result is remembered.
+The alternatives are tried in this order, with backtracking. Consul reparses a parenthesized group for each alternative,
+so nine levels of nesting take it seconds; this parser memoizes the result.
 """
 
 import string
 from functools import lru_cache
 from typing import Final
 
-from shoal.api.filter.expression import BadFilter, Every, Expression, Match, Not, Operator, Some
+from shoal.api.filter.expression import And, BadFilter, Expression, Match, Not, Operator, Or
 from shoal.api.filter.literal import unquote
 from shoal.api.filter.scanner import Scanner
 
 DEPTH_MAX: Final = 16
-"""Nested brackets; each costs several calls on the stack."""
-READ_COUNT_MAX: Final = 256
-"""Parsed filters that are cached: programs send the same few again and again."""
+"""Levels of parentheses. Each takes several stack frames."""
+CACHE_SIZE: Final = 256
+"""Parsed filters to keep; clients repeat the same few."""
 
 _BLANKS: Final = frozenset(" \t\r\n")
 _FIRST: Final = frozenset(string.ascii_letters)
@@ -43,12 +43,12 @@ _VALUE_SELECTOR: Final = ((("in",), Operator.IN), (("not", "in"), Operator.NOT_I
 _Words = tuple[tuple[tuple[str, ...], Operator], ...]
 
 
-@lru_cache(READ_COUNT_MAX)
+@lru_cache(CACHE_SIZE)
 def parse_filter(text: str) -> Expression:
-    """Parse the text of a filter, whatever its selectors name.
+    """Parse a filter without validating its selectors.
 
     Raises:
-        BadFilter: it does not follow the grammar, or has too many nested brackets.
+        BadFilter: if it is malformed or nested too deeply.
     """
     return _Parser(text).parse()
 
@@ -59,14 +59,14 @@ class _Parser:
     def __init__(self, text: str) -> None:
         self._scanner = Scanner(text)
         self._depth = 0
-        self._read_before: dict[int, tuple[Expression | None, int]] = {}
+        self._memo: dict[int, tuple[Expression | None, int]] = {}
         """The result of `_or` by position, and where it ended."""
 
     def parse(self) -> Expression:
         scanner = self._scanner
         found = self._whole()
         if found is None or scanner.reported:
-            raise BadFilter(scanner.refusal())
+            raise BadFilter(scanner.error_message())
         return found
 
     def _whole(self) -> Expression | None:
@@ -89,16 +89,16 @@ class _Parser:
 
     def _or(self) -> Expression | None:
         start = self._scanner.position
-        if start not in self._read_before:
+        if start not in self._memo:
             parts = self._joined("or")
-            found = None if not parts else parts[0] if len(parts) == 1 else Some(tuple(parts))
-            self._read_before[start] = (found, self._scanner.position)
-        found, self._scanner.position = self._read_before[start]
+            found = None if not parts else parts[0] if len(parts) == 1 else Or(tuple(parts))
+            self._memo[start] = (found, self._scanner.position)
+        found, self._scanner.position = self._memo[start]
         return found
 
     def _and(self) -> Expression | None:
         parts = self._joined("and")
-        return None if not parts else parts[0] if len(parts) == 1 else Every(tuple(parts))
+        return None if not parts else parts[0] if len(parts) == 1 else And(tuple(parts))
 
     def _joined(self, word: str) -> list[Expression]:
         """Parse expressions joined by a word; a word that no expression follows is not consumed."""
@@ -120,7 +120,7 @@ class _Parser:
         starts = [scanner.position]
         while scanner.literal("not") and self._blanks():
             starts.append(scanner.position)
-        while starts:  # a "not" that nothing follows may be a name
+        while starts:  # a trailing "not" may be a field name
             scanner.position = starts.pop()
             found = self._group()
             if found is not None:
@@ -138,7 +138,7 @@ class _Parser:
         match = self._match()
         if match is not None:
             return match
-        if scanner.literal("(") and self._blanks_or_none() and self._or() is not None:
+        if scanner.literal("(") and self._skip_blanks() and self._or() is not None:
             self._blanks()
             if scanner.is_not_next(lambda: scanner.literal(")")):
                 scanner.report("grouping", "Unmatched parentheses")
@@ -205,7 +205,7 @@ class _Parser:
         return operator
 
     def _words(self, choices: _Words, *, with_blank: bool) -> Operator | None:
-        """Parse the words of an operator, a space before each, and one behind the last where a value follows."""
+        """Parse the words of an operator, a space before each, and one after the last where a value follows."""
         start = self._scanner.position
         for words, operator in choices:
             is_read = all(self._blanks() and self._scanner.literal(word) for word in words)
@@ -260,9 +260,9 @@ class _Parser:
     def _name(self) -> str | None:
         scanner = self._scanner
         start = scanner.position
-        if not scanner.letter(_FIRST, "[a-zA-Z]"):
+        if not scanner.character(_FIRST, "[a-zA-Z]"):
             return None
-        scanner.letters(_FURTHER, "[a-zA-Z0-9_]")
+        scanner.characters(_FURTHER, "[a-zA-Z0-9_]")
         return scanner.since(start)
 
     def _value(self) -> str | None:
@@ -291,11 +291,11 @@ class _Parser:
     def _digits(self) -> bool:
         scanner = self._scanner
         if not scanner.literal("0"):
-            if not scanner.letter(_DIGITS_BUT_ZERO, "[1-9]"):
+            if not scanner.character(_DIGITS_BUT_ZERO, "[1-9]"):
                 return False
-            scanner.letters(_DIGITS, "[0-9]")
+            scanner.characters(_DIGITS, "[0-9]")
         whole = scanner.position
-        if not (scanner.literal(".") and scanner.letters(_DIGITS, "[0-9]")):
+        if not (scanner.literal(".") and scanner.characters(_DIGITS, "[0-9]")):
             scanner.position = whole
         return True
 
@@ -319,12 +319,12 @@ class _Parser:
 
     def _up_to(self, mark: str) -> None:
         scanner = self._scanner
-        while scanner.is_not_next(lambda: scanner.literal(mark)) and scanner.any_letter():
+        while scanner.is_not_next(lambda: scanner.literal(mark)) and scanner.any_character():
             pass
 
     def _blanks(self) -> bool:
-        return self._scanner.letters(_BLANKS, r"[ \t\r\n]")
+        return self._scanner.characters(_BLANKS, r"[ \t\r\n]")
 
-    def _blanks_or_none(self) -> bool:
+    def _skip_blanks(self) -> bool:
         self._blanks()
         return True

@@ -1,4 +1,4 @@
-"""Literals as Go reads them: quoted strings, and whole numbers with a prefix for their base."""
+"""Go's literals: quoted strings, and integers with an optional base prefix."""
 
 import re
 from typing import Final
@@ -32,7 +32,7 @@ def unquote(literal: str) -> str:
     """Return the value of "..." with escapes or `...` without; bytes that are not UTF-8 become lone surrogates.
 
     Raises:
-        ValueError: an escape that there is not, or a line break between double quotes.
+        ValueError: for an unknown escape or a line break between double quotes.
     """
     inner = literal[1:-1]
     if literal[0] == "`":
@@ -73,10 +73,10 @@ def _unescape(found: re.Match[str], data: bytearray) -> int:
 
 
 def parse_integer(text: str) -> int:
-    """Return a signed whole number of 64 bits: decimal, 0x, 0b, 0o, or 0 before octal digits; `_` between digits.
+    """Parse a signed 64-bit integer: decimal, 0x, 0b, 0o, or 0 before octal digits; `_` between digits.
 
     Raises:
-        ValueError: it is malformed or too large, in the words of Go's ParseInt.
+        ValueError: with the message of Go's ParseInt, if it is malformed or too large.
     """
     found = _INTEGER.fullmatch(text)
     if found is None or found.lastgroup is None:

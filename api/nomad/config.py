@@ -1,6 +1,6 @@
-"""The running configuration with the keys of a Nomad's: filled in where Shoal has the feature, else zero.
+"""The running configuration under Nomad's keys.
 
-It contains no secret; where Nomad has one (Vault's and Consul's tokens) the value is empty.
+A key for a feature that Shoal lacks has a zero value. So do the Vault and Consul tokens: no secret is included.
 """
 
 from typing import Any, Final
@@ -8,11 +8,11 @@ from typing import Any, Final
 from shoal.api.facade.node import OWN_VERSION_KEY, ConfigView
 
 API_VERSION: Final = "1.0.18"
-"""The version of Nomad whose API this is: programs depend on it."""
+"""The Nomad version that this dialect implements. Clients check it."""
 
 
 def config_answer(config: ConfigView, version: str, servers: tuple[str, ...]) -> dict[str, Any]:
-    """Return the part `config` of /v1/agent/self; `version` is Shoal's own."""
+    """Return the `config` section of /v1/agent/self; `version` is Shoal's own."""
     gossip = config.advertise
     http = config.http
     return {

@@ -1,4 +1,4 @@
-"""The part `stats` of /v1/agent/self: groups of text, with Nomad's groups among the node's own."""
+"""The `stats` section of /v1/agent/self."""
 
 from uuid import UUID
 
@@ -9,7 +9,7 @@ from shoal.protocol.ulid import parse_ulid
 
 
 def stats_answer(view: NodeView) -> dict[str, dict[str, str]]:
-    """Return the groups; where the node has a group of the same name, its values are merged over Nomad's."""
+    """Return Nomad's groups of statistics, together with the node's own."""
     groups = {
         "runtime": runtime_group(),
         "nomad": _nomad(view),

@@ -1,5 +1,5 @@
-"""The API's documentation: at /openapi.json for programs, at /docs for people, and as docs/http.md.
+"""The API reference: /openapi.json, /docs and docs/http.md.
 
-A handler carries its `Operation`: the right, the parameters, the types of body and answer. The rest is read off the
-routes themselves: path and methods from the router, sentences from docstrings, fields from the types.
+Each handler declares its scope, `parameters`, body type and response type with `operation`. `document` combines these
+with the route table and the docstrings, `schema` turns the types into JSON Schema, and `routes` serves the result.
 """

@@ -1,4 +1,4 @@
-"""The JSON schemas of types, with the sentences that stand behind their fields in the source."""
+"""JSON Schemas for types, with each field described by the docstring that follows it in the source."""
 
 import ast
 import inspect
@@ -15,22 +15,22 @@ Schema = dict[str, Any]
 
 
 def build_schemas(types: Iterable[Any]) -> tuple[list[Schema], dict[str, Schema]]:
-    """Return the schema of each type, in their order, and by name the schemas that these refer to."""
+    """Return a schema for each type, and the components that they refer to by name."""
     types = list(types)
     schemas, components = msgspec.json.schema_components(types, ref_template=f"{REFERENCE}{{name}}")
     classes: dict[str, type] = {}
     for one in types:
         _collect(one, classes)
     for name, component in components.items():
-        if "description" in component:  # of a docstring, which Python 3.13 and later indent no more
+        if "description" in component:  # only Python 3.13 and later dedent docstrings
             component["description"] = inspect.cleandoc(component["description"])
         if "properties" in component:
-            _describe(component, _sentences(classes[name].__module__, name))
+            _describe(component, _field_docs(classes[name].__module__, name))
     return list(schemas), dict(sorted(components.items()))
 
 
 def describe_type(schema: Schema) -> Iterator[tuple[str, str]]:
-    """Return a schema in a few words, in pieces: the text, and the component that it names, empty for none."""
+    """Describe a schema in words. Each piece is paired with the component that it links to, or an empty string."""
     if "$ref" in schema:
         name = str(schema["$ref"]).removeprefix(REFERENCE)
         yield name, name
@@ -61,18 +61,16 @@ def _plain_type(schema: Schema) -> str:
     )
 
 
-def _describe(component: Schema, sentences: Mapping[str, str]) -> None:
-    """Put fields into the order of the source, each with its sentence."""
+def _describe(component: Schema, docs: Mapping[str, str]) -> None:
+    """Put fields into the order of the source, and add their descriptions."""
     fields = component["properties"]
     component["properties"] = {
-        name: fields[name] | ({"description": sentence} if sentence else {})
-        for name, sentence in sentences.items()
-        if name in fields
+        name: fields[name] | ({"description": text} if text else {}) for name, text in docs.items() if name in fields
     }
 
 
 def _collect(type_: Any, classes: dict[str, type]) -> None:
-    """Add the classes with fields in a type, and in their fields, by name."""
+    """Add every annotated class that is reachable from a type to `classes`."""
     for part in get_args(type_):
         _collect(part, classes)
     if isinstance(type_, type) and getattr(type_, "__annotations__", None) and type_.__name__ not in classes:
@@ -81,8 +79,8 @@ def _collect(type_: Any, classes: dict[str, type]) -> None:
             _collect(hint, classes)
 
 
-def _sentences(module: str, name: str) -> dict[str, str]:
-    """Return the fields of a class, those of its bases first, with the docstring behind each."""
+def _field_docs(module: str, name: str) -> dict[str, str]:
+    """Return the fields of a class, those of its bases first, each with its docstring."""
     known = _classes_of(module)
     found = known.get(name)
     if found is None:
@@ -90,7 +88,7 @@ def _sentences(module: str, name: str) -> dict[str, str]:
     inherited = [base.id for base in found.bases if isinstance(base, ast.Name)]
     fields: dict[str, str] = {}
     for base in inherited:
-        fields |= _sentences(module, base)
+        fields |= _field_docs(module, base)
     return fields | dict(_fields(found))
 
 

@@ -1,7 +1,6 @@
-"""The running configuration with the keys of a Consul's: all of 0.7's, and those that later versions added.
+"""The running configuration under Consul's keys: all those of 0.7, and those that later versions added.
 
-True or filled in where Shoal has the feature, else zero. It contains no secret: where Consul has tokens and keys, there
-is no key.
+A key for a feature that Shoal lacks has a zero value. Consul's keys for tokens and encryption keys are left out.
 """
 
 from typing import Any, Final
@@ -10,17 +9,17 @@ from shoal.api.facade.node import ConfigView
 from shoal.protocol.address import Address
 
 OFF: Final = -1
-"""A port that is not listened on, as Consul writes it."""
+"""Consul's port number for a disabled listener."""
 
 PROTOCOL: Final = 2
-"""Of Consul's agents; the protocol of our own members is in the native routes."""
+"""Consul's protocol version. The native routes report Shoal's own."""
 
 API_VERSION: Final = "1.8.7"
-"""The version of Consul whose API this is: programs depend on it, Nomad on 1.8.0."""
+"""The Consul version that this dialect implements. Clients check it; Nomad requires 1.8.0."""
 
 
 def config_answer(config: ConfigView, node_id: str, version: str, http: Address | None) -> dict[str, Any]:
-    """Return the part `Config` of /v1/agent/self; `http` is where this dialect listens, `version` is Shoal's own."""
+    """Return the `Config` section of /v1/agent/self; `http` is where this dialect listens, `version` is Shoal's own."""
     gossip = config.advertise
     plain, encrypted = _http_ports(config, http)
     return {
@@ -71,13 +70,13 @@ def config_answer(config: ConfigView, node_id: str, version: str, http: Address 
 
 
 def debug_config_answer(config: ConfigView, http: Address | None) -> dict[str, Any]:
-    """Return the part `DebugConfig` of /v1/agent/self: what programs read, addresses as `tcp://` and host:port."""
+    """Return the `DebugConfig` section of /v1/agent/self, limited to the keys that clients read."""
     gossip = config.advertise
     plain, encrypted = _http_ports(config, http)
     return {
         "AdvertiseAddrLAN": gossip.host,
         "BindAddr": config.bind.host,
-        "EnableDebug": False,  # without it `consul debug` ends at once
+        "EnableDebug": False,  # without it `consul debug` exits at once
         "HTTPAddrs": [_url(http)] if http and plain != OFF else [],
         "HTTPPort": plain,
         "HTTPSAddrs": [_url(http)] if http and encrypted != OFF else [],
@@ -89,7 +88,7 @@ def debug_config_answer(config: ConfigView, http: Address | None) -> dict[str, A
 
 
 def _http_ports(config: ConfigView, http: Address | None) -> tuple[int, int]:
-    """Return the ports without and with TLS, of which one is off."""
+    """Return the HTTP and HTTPS ports; one of them is `OFF`."""
     port = http.port if http else OFF
     return (OFF, port) if config.certificate else (port, OFF)
 

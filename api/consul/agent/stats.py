@@ -1,4 +1,4 @@
-"""The part `Stats` of /v1/agent/self: groups of text, with Consul's groups among the node's own."""
+"""The `Stats` section of /v1/agent/self."""
 
 from typing import Final
 
@@ -11,7 +11,7 @@ NOT_RUN: Final = ("ttl", "maintenance", "")
 
 
 def stats_answer(view: NodeView) -> dict[str, dict[str, str]]:
-    """Return the groups; where the node has a group of the same name, its values are merged over Consul's."""
+    """Return Consul's groups of statistics, together with the node's own."""
     serf = serf_group(view)
     groups = {
         "agent": _agent(view),
