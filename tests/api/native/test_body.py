@@ -7,17 +7,19 @@ from typing import Any
 import pytest
 
 from shoal.api.http.body import JSON_TYPES, use_json_types
-from tests.api.fake_peers import peer_id
-from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, fetch, fetch_consul
+from tests.api.memory_node import (
+    MemoryNode,
+    member_id,
+)
 
 BODIES: dict[tuple[str, str], dict[str, Any]] = {
     ("POST", "/v1/peers"): {"address": "127.0.0.1:1"},
-    ("PUT", f"/v1/peers/{peer_id(2)}"): {"name": "x"},
+    ("PUT", f"/v1/peers/{member_id(2)}"): {"name": "x"},
     ("PUT", "/v1/cluster/tags"): {"set": {"a": "b"}, "delete": ["c"]},
     ("POST", "/v1/cluster/keys"): {"key": "AAAA"},
     ("POST", "/v1/cluster/tokens"): {"name": "x", "scopes": ["admin"], "expires_in": "1h"},
-    ("POST", "/v1/cluster/revocations"): {"id": peer_id(2), "revoked": True, "statement": None},
+    ("POST", "/v1/cluster/revocations"): {"id": member_id(2), "revoked": True, "statement": None},
     ("PUT", "/v1/cluster/license"): {"license": "x"},
 }
 """Every route that reads a body, with all its fields."""
@@ -39,10 +41,10 @@ PYTHON_WORD = re.compile(r"\b(str|int|float|bool|dict|list|None|NoneType|tuple|T
 async def test_body_refusal_has_the_types_of_json(method: str, path: str, body: Any) -> None:
     """No value of a wrong type puts a Python type into the answer, or causes an internal error."""
     for asked in (fetch, fetch_consul):
-        answer = await asked(FakeView(), method, path, headers=ADMIN, body=json.dumps(body).encode())
+        answer = await asked(MemoryNode(), method, path, headers=ADMIN, body=json.dumps(body).encode())
         assert answer.status != 500
         if answer.status == 400:
-            assert not PYTHON_WORD.search(answer.json["error"])
+            assert not PYTHON_WORD.search(answer.json["error"].replace("`shoal peers list`", ""))
 
 
 @pytest.mark.parametrize(
@@ -57,7 +59,7 @@ async def test_body_refusal_has_the_types_of_json(method: str, path: str, body: 
 )
 async def test_body_refusal_has_the_found_type(body: bytes, sentence: str) -> None:
     """The refusal has the expected type, the found one, and the field."""
-    answer = await fetch(FakeView(), "POST", "/v1/peers", headers=ADMIN, body=body)
+    answer = await fetch(MemoryNode(), "POST", "/v1/peers", headers=ADMIN, body=body)
     assert (answer.status, answer.json["error"]) == (400, sentence)
 
 

@@ -1,34 +1,46 @@
 """The routes of the node: members, evidence, tags and leave."""
 
 import base64
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
+from shoal.node.version import VERSION
+from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-from tests.api.fake_view import RING_START, FakeView, fake_id
+from shoal.protocol.ulid import format_ulid
 from tests.api.http_client import ADMIN, fetch, fetch_app, make_app
+from tests.api.memory_node import (
+    CLUSTER_ID,
+    MemoryNode,
+    identity,
+    member_id,
+)
+from tests.api.observe import snapshot
 
 
 async def test_identity() -> None:
     """The identity has what a stranger needs to be introduced, and no more."""
-    answer = (await fetch(FakeView(), "GET", "/v1/cluster/identity")).json
+    answer = (await fetch(MemoryNode(), "GET", "/v1/cluster/identity")).json
     assert answer == {
-        "peer_id": fake_id(1),
-        "public_key": base64.b64encode(b"\x01" * 32).decode(),
+        "peer_id": member_id(1),
+        "public_key": base64.b64encode(identity(1).public_key).decode(),
         "license_id": "",
-        "cluster_id": fake_id(999),
-        "version": "0.1.0-dev",
+        "cluster_id": format_ulid(CLUSTER_ID),
+        "version": VERSION,
         "address": "127.0.0.1:4647",
     }
 
 
 async def test_members_show_suspicion() -> None:
     """The native list has every status, and the index from which to follow events."""
-    view = FakeView()
+    view = MemoryNode()
     view.set_status(2, Status.SUSPECT)
+    view.node.engine.round_trip_s = {identity(2).id: 0.00125}.get
     answer = (await fetch(view, "GET", "/v1/cluster/members")).json
-    assert answer["index"] == RING_START
-    assert answer["local_id"] == fake_id(1)
+    assert answer["index"] == view.node.event_log.index
+    assert answer["local_id"] == member_id(1)
     assert [member["status"] for member in answer["members"]] == ["alive", "suspect", "alive"]
     assert answer["members"][0]["rtt_s"] is None
     assert answer["members"][1]["rtt_s"] == 0.00125
@@ -36,10 +48,10 @@ async def test_members_show_suspicion() -> None:
 
 async def test_members_follow_changes() -> None:
     """A change of the members is shown at once; counts beside the list are always current."""
-    view = FakeView()
+    view = MemoryNode()
     app = make_app(view)
     first = (await fetch_app(app, "GET", "/v1/cluster/members")).json
-    view.awareness = 3
+    view.node.engine.context.awareness.apply_delta(3)
     second = (await fetch_app(app, "GET", "/v1/cluster/members?pretty")).json
     assert (first["awareness"], second["awareness"]) == (0, 3)
     assert first["members"] == second["members"]
@@ -66,14 +78,14 @@ async def test_members_follow_changes() -> None:
 )
 async def test_members_are_filtered(query: str, shown: list[str]) -> None:
     """Filters of one kind show members that have any of them, tags those that have all; kinds add up."""
-    view = FakeView()
-    view.set_status(2, Status.SUSPECT)
-    view.set_status(3, Status.FAILED)
+    view = MemoryNode()
     view.change_member(2, tags={"role": "web"})
     view.change_member(3, tags={"role": "db", "zone": "a"})
+    view.set_status(2, Status.SUSPECT)
+    view.set_status(3, Status.FAILED)
     answer = (await fetch(view, "GET", f"/v1/cluster/members?{query}")).json
     assert [member["name"] for member in answer["members"]] == shown
-    assert answer["index"] == RING_START
+    assert answer["index"] == view.node.event_log.index
 
 
 @pytest.mark.parametrize(
@@ -89,23 +101,24 @@ async def test_members_are_filtered(query: str, shown: list[str]) -> None:
 )
 async def test_misspelt_filter_is_refused(query: str, sentence: str) -> None:
     """A filter that nobody knows would show everybody: it is refused in one sentence."""
-    answer = await fetch(FakeView(), "GET", f"/v1/cluster/members?{query}")
+    answer = await fetch(MemoryNode(), "GET", f"/v1/cluster/members?{query}")
     assert (answer.status, answer.json["error"]) == (400, sentence)
 
 
-@pytest.mark.parametrize("node", ["n2", "n2.global", fake_id(2)])
+@pytest.mark.parametrize("node", ["n2", "n2.global", member_id(2)])
 async def test_explain(node: str) -> None:
     """The evidence about a member is found by its name, name.region and id."""
-    answer = (await fetch(FakeView(), "GET", f"/v1/cluster/explain/{node}")).json
-    assert (answer["id"], answer["status"], answer["forgotten"]) == (fake_id(2), "failed", 4)
-    assert answer["entries"][0]["by"] == ["n1"]
-    assert answer["entries"][1]["paths"] == []
+    view = MemoryNode()
+    view.set_status(2, Status.FAILED)
+    answer = (await fetch(view, "GET", f"/v1/cluster/explain/{node}")).json
+    assert (answer["id"], answer["status"], answer["forgotten"]) == (member_id(2), "failed", 0)
+    assert [entry["by"] for entry in answer["entries"] if entry["status"] == "suspect"] == [["n1"]]
 
 
 @pytest.mark.parametrize("node", ["n9", "a/b", "%00", "%ff", "x" * 500, "n2%2F", "..%2F..%2Fetc", "%F0%9F%90%9F"])
 async def test_explain_unknown(node: str) -> None:
     """Evidence about an unknown name of any form is 404 with a sentence."""
-    answer = await fetch(FakeView(), "GET", f"/v1/cluster/explain/{node}")
+    answer = await fetch(MemoryNode(), "GET", f"/v1/cluster/explain/{node}")
     assert (answer.status, answer.json["code"]) == (404, "NOT_FOUND")
     assert "\n" not in answer.json["error"]
 
@@ -113,27 +126,28 @@ async def test_explain_unknown(node: str) -> None:
 @pytest.mark.parametrize(("query", "stay"), [("", False), ("?stay=true", True), ("?stay=0", False)])
 async def test_leave(query: str, stay: bool) -> None:
     """The admin's token makes the node leave; with `stay` the process goes on."""
-    view = FakeView()
+    view = MemoryNode()
     answer = await fetch(view, "POST", f"/v1/cluster/leave{query}", ADMIN)
     assert answer.json == {"left": True, "stay": stay}
-    assert view.calls == [("leave", stay)]
+    assert (view.node.is_leaving, view.node.ending.is_set()) == (True, not stay)
 
 
 async def test_leave_bad_stay() -> None:
     """A `stay` that is no boolean is 400, and the node does not leave."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch(view, "POST", "/v1/cluster/leave?stay=perhaps", ADMIN)
     assert answer.status == 400
     assert answer.json == {"error": "stay: 'perhaps' is neither true nor false", "code": "INVALID_REQUEST"}
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 async def test_tags_changed() -> None:
     """Tags are set and deleted in one change, and the answer has all."""
-    view = FakeView()
+    view = MemoryNode()
     answer = await fetch(view, "PUT", "/v1/cluster/tags", ADMIN, b'{"set": {"zone": "b"}, "delete": ["rack"]}')
     assert answer.json == {"tags": {"zone": "b"}}
-    assert view.calls == [("set_tags", {"zone": "b"}, ("rack",))]
+    assert view.node.tags() == {"zone": "b"}
 
 
 @pytest.mark.parametrize(
@@ -157,10 +171,11 @@ async def test_tags_changed() -> None:
 )
 async def test_tags_bad_body(body: bytes) -> None:
     """A body that is not a change of tags is 400 with a sentence, and changes nothing."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch(view, "PUT", "/v1/cluster/tags", ADMIN, body)
     assert (answer.status, answer.json["code"]) == (400, "INVALID_REQUEST")
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 @pytest.mark.parametrize(
@@ -179,25 +194,26 @@ async def test_tags_bad_body(body: bytes) -> None:
 )
 async def test_tags_bad_body_is_refused_plainly(body: bytes, sentence: str) -> None:
     """The refusal of a body is in plain words, not the parser's; an unknown field is refused."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch(view, "PUT", "/v1/cluster/tags", ADMIN, body)
     assert (answer.status, answer.json["error"]) == (400, sentence)
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 async def test_reload() -> None:
     """A reload answers with each change and what takes a restart; one that is refused is 422 with the reason."""
-    view = FakeView()
+    view = MemoryNode()
+    view._reload = AsyncMock(return_value=SimpleNamespace(changes=("service web: removed",), restart=("bind",)))
     answer = await fetch(view, "POST", "/v1/cluster/reload", ADMIN)
     assert (answer.status, answer.json) == (200, {"changes": ["service web: removed"], "restart": ["bind"]})
-    view.reload_refusal = "log_level: 'loud' is not debug"
+    view._reload.side_effect = InvalidRequest("log_level: 'loud' is not debug")
     answer = await fetch(view, "POST", "/v1/cluster/reload", ADMIN)
     assert answer.status == 422
     assert answer.json == {"error": "log_level: 'loud' is not debug", "code": "CONFIGURATION_REFUSED"}
-    assert view.calls == [("reload",)]
 
 
 async def test_unknown_native_path() -> None:
     """An unknown path under /v1/cluster is a 404 in JSON."""
-    answer = await fetch(FakeView(), "GET", "/v1/cluster/nothing")
+    answer = await fetch(MemoryNode(), "GET", "/v1/cluster/nothing")
     assert (answer.status, answer.json["code"]) == (404, "NOT_FOUND")

@@ -1,54 +1,50 @@
 """The license over HTTP."""
 
-from dataclasses import replace
+from base64 import b64encode
 
 import pytest
 
-from tests.api.fake_license import LICENSE
-from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, fetch
+from tests.api.memory_node import MemoryNode
+from tests.node.cluster.test_license import ISSUER, make_license
 
-SHOWN = {
-    "license_id": "acme",
-    "identity": "acme@0d6677f06a8a3db0",
-    "issuer": "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=",
-    "max_nodes": 5,
-    "issued_at": "2023-11-14T22:13:20.000Z",
-    "expires_at": "2027-01-15T08:00:00.500Z",
-    "seats_taken": 3,
-    "warnings": [],
-}
+LICENSE = make_license(expires_at_ms=4_102_444_800_500)
+RENEWAL = make_license(1, max_nodes=2, expires_at_ms=None)
 
 
-def licensed() -> FakeView:
+@pytest.fixture
+async def view(tmp_path) -> MemoryNode:
     """Return a node that runs under a license."""
-    view = FakeView()
-    view.licensing.license = LICENSE
-    return view
+    (tmp_path / "license").write_text(LICENSE.text)
+    return MemoryNode(license=tmp_path / "license")
 
 
 async def test_license_of_an_open_node_is_null() -> None:
     """Under the open license the answer has a null license."""
-    answer = await fetch(FakeView(), "GET", "/v1/cluster/license")
+    answer = await fetch(MemoryNode(), "GET", "/v1/cluster/license")
     assert (answer.status, answer.json) == (200, {"license": None})
 
 
-async def test_license_shown() -> None:
-    """The license is shown with seats and warnings; one that never expires has null there."""
-    view = licensed()
-    assert (await fetch(view, "GET", "/v1/cluster/license")).json == {"license": SHOWN}
-    view.licensing.license = replace(LICENSE, expires_at=None)
-    view.licensing.shown_warnings = ("7 members on license acme for 5",)
-    shown = (await fetch(view, "GET", "/v1/cluster/license?pretty")).json["license"]
-    assert (shown["expires_at"], shown["warnings"]) == (None, ["7 members on license acme for 5"])
+async def test_license_shown(view) -> None:
+    """The license is shown with its seats and warnings."""
+    assert (await fetch(view, "GET", "/v1/cluster/license")).json["license"] == {
+        "license_id": "acme",
+        "identity": LICENSE.identity,
+        "issuer": b64encode(ISSUER.public_key).decode(),
+        "max_nodes": 5,
+        "issued_at": "2026-09-21T14:13:20.000Z",
+        "expires_at": "2100-01-01T00:00:00.500Z",
+        "seats_taken": 3,
+        "warnings": [],
+    }
 
 
-async def test_license_renewed() -> None:
-    """The node gets the body unchanged, spaces included; the answer has the same fields as the GET."""
-    view = licensed()
-    answer = await fetch(view, "PUT", "/v1/cluster/license", ADMIN, b'renewal {"payload": "\xc3\xa4"}\n ')
-    assert (answer.status, answer.json) == (200, {"license": SHOWN | {"max_nodes": 10}})
-    assert view.licensing.applied == ['renewal {"payload": "\u00e4"}\n ']
+async def test_license_renewed(view) -> None:
+    """The response has the same fields as the GET. A license that never expires has null there."""
+    answer = await fetch(view, "PUT", "/v1/cluster/license", ADMIN, RENEWAL.text.encode() + b"\n ")
+    shown = answer.json["license"]
+    assert (answer.status, shown["max_nodes"], shown["expires_at"], len(shown["warnings"])) == (200, 2, None, 1)
+    assert (await fetch(view, "GET", "/v1/cluster/license?pretty")).json == answer.json
 
 
 @pytest.mark.parametrize(
@@ -57,29 +53,26 @@ async def test_license_renewed() -> None:
         (b"", "the body is empty"),
         (b" \n", "the body is empty"),
         (b"renewal \xff", "not UTF-8"),
-        (b'{"payload": 1}', "damaged or was edited"),
+        (RENEWAL.text.replace('"eyJsa', '"eyJsb').encode(), "damaged or was edited"),
     ],
 )
-async def test_license_refused(body: bytes, sentence: str) -> None:
+async def test_license_refused(view, body: bytes, sentence: str) -> None:
     """A refused renewal is 400 with one sentence, and changes nothing."""
-    view = licensed()
     answer = await fetch(view, "PUT", "/v1/cluster/license", ADMIN, body)
     assert (answer.status, answer.json["code"]) == (400, "INVALID_REQUEST")
     assert sentence in answer.json["error"]
-    assert view.licensing.license == LICENSE
+    assert view.node.licensing.current == LICENSE
 
 
-async def test_license_that_the_disk_refuses() -> None:
+async def test_license_that_the_disk_refuses(view) -> None:
     """A renewal that the disk refuses is not in force, and the answer has the reason."""
-    view = licensed()
-    view.licensing.disk_is_full = True
-    answer = await fetch(view, "PUT", "/v1/cluster/license", ADMIN, b"renewal")
+    view.fill_disk()
+    answer = await fetch(view, "PUT", "/v1/cluster/license", ADMIN, RENEWAL.text.encode())
     assert (answer.status, answer.json["code"]) == (500, "NOT_STORED")
-    assert view.licensing.license == LICENSE
+    assert view.node.licensing.current == LICENSE
 
 
-async def test_license_is_renewed_by_an_admin_only() -> None:
+async def test_license_is_renewed_by_an_admin_only(view) -> None:
     """Without a token a renewal is 401, and its body is not read."""
-    view = licensed()
-    assert (await fetch(view, "PUT", "/v1/cluster/license", body=b"renewal")).status == 401
-    assert view.licensing.applied == []
+    assert (await fetch(view, "PUT", "/v1/cluster/license", body=RENEWAL.text.encode())).status == 401
+    assert view.node.licensing.current == LICENSE

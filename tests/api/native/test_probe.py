@@ -2,69 +2,74 @@
 
 import trio
 
-from shoal.api.facade.node import Health
-from tests.api.fake_view import FakeView
+from shoal.protocol.status import Status
 from tests.api.http_client import RawClient, fetch, make_app, serving
+from tests.api.memory_node import (
+    MemoryNode,
+)
+from tests.node.cluster.test_license import START_MS, make_license
 
 
 async def test_probes_of_a_healthy_node() -> None:
     """/livez and /readyz of a healthy node are 200."""
     for path in ("/livez", "/readyz"):
-        answer = await fetch(FakeView(), "GET", path)
+        answer = await fetch(MemoryNode(), "GET", path)
         assert (answer.status, answer.json) == (200, {"ok": True})
 
 
 async def test_probes_of_an_unhealthy_node() -> None:
     """Each probe that fails is 503 with its own reason."""
-    view = FakeView()
-    view.is_live = Health(False, "no timer has run for 6 s")
-    view.is_ready = Health(False, "no seed has answered yet")
+    view = MemoryNode()
+    view.stall()
     live = await fetch(view, "GET", "/livez")
-    assert (live.status, live.json) == (503, {"ok": False, "error": "no timer has run for 6 s", "code": "NOT_LIVE"})
+    view.set_status(1, Status.LEFT)
     ready = await fetch(view, "GET", "/readyz")
-    assert (ready.status, ready.json["code"]) == (503, "NOT_READY")
+    assert (live.status, live.json["ok"], live.json["code"]) == (503, False, "NOT_LIVE")
+    assert (ready.status, ready.json["code"], ready.json["error"]) == (503, "NOT_READY", view.node.away_reason)
+    assert live.json["error"] != ready.json["error"]
 
 
-async def test_readyz_has_the_warnings() -> None:
+async def test_readyz_has_the_warnings(tmp_path) -> None:
     """Warnings are shown whether the node is ready or not."""
-    view = FakeView()
-    view.is_ready = Health(True, "", ("license acme expires in 12 days, on 2027-01-01",))
+    (tmp_path / "license").write_text(make_license(expires_at_ms=START_MS + 1_000).text)
+    view = MemoryNode(1, license=tmp_path / "license")
     ready = await fetch(view, "GET", "/readyz")
-    warnings = ["license acme expires in 12 days, on 2027-01-01"]
-    assert (ready.status, ready.json) == (200, {"ok": True, "warnings": warnings})
-    view.is_ready = Health(False, "leaving", tuple(warnings))
+    [warning] = ready.json["warnings"]
+    assert (ready.status, ready.json["ok"], "acme" in warning) == (200, True, True)
+    view.set_status(1, Status.LEFT)
     ready = await fetch(view, "GET", "/readyz")
-    assert (ready.status, ready.json) == (
-        503, {"ok": False, "error": "leaving", "code": "NOT_READY", "warnings": warnings},
-    )  # fmt: skip
+    assert (ready.status, ready.json["code"], ready.json["warnings"]) == (503, "NOT_READY", [warning])
 
 
 async def test_metrics_text() -> None:
     """Each kind of metric is written in Prometheus' format, with help and type."""
-    lines = (await fetch(FakeView(), "GET", "/metrics")).text.splitlines()
+    view = MemoryNode()
+    for late_s in (0.002, 0.005):
+        view.node.driver.lateness.add(late_s)
+    lines = (await fetch(view, "GET", "/metrics")).text.splitlines()
     assert "# TYPE shoal_members gauge" in lines
     assert 'shoal_members{status="alive"} 3.0' in lines
     assert "# TYPE shoal_syncs_total counter" in lines
-    assert "shoal_syncs_total 5.0" in lines
-    assert 'shoal_probe_rtt_seconds_bucket{le="+Inf"} 3.0' in lines
-    assert "shoal_probe_rtt_seconds_count 3.0" in lines
-    assert "shoal_probe_rtt_seconds_sum 0.007" in lines
+    assert "shoal_syncs_total 0.0" in lines
+    assert 'shoal_timer_lateness_seconds_bucket{le="+Inf"} 2.0' in lines
+    assert "shoal_timer_lateness_seconds_count 2.0" in lines
+    assert "shoal_timer_lateness_seconds_sum 0.007" in lines
 
 
 async def test_openmetrics_is_written_on_request() -> None:
     """A client that prefers OpenMetrics gets that, with its end; the other format is what all others get."""
     accept = "application/openmetrics-text;version=1.0.0,text/plain;q=0.5"
-    answer = await fetch(FakeView(), "GET", "/metrics", {"Accept": accept})
+    answer = await fetch(MemoryNode(), "GET", "/metrics", {"Accept": accept})
     assert answer.headers["content-type"].startswith("application/openmetrics-text")
     assert answer.text.endswith("# EOF\n")
     assert "# TYPE shoal_syncs counter" in answer.text
-    plain = await fetch(FakeView(), "GET", "/metrics", {"Accept": "text/plain"})
+    plain = await fetch(MemoryNode(), "GET", "/metrics", {"Accept": "text/plain"})
     assert plain.headers["content-type"].startswith("text/plain; version=0.0.4")
 
 
 async def test_requests_are_measured_by_route() -> None:
     """Each answer counts for its route, with the time in which it was worked on: a wait is none."""
-    view = FakeView()
+    view = MemoryNode()
     async with serving(make_app(view)) as address:
         client, waiting, stream = [await RawClient.connect(address) for _ in range(3)]
         for _ in range(3):
@@ -77,7 +82,7 @@ async def test_requests_are_measured_by_route() -> None:
         await waiting.send(f"GET /v1/cluster/services?index={index} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         with trio.fail_after(10):
             while "shoal_http_waiting_requests 1.0" not in (text := (await client.fetch("GET", "/metrics")).text):
-                view.generation += 1
+                view.node._changes += 1
         assert "shoal_http_event_streams 1.0" in text
         await waiting.stream.aclose()
         await stream.stream.aclose()

@@ -2,26 +2,30 @@
 
 import json
 from base64 import b64encode
+from datetime import datetime
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
-from shoal.api.http.responses import Problem
 from shoal.api.native.revocation import STATEMENT_TEXT_MAX
-from tests.api.fake_peers import peer_id
-from tests.api.fake_view import FakeView
+from shoal.node.clock import unix_ms
+from shoal.protocol.license.signing_key import format_public_key
+from shoal.protocol.status import Status
+from shoal.protocol.swim.keys.rotation import RotationIncomplete
+from shoal.protocol.wire.statement import encode_revocation
 from tests.api.http_client import ADMIN, fetch, fetch_app, make_app
+from tests.api.memory_node import (
+    MemoryNode,
+    identity,
+    member_id,
+    sign,
+)
+from tests.api.observe import snapshot
 
 PATH = "/v1/cluster/revocations"
 ROTATE = "/v1/cluster/keys/rotate"
-REVOCATION = {
-    "id": peer_id(2),
-    "revoked": True,
-    "version": 1_763_000_001_234,
-    "issuer": peer_id(1),
-    "at": "2025-11-13T02:13:21.234Z",
-}
 
 
 def _body(**fields: Any) -> bytes:
@@ -30,23 +34,30 @@ def _body(**fields: Any) -> bytes:
 
 async def test_revocation_is_answered_and_listed() -> None:
     """The answer to a revocation is the one that counts, and it is listed; a reinstatement replaces it."""
-    view = FakeView()
+    view = MemoryNode()
     app = make_app(view)
     assert (await fetch_app(app, "GET", PATH)).json == {"revocations": []}
-    answer = await fetch_app(app, "POST", PATH, ADMIN, _body(id=peer_id(2), revoked=True))
-    assert (answer.status, answer.json) == (200, REVOCATION)
-    assert (await fetch_app(app, "GET", PATH)).json == {"revocations": [REVOCATION]}
-    await fetch_app(app, "POST", PATH, ADMIN, _body(id=peer_id(2), revoked=False))
-    assert (await fetch_app(app, "GET", PATH)).json == {"revocations": [REVOCATION | {"revoked": False}]}
-    assert view.calls == [("revoke", peer_id(2), True), ("revoke", peer_id(2), False)]
+    answer = await fetch_app(app, "POST", PATH, ADMIN, _body(id=member_id(2), revoked=True))
+    shown = answer.json
+    assert (answer.status, shown["id"], shown["revoked"], shown["issuer"]) == (200, member_id(2), True, member_id(1))
+    assert datetime.fromisoformat(shown["at"]).timestamp() == pytest.approx(shown["version"] / 1000, abs=0.002)
+    assert (await fetch_app(app, "GET", PATH)).json == {"revocations": [shown]}
+    reinstated = (await fetch_app(app, "POST", PATH, ADMIN, _body(id=member_id(2), revoked=False))).json
+    assert not reinstated["revoked"]
+    assert (await fetch_app(app, "GET", PATH)).json == {"revocations": [reinstated]}
+
+
+def _signed_by_n3() -> bytes:
+    body = encode_revocation(identity(3).id, identity(3).public_key, identity(2).id, unix_ms(), revoked=True)
+    return _body(statement=b64encode(sign(3, body)).decode())
 
 
 async def test_statement_signed_elsewhere_is_applied() -> None:
-    """The node gets the bytes of a statement unchanged; one that it refuses is 400."""
-    view = FakeView()
-    answer = await fetch(view, "POST", PATH, ADMIN, _body(statement=b64encode(b"\0signed\xff").decode()))
-    assert (answer.status, answer.json["issuer"]) == (200, peer_id(0))
-    assert view.calls == [("take", b"\0signed\xff")]
+    """A statement that another member signed takes effect; one that the node rejects is 400."""
+    view = MemoryNode()
+    answer = await fetch(view, "POST", PATH, ADMIN, _signed_by_n3())
+    assert (answer.status, answer.json["issuer"]) == (200, member_id(3))
+    assert view.node.membership.revocations.is_revoked(identity(2).id)
     empty = await fetch(view, "POST", PATH, ADMIN, _body(statement=""))
     assert (empty.status, empty.json["code"]) == (400, "INVALID_REQUEST")
 
@@ -58,15 +69,15 @@ async def test_statement_signed_elsewhere_is_applied() -> None:
         b"{}",
         b"[]",
         b"nonsense",
-        _body(id=peer_id(2)),
+        _body(id=member_id(2)),
         _body(revoked=True),
-        _body(id=peer_id(2), revoked="true"),
-        _body(id=peer_id(2), revoked=1),
+        _body(id=member_id(2), revoked="true"),
+        _body(id=member_id(2), revoked=1),
         _body(id=5, revoked=True),
-        _body(id=peer_id(2), revoked=None),
-        _body(id=peer_id(2), revoked=True, statement="AAAA"),
-        _body(id=peer_id(2), statement="AAAA"),
-        _body(id=peer_id(2), revoked=True, reason="x"),
+        _body(id=member_id(2), revoked=None),
+        _body(id=member_id(2), revoked=True, statement="AAAA"),
+        _body(id=member_id(2), statement="AAAA"),
+        _body(id=member_id(2), revoked=True, reason="x"),
         _body(statement="!"),
         _body(statement="AAA"),
         _body(statement="\u00e9AAA"),
@@ -78,55 +89,64 @@ async def test_statement_signed_elsewhere_is_applied() -> None:
 )
 async def test_malformed_revocation_is_refused(body: bytes) -> None:
     """A malformed body is 400 in one line, and the node is not called."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch(view, "POST", PATH, ADMIN, body)
     assert (answer.status, answer.json["code"]) == (400, "INVALID_REQUEST")
     assert "\n" not in answer.text
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
-@pytest.mark.parametrize(("status", "code"), [(409, "NOT_ACTIVE"), (422, "OPERATOR_KEY_REQUIRED"), (500, "NOT_STORED")])
-async def test_refusals_of_the_node_are_passed_on(status: int, code: str) -> None:
-    """A refusal of the node is answered with its own status, code and sentence."""
-    view = FakeView()
-    for body in (_body(id=peer_id(2), revoked=True), _body(statement="AAAA")):
-        view.peers.refusal = Problem(status, code, "for a reason")
-        answer = await fetch(view, "POST", PATH, ADMIN, body)
-        assert (answer.status, answer.json) == (status, {"error": "for a reason", "code": code})
+async def test_errors_of_the_node_have_their_own_status() -> None:
+    """A node that has left, needs the operator's key or cannot write says so with its own status and code."""
+    left, full, body = MemoryNode(), MemoryNode(), _body(id=member_id(2), revoked=True)
+    operated = MemoryNode(revocation_operator_key=format_public_key(identity(9).public_key))
+    left.set_status(1, Status.LEFT)
+    full.fill_disk()
+    for view, sent, expected in (
+        (left, body, (409, "NOT_ACTIVE")),
+        (left, _signed_by_n3(), (409, "NOT_ACTIVE")),
+        (operated, body, (422, "OPERATOR_KEY_REQUIRED")),
+        (full, body, (500, "NOT_STORED")),
+        (full, _signed_by_n3(), (500, "NOT_STORED")),
+    ):
+        answer = await fetch(view, "POST", PATH, ADMIN, sent)
+        assert (answer.status, answer.json["code"]) == expected
 
 
 async def test_key_is_rotated() -> None:
-    """The answer to a rotation has the new key, the retired ones, and the members without the new one; or it is 409."""
-    view = FakeView()
+    """The response has the new key, the retired ones, and the members that did not get the new one."""
+    view = MemoryNode(2)
+    view.set_status(2, Status.FAILED)
+    old = view.node.driver.keyring.primary.hex()
     answer = await fetch(view, "POST", ROTATE, ADMIN)
+    new = view.node.driver.keyring.primary.hex()
     assert (answer.status, answer.json) == (
         200,
-        {
-            "key": "0000000c",
-            "retired": ["0000000a", "0000000b"],
-            "added": ["0000000d"],
-            "missing": ["n6"],
-            "away": ["n7"],
-            "left_out": ["n8"],
-        },
+        {"key": new, "retired": [old], "added": [], "missing": [], "away": ["n2"], "left_out": []},
     )
-    assert view.calls == [("rotate",)]
-    await fetch(view, "POST", ROTATE, ADMIN, body=b'{"statements": ["YQ==", "Yg=="]}')
-    assert view.calls[-1] == ("rotate", b"a", b"b")
-    for body in (b'{"statements": ["?"]}', b'{"statement": "YQ=="}', b'{"statements": ' + b'["' + b'","' * 16 + b'"]}'):
+    too_many = b'{"statements": ' + b'["' + b'","' * 16 + b'"]}'
+    for body in (b'{"statements": ["?"]}', b'{"statements": ["YQ=="]}', b'{"statement": "YQ=="}', too_many):
         assert (await fetch(view, "POST", ROTATE, ADMIN, body=body)).status == 400
-    view.peers.refusal = Problem(409, "ROTATION_INCOMPLETE", "n2 did not show the new key")
-    assert (await fetch(view, "POST", ROTATE, ADMIN)).json["code"] == "ROTATION_INCOMPLETE"
+
+
+async def test_incomplete_rotation_is_a_conflict() -> None:
+    """A rotation that cannot finish is 409."""
+    view = MemoryNode()
+    view.node.keyring.rotate = AsyncMock(side_effect=RotationIncomplete("n2 did not show the new key"))
+    answer = await fetch(view, "POST", ROTATE, ADMIN)
+    assert (answer.status, answer.json["code"]) == (409, "ROTATION_INCOMPLETE")
 
 
 @pytest.mark.parametrize(
-    ("target", "act", "body"), [(PATH, "revoke", {"id": peer_id(2), "revoked": True}), (ROTATE, "rotate", {})]
+    ("target", "act", "body"), [(PATH, "revoke", {"id": member_id(2), "revoked": True}), (ROTATE, "rotate", {})]
 )
 async def test_change_is_finished_though_the_client_hangs_up(target: str, act: str, body: dict[str, Any]) -> None:
     """A change is finished though its client disconnects."""
-    view = FakeView()
+    view = MemoryNode(1)
+    owner = view.node.revoker if act == "revoke" else view.node.keyring
     begun, proceed, ended = trio.Event(), trio.Event(), trio.Event()
-    whole = getattr(view.peers, act)
+    whole = getattr(owner, act)
 
     async def slow(*arguments: object, **named: object) -> object:
         begun.set()
@@ -135,11 +155,10 @@ async def test_change_is_finished_though_the_client_hangs_up(target: str, act: s
         ended.set()
         return result
 
-    setattr(view.peers, act, slow)
+    setattr(owner, act, slow)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(fetch, view, "POST", target, ADMIN, _body(**body))
         await begun.wait()
         nursery.cancel_scope.cancel()
         proceed.set()
     assert ended.is_set()
-    assert len(view.calls) == 1

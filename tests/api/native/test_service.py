@@ -1,6 +1,5 @@
 """The services of the cluster: listed with counts, and each instance with the checks that count for it."""
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -8,16 +7,14 @@ import trio
 from click.testing import CliRunner
 from trio.testing import MockClock
 
-from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
-from shoal.api.native.service import LIST_WATCHES
 from shoal.node.cli.root import shoal
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
-from tests.api.fake_tokens import token_of, token_without
-from tests.api.fake_view import FakeView, fake_id
 from tests.api.http_client import HttpResponse, RawClient, fetch, fetch_app, make_app, serving
+from tests.api.memory_node import MemoryNode, member_id, place, token_of, token_without
+from tests.api.observe import Waiters
 
 PASSING, WARNING, CRITICAL = CheckStatus.PASSING, CheckStatus.WARNING, CheckStatus.CRITICAL
 LIST = "/v1/cluster/services"
@@ -35,25 +32,14 @@ def check(id: str, status: CheckStatus, service_id: str = "", output: str = "") 
 
 
 @pytest.fixture
-def view() -> FakeView:
+async def view() -> MemoryNode:
     """Return a node that lists services of n2 and n3."""
-    view = FakeView()
-    catalog = view.catalog
-    catalog.remote["n2"] = [
-        service("web-1", "web", "v1", "b", address="10.1.1.1"),
-        service("web-2", "web", "v2"),
-    ]
-    catalog.remote_checks["n2"] = [check("c1", WARNING, "web-1", output="slow"), check("c2", PASSING, "web-2")]
-    catalog.remote["n3"] = [
-        service("a/b c", "a/b c", port=0),
-        service("db", "db"),
-        service("web-1", "web", "v1"),
-    ]
-    catalog.remote_checks["n3"] = [
-        check("c1", WARNING, "web-1"),
-        check("c3", CRITICAL, "web-1", output="down"),
-        check("x", CRITICAL, "no"),
-    ]
+    view = MemoryNode()
+    view.add_remote("n2", service("web-1", "web", "v1", "b", address="10.1.1.1"), check("c1", WARNING, "web-1", "slow"))
+    view.add_remote("n2", service("web-2", "web", "v2"), check("c2", PASSING, "web-2"))
+    view.add_remote("n3", service("a/b c", "a/b c", port=0))
+    view.add_remote("n3", service("db", "db"), check("x", CRITICAL, "no"))
+    view.add_remote("n3", service("web-1", "web", "v1"), check("c1", WARNING, "web-1"), check("c3", CRITICAL, "web-1"))
     return view
 
 
@@ -63,10 +49,10 @@ def listed(answer: HttpResponse) -> dict[str, list[Any]]:
     return {one["name"]: [one[key] for key in keys] for one in answer.json["services"]}
 
 
-async def test_services_are_counted_by_their_worst_check(view: FakeView) -> None:
+async def test_services_are_counted_by_their_worst_check(view: MemoryNode) -> None:
     """Services are listed by name; each instance is counted once, by its worst check, and passes without one."""
     answer = await fetch(view, "GET", LIST)
-    assert answer.json["index"] == 100
+    assert answer.json["index"] > 0
     assert list(listed(answer)) == ["a/b c", "db", "web"]
     assert listed(answer) == {
         "a/b c": [1, 1, 0, 0, []],
@@ -75,37 +61,34 @@ async def test_services_are_counted_by_their_worst_check(view: FakeView) -> None
     }
 
 
-async def test_node_that_fails_has_no_service_that_passes(view: FakeView) -> None:
+async def test_node_that_fails_has_no_service_that_passes(view: MemoryNode) -> None:
     """A critical check of a node counts for all its services."""
     view.set_status(3, Status.FAILED)
     assert listed(await fetch(view, "GET", LIST))["db"] == [1, 0, 0, 1, []]
     assert (await fetch(view, "GET", f"{LIST}/db")).json["instances"][0]["status"] == "critical"
 
 
-async def test_node_that_left_has_no_service(view: FakeView) -> None:
+async def test_node_that_left_has_no_service(view: MemoryNode) -> None:
     """The services of a node that has left are neither listed nor shown."""
     view.set_status(3, Status.LEFT)
     assert list(listed(await fetch(view, "GET", LIST))) == ["web"]
     assert {one["node"] for one in (await fetch(view, "GET", WEB)).json["instances"]} == {"n2"}
 
 
-async def test_list_shows_each_change(view: FakeView) -> None:
+async def test_list_shows_each_change(view: MemoryNode) -> None:
     """The cached list is built again once an instance or a check has changed."""
     app = make_app(view)
     first = await fetch_app(app, "GET", LIST)
-    checks = view.catalog.remote_checks["n2"]
-    checks[0] = replace(checks[0], status=CRITICAL)
-    assert (await fetch_app(app, "GET", LIST)).body == first.body, "no change was reported"
-    view.catalog.touch(TopicWatch("checks"))
+    view.add_remote("n2", None, check("c1", CRITICAL, "web-1"))
     second = await fetch_app(app, "GET", LIST)
-    assert (second.json["index"], listed(second)["web"][:4]) == (101, [3, 1, 0, 2])
-    view.catalog.remote["n2"].append(service("web-3", "web"))
-    view.catalog.touch(TopicWatch("services"))
+    assert listed(second)["web"][:4] == [3, 1, 0, 2]
+    view.add_remote("n2", service("web-3", "web"))
     third = await fetch_app(app, "GET", LIST)
-    assert (third.json["index"], listed(third)["web"][:4]) == (102, [4, 2, 0, 2])
+    assert listed(third)["web"][:4] == [4, 2, 0, 2]
+    assert first.json["index"] < second.json["index"] < third.json["index"]
 
 
-async def test_instances_come_with_their_checks(view: FakeView) -> None:
+async def test_instances_come_with_their_checks(view: MemoryNode) -> None:
     """Instances are sorted by node and id; an empty address is the node's; other services' checks are not shown."""
     answer = await fetch(view, "GET", WEB)
     assert set(answer.json) == {"index", "service", "instances"}
@@ -113,7 +96,7 @@ async def test_instances_come_with_their_checks(view: FakeView) -> None:
     first, second, third = answer.json["instances"]
     assert first == {
         "node": "n2",
-        "node_id": fake_id(2),
+        "node_id": member_id(2),
         "address": "10.1.1.1",
         "port": 80,
         "id": "web-1",
@@ -159,7 +142,7 @@ async def test_instances_come_with_their_checks(view: FakeView) -> None:
         ("passing=1&tag=v1", []),
     ],
 )
-async def test_instances_are_filtered(view: FakeView, query: str, expected: list[str]) -> None:
+async def test_instances_are_filtered(view: MemoryNode, query: str, expected: list[str]) -> None:
     """An instance is listed if it has all the tags and, with `passing`, if every check passes."""
     answer = await fetch(view, "GET", f"{WEB}?{query}")
     assert [f"{one['node']}/{one['id']}" for one in answer.json["instances"]] == expected
@@ -169,10 +152,10 @@ async def test_instances_are_filtered(view: FakeView, query: str, expected: list
     ("path", "name"),
     [("/a%2Fb%20c", "a/b c"), ("/a/b%20c", "a/b c"), ("/nobody", "nobody"), ("/%F0%9F%90%9F", "\U0001f41f")],
 )
-async def test_service_of_any_name(view: FakeView, path: str, name: str) -> None:
+async def test_service_of_any_name(view: MemoryNode, path: str, name: str) -> None:
     """A name may have slashes and spaces; an unknown one has no instance, and an index to wait from."""
     answer = await fetch(view, "GET", LIST + path)
-    assert (answer.status, answer.json["service"], answer.json["index"]) == (200, name, 100)
+    assert (answer.status, answer.json["service"], answer.json["index"] > 0) == (200, name, True)
     assert len(answer.json["instances"]) == (name == "a/b c")
 
 
@@ -180,7 +163,7 @@ BAD = ("index=-1", "index=x", "wait=15", "wait=x", "index=1&wait=1h%205m", "pret
 
 
 @pytest.mark.parametrize("target", [f"{path}?{query}" for path in (LIST, WEB) for query in BAD] + [f"{WEB}?passing=x"])
-async def test_query_that_cannot_be_read_is_refused(view: FakeView, target: str) -> None:
+async def test_query_that_cannot_be_read_is_refused(view: MemoryNode, target: str) -> None:
     """A malformed query is 400 with one sentence."""
     answer = await fetch(view, "GET", target)
     assert (answer.status, answer.json["code"]) == (400, "INVALID_REQUEST")
@@ -188,7 +171,7 @@ async def test_query_that_cannot_be_read_is_refused(view: FakeView, target: str)
 
 
 @pytest.mark.parametrize("path", [LIST, WEB])
-async def test_pretty_is_indented(view: FakeView, path: str) -> None:
+async def test_pretty_is_indented(view: MemoryNode, path: str) -> None:
     """`pretty` changes only the whitespace."""
     plain, pretty = await fetch(view, "GET", path), await fetch(view, "GET", f"{path}?pretty")
     assert plain.json == pretty.json
@@ -196,7 +179,7 @@ async def test_pretty_is_indented(view: FakeView, path: str) -> None:
 
 
 @pytest.mark.parametrize("path", [LIST, WEB, f"{LIST}/nobody"])
-async def test_right_to_read_services(view: FakeView, path: str) -> None:
+async def test_right_to_read_services(view: MemoryNode, path: str) -> None:
     """Under access control lists the routes require service:read or admin."""
     assert (await fetch(view, "GET", path, acl=True)).status == 401
     for token, status in ((token_of(Scope.SERVICE_READ), 200), (token_without(Scope.SERVICE_READ), 403)):
@@ -204,7 +187,7 @@ async def test_right_to_read_services(view: FakeView, path: str) -> None:
         assert answer.status == status
 
 
-async def _begin(nursery: trio.Nursery, view: FakeView, target: str) -> list[HttpResponse]:
+async def _begin(nursery: trio.Nursery, view: MemoryNode, target: str) -> list[HttpResponse]:
     """Send a request, and return once it waits or has its answer."""
     answers: list[HttpResponse] = []
 
@@ -216,33 +199,32 @@ async def _begin(nursery: trio.Nursery, view: FakeView, target: str) -> list[Htt
     return answers
 
 
+async def _index(view: MemoryNode, path: str) -> int:
+    return (await fetch(view, "GET", path)).json["index"]
+
+
 @pytest.mark.parametrize(
-    ("path", "news", "others"),
+    ("path", "news"),
     [
-        (LIST, TopicWatch("checks"), (TopicWatch("nodes"), TopicWatch("service", "web"))),
-        (LIST, TopicWatch("services"), (TopicWatch("nodes"),)),
-        (
-            WEB,
-            TopicWatch("service", "web"),
-            (TopicWatch("services"), TopicWatch("checks"), TopicWatch("service", "db")),
-        ),
-        (f"{LIST}/later", TopicWatch("service", "later"), (TopicWatch("services"),)),
+        (LIST, (None, check("c2", CRITICAL, "web-2"))),
+        (LIST, (service("new", "new"),)),
+        (WEB, (service("web-3", "web"),)),
+        (f"{LIST}/later", (service("later", "later"),)),
     ],
 )
-async def test_answer_waits_for_a_change(
-    view: FakeView, autojump_clock: MockClock, path: str, news: TopicWatch, others: tuple[TopicWatch, ...]
-) -> None:
+async def test_answer_waits_for_a_change(view: MemoryNode, autojump_clock: MockClock, path: str, news) -> None:
     """An answer waits through changes that it does not show, and is sent with the index of the first that it does."""
-    began = trio.current_time()
+    began, waiters, index = trio.current_time(), Waiters(view), await _index(view, path)
     async with trio.open_nursery() as nursery:
-        answers = await _begin(nursery, view, f"{path}?index=100&wait=60s")
-        for other in others:
-            view.catalog.touch(other)
+        answers = await _begin(nursery, view, f"{path}?index={index}&wait=60s")
+        view.set_coordinate(2, place(0.01))
+        if path != LIST:
+            view.add_remote("n3", service("db-2", "db"))
         await trio.testing.wait_all_tasks_blocked()
         assert answers == []
-        view.catalog.touch(news)
-    assert answers[0].json["index"] == view.catalog.index(news)
-    assert view.catalog.waiter_count == 0
+        view.add_remote("n2", *news)
+    assert index < answers[0].json["index"] == await _index(view, path)
+    assert waiters.count == 0
     assert trio.current_time() == began, "no time has to pass"
 
 
@@ -252,56 +234,57 @@ async def test_answer_waits_for_a_change(
         ("", 0, 0),
         ("index=0&wait=60s", 0, 0),
         ("wait=60s", 0, 0),
-        ("index=99&wait=60s", 0, 0),
-        ("index=100&wait=60s", 60, 64),
-        ("index=100&wait=1500ms", 1.5, 1.6),
-        ("index=100", 300, 319),
-        ("index=100&wait=0", 300, 319),
-        ("index=100&wait=-5s", 300, 319),
-        ("index=100&wait=5h", 600, 638),
+        ("index={older}&wait=60s", 0, 0),
+        ("index={index}&wait=60s", 60, 64),
+        ("index={index}&wait=1500ms", 1.5, 1.6),
+        ("index={index}", 300, 319),
+        ("index={index}&wait=0", 300, 319),
+        ("index={index}&wait=-5s", 300, 319),
+        ("index={index}&wait=5h", 600, 638),
         ("index=18446744073709551615&wait=2s", 0, 0),
     ],
 )
 @pytest.mark.parametrize("path", [LIST, WEB])
 async def test_answer_without_a_change_is_sent_after_its_wait(
-    view: FakeView, autojump_clock: MockClock, path: str, query: str, shortest_s: float, longest_s: float
+    view: MemoryNode, autojump_clock: MockClock, path: str, query: str, shortest_s: float, longest_s: float
 ) -> None:
     """Without an index, or with an older or unknown one, the answer is sent at once; else after `wait`."""
-    began = trio.current_time()
-    answer = await fetch(view, "GET", f"{path}?{query}")
-    assert (answer.status, answer.json["index"]) == (200, 100)
+    began, index = trio.current_time(), await _index(view, path)
+    answer = await fetch(view, "GET", f"{path}?{query.format(index=index, older=index - 1)}")
+    assert (answer.status, answer.json["index"]) == (200, index)
     assert shortest_s <= trio.current_time() - began <= longest_s
 
 
-async def test_instances_by_name_in_any_case(view: FakeView) -> None:
+async def test_instances_by_name_in_any_case(view: MemoryNode) -> None:
     """Instances of exactly this name are listed, or else those whose names differ in case."""
     assert len((await fetch(view, "GET", "/v1/cluster/services/WEB")).json["instances"]) == 3
-    view.catalog.remote["n3"].append(service("w", "WEB"))
+    view.add_remote("n3", service("w", "WEB"))
     assert [one["id"] for one in (await fetch(view, "GET", "/v1/cluster/services/WEB")).json["instances"]] == ["w"]
     assert len((await fetch(view, "GET", "/v1/cluster/services/web")).json["instances"]) == 3
     assert len((await fetch(view, "GET", "/v1/cluster/services/Web")).json["instances"]) == 4
 
 
-async def test_waiting_answers_leave_room_for_others(view: FakeView) -> None:
+async def test_waiting_answers_leave_room_for_others(view: MemoryNode) -> None:
     """While more requests wait than may be in service, another one is answered; a change answers all."""
+    waiters, index = Waiters(view), await _index(view, WEB)
     async with serving(make_app(view)) as address:
         clients = [await RawClient.connect(address) for _ in range(80)]
         for client in clients:
-            await client.send(b"GET %b?index=100 HTTP/1.1\r\nHost: localhost\r\n\r\n" % WEB.encode())
+            await client.send(b"GET %b?index=%d HTTP/1.1\r\nHost: localhost\r\n\r\n" % (WEB.encode(), index))
         with trio.fail_after(20):
-            while view.catalog.waiter_count < len(clients):
+            while waiters.count < len(clients):
                 await trio.sleep(0.01)
             assert (await (await RawClient.connect(address)).fetch("GET", LIST)).status == 200
-            view.catalog.touch(TopicWatch("service", "web"))
+            view.add_remote("n2", service("web-3", "web"))
             for client in clients:
-                assert (await client.read_answer()).json["index"] == 101
+                assert (await client.read_answer()).json["index"] > index
                 await client.stream.aclose()
 
 
-async def test_command_reads_what_the_routes_answer(view: FakeView, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_command_reads_what_the_routes_answer(view: MemoryNode, monkeypatch: pytest.MonkeyPatch) -> None:
     """`shoal services` shows what the routes answer; with --watch it waits at the agent and shows each change."""
     monkeypatch.setattr("shoal.node.client.token_file.default_data_dir", lambda: None)
-    ends = iter([False, True])
+    ends, waiters = iter([False, True]), Waiters(view)
 
     def pause(_: float) -> None:
         if next(ends):
@@ -319,10 +302,9 @@ async def test_command_reads_what_the_routes_answer(view: FakeView, monkeypatch:
 
         async def change_once_waited_for() -> None:
             with trio.fail_after(20):
-                while view.catalog.waiter_count < len(LIST_WATCHES):
+                while not waiters.count:
                     await trio.sleep(0.01)
-            view.catalog.remote_checks["n2"][0] = check("c1", PASSING, "web-1")
-            view.catalog.touch(TopicWatch("checks"))
+            view.add_remote("n2", None, check("c1", PASSING, "web-1"))
 
         assert (await run())[-1].split() == ["web", "3", "1", "1", "1", "b,v1,v2"]
         assert [line.split()[0] for line in await run("web", "--tag", "v1")] == ["Node", "n2", "n3"]

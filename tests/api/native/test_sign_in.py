@@ -1,14 +1,17 @@
 """Codes that a browser exchanges for a token."""
 
 import json
+from datetime import datetime
 
 import pytest
 
 from shoal.api.native import sign_in
 from shoal.api.native.sign_in import CODES_MAX, TOKEN_LASTS_S, TOKEN_SCOPES
-from tests.api.fake_tokens import MADE_SECRET
-from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, fetch_app, make_app
+from tests.api.memory_node import (
+    MemoryNode,
+    id_of,
+)
 
 CODES = "/v1/cluster/sign-in/codes"
 EXCHANGE = "/v1/cluster/sign-in"
@@ -20,20 +23,23 @@ def _body(code: str) -> bytes:
 
 async def test_code_is_exchanged_once_for_a_token_that_reads() -> None:
     """The first exchange creates a short token; the second is refused."""
-    view = FakeView()
+    view = MemoryNode()
     app = make_app(view, acl=True)
     made = await fetch_app(app, "POST", CODES, ADMIN)
     assert (made.status, made.headers["cache-control"]) == (201, "no-store")
     answer = await fetch_app(app, "POST", EXCHANGE, body=_body(made.json["code"]))
-    assert (answer.status, answer.json["token"]) == (201, MADE_SECRET)
-    assert ("create_token", "page", TOKEN_SCOPES, TOKEN_LASTS_S) in view.calls
+    assert answer.status == 201
+    tokens = (await fetch_app(app, "GET", "/v1/cluster/tokens", ADMIN)).json["tokens"]
+    [token] = [token for token in tokens if token["id"] == id_of(answer.json["token"])]
+    lasts = datetime.fromisoformat(token["expires_at"]) - datetime.fromisoformat(token["created_at"])
+    assert (set(token["scopes"]), round(lasts.total_seconds())) == (set(TOKEN_SCOPES), TOKEN_LASTS_S)
     again = await fetch_app(app, "POST", EXCHANGE, body=_body(made.json["code"]))
     assert (again.status, again.json["code"]) == (401, "UNAUTHORIZED")
 
 
 async def test_old_or_displaced_code_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     """A code is of no use after its time, nor once so many newer ones exist; a made-up one never is."""
-    app = make_app(FakeView(), acl=True)
+    app = make_app(MemoryNode(), acl=True)
     codes = [(await fetch_app(app, "POST", CODES, ADMIN)).json["code"] for _ in range(CODES_MAX + 1)]
 
     async def exchange(code: str) -> int:

@@ -7,8 +7,10 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from shoal.api.ui.bundle import PAGE, load_bundle
-from tests.api.fake_view import FakeView
 from tests.api.http_client import HttpResponse, fetch, fetch_consul
+from tests.api.memory_node import (
+    MemoryNode,
+)
 
 PACKED_MAX = 120 * 1024
 """All of the page, compressed."""
@@ -19,7 +21,7 @@ NAMESPACE = "http://www.w3.org/2000/svg"
 @pytest.mark.parametrize("listener", FETCHES)
 async def test_page_may_load_only_what_the_node_serves(listener: str) -> None:
     """On both listeners the page is HTML that browsers ask for anew, let nobody frame, and load nothing else for."""
-    answer = await FETCHES[listener](FakeView(), "GET", "/ui/")
+    answer = await FETCHES[listener](MemoryNode(), "GET", "/ui/")
     assert (answer.status, answer.headers["content-type"]) == (200, "text/html; charset=utf-8")
     policy = dict(part.strip().split(" ", 1) for part in answer.headers["content-security-policy"].split(";"))
     assert policy["default-src"] == policy["frame-ancestors"] == "'none'"
@@ -30,7 +32,7 @@ async def test_page_may_load_only_what_the_node_serves(listener: str) -> None:
 
 async def test_files_that_the_page_names_are_kept_by_browsers() -> None:
     """Each file behind the page's links and imports is there, for good, and compressed for who accepts that."""
-    page = (await fetch(FakeView(), "GET", "/ui/")).text
+    page = (await fetch(MemoryNode(), "GET", "/ui/")).text
     paths = re.findall(r'(?:href|src)="(/ui/[^"]+)"', page)
     assert len(paths) == 3
     folder = paths[0].rpartition("/")[0]
@@ -38,8 +40,8 @@ async def test_files_that_the_page_names_are_kept_by_browsers() -> None:
         name for file in load_bundle().files.values() for name in re.findall(rb'from "\./(\w+\.js)"', file.plain)
     }
     for path in (*paths, *(f"{folder}/{name.decode()}" for name in imports)):
-        plain = await fetch(FakeView(), "GET", path)
-        packed = await fetch(FakeView(), "GET", path, headers={"Accept-Encoding": "gzip, br"})
+        plain = await fetch(MemoryNode(), "GET", path)
+        packed = await fetch(MemoryNode(), "GET", path, headers={"Accept-Encoding": "gzip, br"})
         assert plain.status == 200
         assert "immutable" in plain.headers["cache-control"]
         assert packed.headers["content-encoding"] == "gzip"
@@ -49,16 +51,16 @@ async def test_files_that_the_page_names_are_kept_by_browsers() -> None:
 @pytest.mark.parametrize("path", ["/ui/main.js", "/ui/0000000000000000/main.js", "/ui/{}/no.js", "/ui/{}/index.html"])
 async def test_file_of_another_version_is_not_found(path: str) -> None:
     """A file that is not of this version is 404."""
-    assert (await fetch(FakeView(), "GET", path.format(load_bundle().version))).status == 404
+    assert (await fetch(MemoryNode(), "GET", path.format(load_bundle().version))).status == 404
 
 
 async def test_root_leads_browsers_to_the_page() -> None:
     """Nomad's root leads to the page, and Consul's does for browsers; programs get the agent's name."""
-    answer = await fetch(FakeView(), "GET", "/")
+    answer = await fetch(MemoryNode(), "GET", "/")
     assert (answer.status, answer.headers["location"]) == (302, "/ui/")
-    answer = await fetch_consul(FakeView(), "GET", "/", headers={"Accept": "text/html,application/xhtml+xml"})
+    answer = await fetch_consul(MemoryNode(), "GET", "/", headers={"Accept": "text/html,application/xhtml+xml"})
     assert (answer.status, answer.headers["location"]) == (302, "/ui/")
-    assert (await fetch_consul(FakeView(), "GET", "/")).text == "Consul Agent"
+    assert (await fetch_consul(MemoryNode(), "GET", "/")).text == "Consul Agent"
 
 
 def test_files_are_small_and_ask_nobody_else() -> None:
