@@ -333,7 +333,7 @@ class Node:
 
     async def replace_seeds(self, seeds: Sequence[str]) -> None:
         """Store a new list of seeds and try them immediately."""
-        await self._state.save_seeds(seeds)
+        await self._state.store.save_seeds(seeds)
         self.seeds.replace(seeds)
 
     async def run_seeds(self, *, is_interactive: bool = False) -> None:

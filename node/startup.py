@@ -21,7 +21,7 @@ from shoal.node.process.green_threads import reject_green_threads
 from shoal.node.process.inherited_loop import close_event_loop_in_children
 from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.services.restore import open_services
-from shoal.node.storage.error import StoreError, damage_sentence
+from shoal.node.storage.error import StoreError, describe_damage
 from shoal.node.storage.state import State, open_state
 from shoal.node.transport import idle_loop
 from shoal.node.transport.driver import CipherLink, Driver
@@ -36,6 +36,7 @@ from shoal.protocol.license.license import License
 from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.identity import StatementSigner
 from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.swim.effects import PersistPresence
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.own_record import Profile, first_incarnation
@@ -95,7 +96,7 @@ async def bring_up(config: Config) -> AsyncIterator[Node]:
     """
     if config.license is not None:
         read_license_file(config.license, trusted_issuers(config))  # refused before anything is created
-    state = await open_state(config)
+    state = await open_state(config.data_dir, config.key_file)
     config = config.replace(data_dir=state.data_dir)
     try:
         datagrams, listener = bind_pair(config.bind)
@@ -186,7 +187,7 @@ async def _make_node(config: Config, state: State, datagrams: DatagramSocket, ad
     if state.left and config.stay_out:
         node.seeds.pause()
     elif state.left and config.rejoin_after_leave:
-        state.put_presence(left=False)
+        state.put(PersistPresence(left=False))
     node.start_catalog_sync()
     driver.keys.update_engine(driver.now)
     return node
@@ -230,5 +231,5 @@ def _open_revocations(state: State, verifier: Verifier) -> list[Revocation]:
     try:
         found = [verifier.open_statement(raw) for raw in state.store.load_revocations()]
     except (MalformedMessage, BadSignature) as error:
-        raise StoreError(damage_sentence(f"a revocation in it: {error}", state.store.path)) from None
+        raise StoreError(describe_damage(f"a revocation in it: {error}", state.store.path)) from None
     return [statement for statement in found if isinstance(statement, Revocation)]

@@ -17,8 +17,9 @@ from shoal.node.config.config import Config
 from shoal.node.services.inventory import Inventory
 from shoal.node.services.restore import open_services
 from shoal.node.storage.error import StoreError
+from shoal.node.storage.key_file import read_key_file
 from shoal.node.storage.preview import preview_store
-from shoal.node.storage.state import check_cluster, read_key_file, read_stored_keyring
+from shoal.node.storage.state import check_cluster, read_stored_keyring
 from shoal.node.storage.store import Store
 from shoal.node.transport.resolver import advertise_address, is_own_host, is_wildcard, versions_heard
 from shoal.node.version import VERSION
@@ -110,9 +111,9 @@ def _check_listeners(config: Config) -> None:
 
 def _check_stored_state(config: Config, store: Store) -> Config:
     """Load a copy of the store as a start would; return the configuration with the stored tags and display name."""
-    stored, _ = read_stored_keyring(config, store)
+    stored, _ = read_stored_keyring(store)
     if stored is not None and config.key_file is not None:
-        check_cluster(config, store, stored, read_key_file(config.key_file))
+        check_cluster(store, stored, read_key_file(config.key_file), config.key_file)
     open_licensing(config, store)
     trio.run(open_services, config, store)
     tags = {key: value for key, value in {**config.tags, **store.load_own().tag_changes}.items() if value is not None}

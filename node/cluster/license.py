@@ -15,7 +15,7 @@ import trio
 from shoal.node.clock import HOUR_S
 from shoal.node.cluster.license_file import describe_expiry, read_license_file
 from shoal.node.config.config import Config
-from shoal.node.storage.error import StoreError, damage_sentence
+from shoal.node.storage.error import StoreError, describe_damage
 from shoal.node.storage.store import Store
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.license import License, open_license, renews
@@ -179,7 +179,7 @@ def _load_renewal(store: Store) -> License | None:
     try:
         return None if text is None else open_license(text, ())  # trusted if it is of the file's identity
     except InvalidRequest as error:
-        raise StoreError(damage_sentence(f"the stored license: {error}", store.path)) from None
+        raise StoreError(describe_damage(f"the stored license: {error}", store.path)) from None
 
 
 def _warnings(license: License, now: float, seats_taken: int) -> Iterator[str]:

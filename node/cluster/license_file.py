@@ -5,7 +5,7 @@ from pathlib import Path
 
 from shoal.decoding import decode_text
 from shoal.node.process.regular_file import open_file
-from shoal.node.storage.error import os_sentence
+from shoal.node.storage.error import describe_os_error
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.license import LICENSE_SIZE_MAX, License, open_license
 from shoal.protocol.license.utc_time import format_utc
@@ -21,7 +21,7 @@ def read_license_file(path: Path, trusted: Collection[bytes]) -> License:
         with open_file(path) as file:
             raw = file.read(LICENSE_SIZE_MAX + 1)
     except OSError as error:
-        raise InvalidRequest(f"the license {os_sentence(error, path, 'read')}") from None
+        raise InvalidRequest(f"the license {describe_os_error(error, path, 'read')}") from None
     try:
         return open_license(decode_text(raw), trusted)
     except InvalidRequest as error:

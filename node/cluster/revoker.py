@@ -224,7 +224,7 @@ class Revoker:
 
     async def _store_and_spread(self, revocation: Revocation) -> Revocation:
         with trio.CancelScope(shield=True):
-            await self._state.save_revocation(revocation)
+            await self._state.store.save_revocations([RevocationMerged(revocation)])
             self._driver.perform(self._driver.engine.merge_revocation(self._driver.now, revocation))
             await self._state.flush()  # if a newer one came meanwhile, the disk has that
         held = self._held(revocation.subject)

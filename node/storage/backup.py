@@ -1,8 +1,8 @@
-"""A backup of a data directory: one file, written while the agent runs, from which the same member starts elsewhere.
+"""Backup and restore of a data directory. A backup can be taken while the agent runs.
 
-It is a gzipped tar of `state.db`, `identity.key`, `cluster.key` and `admin.token`, the last two where they exist. The
-key file is read before the database, and the admin token after it. A change between two of them then looks like one
-that a crash interrupted, which the next start completes: no retired key and no revoked token comes back.
+A backup is a gzipped tar of `state.db`, `identity.key` and, if they exist, `cluster.key` and `admin.token`. The key
+file is read before the database, and the admin token after it. A concurrent change then looks like one interrupted by a
+crash, which the next start completes, so no retired key or revoked token comes back.
 
 The database is streamed in both directions, so memory use does not depend on its size.
 """
@@ -23,43 +23,41 @@ from typing import IO, BinaryIO, cast
 from shoal.node.process.regular_file import open_file
 from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.database import DATABASE_NAME, LOG_SUFFIX
-from shoal.node.storage.error import StoreError, os_sentence, sqlite_sentence
-from shoal.node.storage.file import sync_path
+from shoal.node.storage.error import StoreError, describe_os_error, describe_sqlite_error, store_errors
+from shoal.node.storage.file import create_file, draft_of, publish
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, explain_exposure, is_read_only
 from shoal.node.storage.lock import LOCK_FILE_NAME, DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
-from shoal.node.storage.schema import BUSY_TIMEOUT_S, connect, draft_of, publish_draft, remove_draft
-from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, place_secret, read_secret
+from shoal.node.storage.schema import BUSY_TIMEOUT_S, connect
+from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, read_secret, write_secret
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.keys.key_file import KEY_FILE_SIZE_MAX, parse_key_file
 
 BACKUP_SIZE_MAX = 1 << 30
-"""Bytes of the database: a node with all that it may store has a tenth of it."""
+"""Largest database accepted: about ten times that of a node at all its limits."""
 FRAMING_SIZE_MAX = 64 << 10
 """Bytes of tar headers and padding in a backup."""
 GZIP_START = b"\x1f\x8b"
 PARTS = frozenset({DATABASE_NAME, IDENTITY_FILE_NAME, KEY_FILE_NAME, ADMIN_TOKEN_FILE_NAME})
 EMPTY = frozenset({LOCK_FILE_NAME, "lost+found"})
-"""What an empty data directory may have: a lock of an earlier attempt, and what a new volume comes with."""
+"""Names allowed in an empty data directory: the lock of an earlier attempt, and what a new volume contains."""
 
 Secrets = Mapping[str, bytes]
 """The contents of the files other than the database, by name."""
 
 
 def write_backup(data_dir: Path, file: Path) -> Identity:
-    """Write a backup of mode 0600, in place of an earlier one; return whose it is. The agent may run meanwhile.
+    """Write a backup with mode 0600, and return the node's identity.
 
-    Raises:
-        StoreError: one sentence: no node has begun there, something is unreadable, or the file cannot be written or is
-            something else than a backup; what was there stays.
+    An earlier backup is replaced atomically. Any other existing file is an error.
     """
     key_file = read_secret(data_dir / KEY_FILE_NAME, KEY_FILE_SIZE_MAX)
     database = data_dir / DATABASE_NAME
     if not database.exists():
         raise StoreError(f"there is no {database}: give the data directory of a node that was started")
     target = Path(os.path.realpath(file))
-    try:
+    with store_errors(file):
         _check_replaceable(file)
         with TemporaryDirectory(dir=target.parent, prefix=".shoal-") as scratch:
             snapshot, draft = Path(scratch, "snapshot"), Path(scratch, "draft")
@@ -72,11 +70,7 @@ def write_backup(data_dir: Path, file: Path) -> Identity:
             secrets = {name: data for name, data in found.items() if data is not None}
             identity = _check(secrets, data_dir, has_database=True)
             _pack(secrets, snapshot, draft)
-            sync_path(draft)
-            draft.replace(target)
-        sync_path(target.parent)
-    except OSError as error:
-        raise StoreError(os_sentence(error, file, "written")) from None
+            publish(draft, target)
     return identity
 
 
@@ -92,10 +86,10 @@ def _check_replaceable(file: Path) -> None:
 
 
 def _copy_database(path: Path, snapshot: Path, backup: Path) -> None:
-    """Copy the database as it is at one moment, even while an agent writes to it; `backup` is named in errors.
+    """Take a consistent snapshot of a live database. `backup` is the path to name in write errors.
 
-    SQLite writes beside a database that it reads. On a read-only disk, as Linux makes a failing one, it reads a copy
-    beside `snapshot`.
+    SQLite creates files next to a database even to read it. On a read-only file system, which is how Linux remounts a
+    failing disk, the files are therefore copied first.
     """
     source = path
     if is_read_only(path.parent):
@@ -106,18 +100,18 @@ def _copy_database(path: Path, snapshot: Path, backup: Path) -> None:
     try:
         with (
             closing(sqlite3.connect(f"{source.absolute().as_uri()}?mode=rw", uri=True, timeout=BUSY_TIMEOUT_S)) as live,
-            closing(sqlite3.connect(f"{snapshot.as_uri()}?nolock=1", uri=True)) as copy,  # a share may have no locks
+            closing(sqlite3.connect(f"{snapshot.as_uri()}?nolock=1", uri=True)) as copy,  # for network shares
         ):
             copy.execute("PRAGMA journal_mode = OFF")
             copy.execute("PRAGMA synchronous = OFF")
             live.backup(copy)
     except sqlite3.Error as error:
         is_write = getattr(error, "sqlite_errorcode", None) in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_WRITE)
-        raise StoreError(sqlite_sentence(error, backup if is_write else path)) from None
+        raise StoreError(describe_sqlite_error(error, backup if is_write else path)) from None
 
 
 def _pack(secrets: Secrets, database: Path, file: Path) -> None:
-    with _create(file) as packed, tarfile.open(fileobj=packed, mode="w|gz") as archive:
+    with create_file(file) as packed, tarfile.open(fileobj=packed, mode="w|gz") as archive:
 
         def add(name: str, size: int, content: BinaryIO) -> None:
             entry = tarfile.TarInfo(name)
@@ -130,33 +124,24 @@ def _pack(secrets: Secrets, database: Path, file: Path) -> None:
             add(DATABASE_NAME, database.stat().st_size, content)
 
 
-def _create(file: Path) -> BinaryIO:
-    return os.fdopen(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb")
-
-
 def restore_backup(file: Path, data_dir: Path) -> Identity:
-    """Write what a backup holds to an empty data directory, created if necessary; return whose it is.
+    """Restore a backup into an empty or new data directory, and return the node's identity.
 
-    Root writes it as the directory's owner, whose agent can then read it.
-
-    Raises:
-        StoreError: one sentence: no backup, a damaged one, or the directory is not empty or cannot be written; nothing
-            of the backup stays there.
+    Root writes the files as the directory's owner, so that the agent can read them. On failure nothing is left behind.
     """
     with _open_backup(file) as packed, _acting_as_owner(data_dir):
         new_files = NewFiles(data_dir)
-        place = prepare_directory(data_dir)
-        if any(found.name not in EMPTY for found in place.iterdir()):
-            raise StoreError(f"{place} is not empty: restore into an empty directory, or into a new one")
-        lock = DirectoryLock.acquire(place)
-        database = place / DATABASE_NAME
+        directory = prepare_directory(data_dir)
+        if any(found.name not in EMPTY for found in directory.iterdir()):
+            raise StoreError(f"{directory} is not empty: restore into an empty directory, or into a new one")
+        lock = DirectoryLock.acquire(directory)
+        database = directory / DATABASE_NAME
         new_files.on_locked(database)
         try:
             secrets = _unpack(packed, file, draft_of(database))
             identity = _check(secrets, file, has_database=draft_of(database).exists())
             _install(secrets, database, file)
         except BaseException:
-            remove_draft(database)
             new_files.remove()
             raise
         finally:
@@ -170,7 +155,7 @@ def _open_backup(file: Path) -> BinaryIO:
     except FileNotFoundError:
         raise StoreError(f"there is no {file}") from None
     except OSError as error:
-        raise StoreError(os_sentence(error, file, "read")) from None
+        raise StoreError(describe_os_error(error, file, "read")) from None
     if exposure := explain_exposure(file, os.fstat(packed.fileno())):
         packed.close()
         raise StoreError(exposure)
@@ -191,7 +176,7 @@ class _Decompressor:
         except (gzip.BadGzipFile, EOFError, zlib.error) as error:
             raise tarfile.ReadError from error
         except OSError as error:
-            raise StoreError(os_sentence(error, self._file, "read")) from None
+            raise StoreError(describe_os_error(error, self._file, "read")) from None
         self.remaining -= len(data)
         if self.remaining < 0:
             raise tarfile.ReadError
@@ -213,7 +198,7 @@ def _unpack(packed: BinaryIO, file: Path, draft: Path) -> Secrets:
                 expected.remove(entry.name)
                 stream.remaining += entry.size
                 if entry.name == DATABASE_NAME:
-                    with _create(draft) as database:
+                    with create_file(draft) as database:
                         shutil.copyfileobj(content, database)
                 else:
                     secrets[entry.name] = content.read()
@@ -222,7 +207,7 @@ def _unpack(packed: BinaryIO, file: Path, draft: Path) -> Secrets:
     except (tarfile.TarError, ValueError):
         raise StoreError(f"{file} is no backup of a node, or a damaged one") from None
     except OSError as error:
-        raise StoreError(os_sentence(error, draft.with_name(DATABASE_NAME), "written")) from None
+        raise StoreError(describe_os_error(error, draft.with_name(DATABASE_NAME), "written")) from None
     return secrets
 
 
@@ -240,19 +225,20 @@ def _check(secrets: Secrets, origin: Path, *, has_database: bool) -> Identity:
 
 
 def _install(secrets: Secrets, database: Path, origin: Path) -> None:
-    """Publish the database last: a node that is started from the rest alone is the same member in the same cluster."""
+    """Move the files into place, the database last: without it, a node still has its identity and cluster."""
     try:
         connect(draft_of(database)).close()
     except StoreError as error:
         raise StoreError(f"{origin} cannot be restored: {error}") from None
     for name, data in sorted(secrets.items()):
-        place_secret(database.with_name(name), data)
-    publish_draft(database)
+        write_secret(database.with_name(name), data, sync_directory=False)
+    with store_errors(database):
+        publish(draft_of(database), database)
 
 
 @contextmanager
 def _acting_as_owner(directory: Path) -> Iterator[None]:
-    """Have root create files as the user and group of a directory that exists."""
+    """If running as root, act as the owner of an existing directory."""
     try:
         status = directory.stat()
     except OSError:

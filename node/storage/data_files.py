@@ -1,8 +1,8 @@
-"""The files beside the database in a running node's data directory, restored if they are lost.
+"""Watches the secret files of a running node, and restores them if they are lost.
 
-`identity.key` and `cluster.key` are written again from memory. `admin.token` is not: the node knows only its hash, and
-to delete the file ends its secret at the next start. Nothing is written to a directory that was replaced: the database
-finds that out (`node.storage.database`).
+`identity.key` and `cluster.key` are rewritten from memory. `admin.token` is not: the node knows only its hash, and
+deleting the file revokes the token at the next start. Nothing is written if `database` finds that the whole directory
+was replaced.
 """
 
 import logging
@@ -16,27 +16,26 @@ import trio
 from shoal.node.process.periodic import sleep_until_due
 from shoal.node.process.regular_file import open_file
 from shoal.node.process.shell import quote_path
-from shoal.node.storage.database import Database
+from shoal.node.storage.database import Database, file_number
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
-from shoal.node.storage.lock import file_number
 from shoal.node.storage.new_files import KEY_FILE_NAME as KEY_FILE_NAME  # noqa: PLC0414
-from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, place_secret, write_secret
+from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, write_secret
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.keys.key_file import KEY_FILE_SIZE_MAX, encode_key_file, parse_key_file
 from shoal.protocol.swim.keys.keyring import Keyring
 
 CHECK_INTERVAL_S = 30.0
-"""How soon the log and /readyz report a lost file while nothing is written."""
+"""How soon an idle node reports a lost file in its log and at /readyz."""
 RETRY_S = 5.0
-"""How soon a failed write (a full disk) is tried again."""
+"""Delay before retrying a failed write."""
 
 _log = logging.getLogger("shoal.state")
 
 
 class DataFiles:
-    """Restores `identity.key` and `cluster.key`, and reports a lost `admin.token`. Created by `open_state`."""
+    """Restores `identity.key` and `cluster.key`, and reports a lost `admin.token`."""
 
     def __init__(
         self,
@@ -54,11 +53,11 @@ class DataFiles:
         self._has_other_keys = False
         """Whether the key file has keys that this node does not use."""
         self._threads = trio.CapacityLimiter(1)
-        """Threads of this object: all of Trio's shared ones may be busy."""
+        """A private limiter, because Trio's default one may be exhausted."""
         self.keyring_lock = trio.Lock()
         """Held while the keyring is written, first to the database, then to the key file."""
         self.failure = ""
-        """What is wrong with these files; empty if nothing is."""
+        """The current problem with these files, or an empty string."""
 
     # --- while the node runs --------------------------------------------------------------------
 
@@ -69,12 +68,12 @@ class DataFiles:
             await self.check()
 
     async def check(self) -> None:
-        """Check whether the disk takes writes, and restore lost files."""
+        """Check that the disk is writable, and restore lost files."""
         await self._database.check()
         if self._database.failure:
             return
         async with self.keyring_lock:
-            failure = await trio.to_thread.run_sync(self._restore, self._copy_keyring(), limiter=self._threads)
+            failure = await trio.to_thread.run_sync(self._restore, self._find_keyring().copy(), limiter=self._threads)
         if failure:
             _log.error("the data directory is not whole: %s", failure)
         elif self.failure:
@@ -82,13 +81,13 @@ class DataFiles:
         self.failure = failure
 
     def _restore(self, keyring: Keyring) -> str:
-        """Write lost files again; return what cannot be repaired."""
+        """Rewrite lost files. Return a description of what could not be repaired."""
         identity_file, admin_token = self._directory / IDENTITY_FILE_NAME, self._directory / ADMIN_TOKEN_FILE_NAME
         try:
             if file_number(identity_file) is None:
                 write_secret(identity_file, self._identity.to_bytes())
                 _log.warning("%s was lost, and is written again: to begin a new identity, stop the node", identity_file)
-            if self._renew_key_file(keyring, write_secret):
+            if self._renew_key_file(keyring, sync=True):
                 _log.warning("%s was lost or damaged, and is written again", self._directory / KEY_FILE_NAME)
         except StoreError as error:
             return str(error)
@@ -103,40 +102,25 @@ class DataFiles:
     # --- the key file ---------------------------------------------------------------------------
 
     async def write_key_file(self, keyring: Keyring) -> None:
-        """Write a keyring as the key file; the caller holds `keyring_lock`.
-
-        Raises:
-            StoreError: the disk is full or failing; the old file stays.
-        """
+        """Write a keyring to the key file. The caller must hold `keyring_lock`."""
         data = encode_key_file(keyring).encode()
         await trio.to_thread.run_sync(write_secret, self._directory / KEY_FILE_NAME, data, limiter=self._threads)
 
     async def renew_key_file(self, *, is_keyring_new: bool) -> None:
-        """Write the key file at a start, if the keyring is new or the file is lost, damaged or out of date.
+        """Write the key file at startup if the keyring is new, or the file is missing, damaged or outdated.
 
-        Without an fsync: if a power cut takes it, the next start writes it.
-
-        Raises:
-            StoreError: the disk is full or failing; the old file stays.
+        It is not synced: after a power cut, the next start writes it again.
         """
-        write, keyring = partial(place_secret, is_synced=False), self._copy_keyring()
-        if is_keyring_new:
-            data = encode_key_file(keyring).encode()
-            await trio.to_thread.run_sync(write, self._directory / KEY_FILE_NAME, data, limiter=self._threads)
-        else:
-            await trio.to_thread.run_sync(self._renew_key_file, keyring, write, limiter=self._threads)
+        renew = partial(self._renew_key_file, self._find_keyring().copy(), sync=False, force=is_keyring_new)
+        await trio.to_thread.run_sync(renew, limiter=self._threads)
 
-    def _copy_keyring(self) -> Keyring:
-        """Return a copy for another thread."""
-        return self._find_keyring().copy()
+    def _renew_key_file(self, keyring: Keyring, *, sync: bool, force: bool = False) -> bool:
+        """Rewrite the key file if it is behind the keyring, and return whether it was written.
 
-    def _renew_key_file(self, keyring: Keyring, write: Callable[[Path, bytes], None]) -> bool:
-        """Write the key file if it has less than the keyring; return whether it was written.
-
-        One that has more stays: an operator put it there, and may expect the node to use it.
+        A file with additional keys is left alone: an operator put it there, and may expect the node to use it.
         """
         path = self._directory / KEY_FILE_NAME
-        wanted, found = encode_key_file(keyring), _read_text(path)
+        wanted, found = encode_key_file(keyring), "" if force else _read_text(path)
         if found is None:
             return False
         had_other_keys, self._has_other_keys = self._has_other_keys, found != wanted and _has_more(found, keyring)
@@ -145,12 +129,12 @@ class DataFiles:
             _log.warning("%s has keys that this node does not use: start it with %s to use them", path, remedy)
         if found == wanted or self._has_other_keys:
             return False
-        write(path, wanted.encode())
+        write_secret(path, wanted.encode(), sync=sync, sync_directory=sync)
         return True
 
 
 def _read_text(path: Path) -> str | None:
-    """Return a file's text, empty if this user can read none; None after another error (too many open files)."""
+    """Return a file's text, an empty string if it is missing or forbidden, or None after a transient error."""
     try:
         with open_file(path) as file:
             return file.read(KEY_FILE_SIZE_MAX + 1).decode("utf-8-sig", errors="replace")

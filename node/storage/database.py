@@ -1,11 +1,10 @@
-"""The open database of one data directory: reads are synchronous, writes run in a thread, one transaction at a time.
+"""The open database. Reads are synchronous, and writes run in a thread, one transaction at a time.
 
-A start is one transaction: what is saved between `begin` and `commit_start` is on the disk after `commit_start`, or not
-at all. A new database is built beside its path without an fsync, and moved there whole. A first start that fails
-removes the files that it created.
+Startup is a single transaction, from `begin` to `commit_start`. A new database is built as an unsynced draft and then
+renamed into place. A failed first start removes the files that it created.
 
-Before each commit the files are compared with those at their paths. If a data directory was deleted, moved or replaced
-under a running node, writes would succeed, and all of them would be missing at the next start.
+Before each commit, the open files are compared with those at their paths. If the directory has been deleted, moved or
+replaced, writes would otherwise succeed and then be missing at the next start.
 """
 
 import logging
@@ -17,40 +16,50 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from types import TracebackType
 from typing import Any, Self
 
 import trio
 
 from shoal.node.process import inherited
-from shoal.node.storage.error import StoreError, os_sentence, sqlite_sentence
-from shoal.node.storage.file import sync_path
-from shoal.node.storage.lock import DirectoryLock, FileNumber, file_number, prepare_directory
+from shoal.node.storage.error import StoreError, describe_sqlite_error, store_errors
+from shoal.node.storage.file import draft_of, publish, sync_path
+from shoal.node.storage.lock import DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
-from shoal.node.storage.schema import connect, draft_of, migrate, publish_draft, remove_draft
+from shoal.node.storage.schema import connect, migrate
 
 DATABASE_NAME = "state.db"
 LOG_SUFFIX = "-wal"
 """SQLite's name for the file that commits go to first."""
 
 Statement = tuple[str, Sequence[Any]]
+FileNumber = tuple[int, int]
+"""Device and inode, which identify a file as long as it is open."""
 
 _log = logging.getLogger("shoal.state")
 
 
+def file_number(path: Path) -> FileNumber | None:
+    """Return the device and inode of the file at a path; None if none can be reached."""
+    try:
+        found = path.stat()
+    except OSError:
+        return None
+    return found.st_dev, found.st_ino
+
+
 @dataclass(slots=True)
 class Batch:
-    """Statements of one transaction, and its result."""
+    """The statements of one transaction, and its result."""
 
     statements: list[Statement] = field(default_factory=list)
     is_synced: bool = False
-    """Whether one of them must survive a power cut."""
+    """Whether any of them must survive a power cut."""
     done: bool = False
     failure: str = ""
 
 
 class Database:
-    """A data directory's database, locked against other agents. Created by `open` or `begin`."""
+    """A data directory's database, locked against other agents. Create one with `begin` or `open`."""
 
     def __init__(
         self,
@@ -61,8 +70,8 @@ class Database:
         is_draft: bool,
         new_files: NewFiles | None = None,
     ) -> None:
-        """Use an open connection with an open transaction; `new_files` is removed if a first start fails."""
-        self._path = path
+        """Wrap a connection with an open transaction. `new_files` is removed if a first start fails."""
+        self.path = path
         self._lock = lock
         self._connection = connection
         self._new_files = new_files
@@ -70,9 +79,9 @@ class Database:
         self._is_abandoned = False
         self._is_starting = True
         self._files: dict[Path, FileNumber | None] = {}
-        """The files that hold what was committed, as they were when they were opened."""
+        """The identity of the database and its WAL when they were opened."""
         self._names = {found.name for found in path.parent.iterdir()}
-        self._connection_lock = threading.Lock()  # between the Trio thread, which loads, and the writing one
+        self._connection_lock = threading.Lock()  # shared by the Trio thread and the writer
         self._save_lock = trio.Lock()
         self._limiter = trio.CapacityLimiter(1)
         self._waiting = Batch()
@@ -84,12 +93,7 @@ class Database:
 
     @classmethod
     def open(cls, data_dir: Path) -> Self:
-        """Lock a data directory, created if necessary, and open its database. Blocks for some fsyncs.
-
-        Raises:
-            StoreError: in use by another agent, damaged, unreadable, from a newer version, or a full disk; nothing is
-                left locked.
-        """
+        """Call `begin` and commit immediately. This blocks for several fsyncs."""
         database = cls.begin(data_dir)
         try:
             database._commit_start()
@@ -100,10 +104,13 @@ class Database:
 
     @classmethod
     def begin(cls, data_dir: Path) -> Self:
-        """Open as `open`, and keep what is saved in one transaction until `commit_start`; `close` before it rolls back.
+        """Create and lock a data directory, and open its database with the startup transaction pending.
+
+        Closing it before `commit_start` rolls back everything that was saved.
 
         Raises:
-            StoreError: as `open`.
+            StoreError: the directory is in use, damaged, unreadable, from a newer version or on a full disk. It is left
+                unlocked.
         """
         new_files = NewFiles(data_dir)
         with ExitStack() as undo:
@@ -116,7 +123,6 @@ class Database:
             if is_draft:
                 new_files.on_locked(path)
                 undo.callback(new_files.remove)
-                undo.callback(remove_draft, path)
             connection = connect(draft_of(path) if is_draft else path, is_draft=is_draft)
             undo.callback(connection.close)
             migrate(connection, path)
@@ -124,32 +130,21 @@ class Database:
         return cls(path, lock, connection, is_draft=is_draft, new_files=new_files if is_draft else None)
 
     async def commit_start(self) -> None:
-        """Commit all that was saved since `begin`, and sync the names of files created beside the database.
-
-        After this each save is on the disk when it returns.
-
-        Raises:
-            StoreError: the disk is full or failing; nothing of it is kept.
-        """
+        """Commit the startup transaction, and sync new directory entries. Later saves commit on their own."""
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(self._commit_start, limiter=self._limiter)
 
     def _commit_start(self) -> None:
-        with self._connection_lock:
+        with self._connection_lock, store_errors(self.path):
             if not self._is_starting:
                 return
-            try:
-                if not self._is_draft and any(found.name not in self._names for found in self._path.parent.iterdir()):
-                    sync_path(self._path.parent)
-                self._connection.execute("COMMIT")
-            except sqlite3.Error as error:
-                raise StoreError(sqlite_sentence(error, self._path)) from None
-            except OSError as error:
-                raise StoreError(os_sentence(error, self._path.parent, "written")) from None
+            if not self._is_draft and any(found.name not in self._names for found in self.path.parent.iterdir()):
+                sync_path(self.path.parent)
+            self._connection.execute("COMMIT")
             if self._is_draft:
                 self._connection.close()
-                publish_draft(self._path)
-                self._connection = connect(self._path)
+                publish(draft_of(self.path), self.path)
+                self._connection = connect(self.path)
             self._is_starting = False
             self._remember_files()
 
@@ -158,11 +153,7 @@ class Database:
         self._is_abandoned = True
 
     def close(self) -> None:
-        """Write what is queued, close, and release the lock. A second call does nothing.
-
-        Raises:
-            StoreError: what was queued could not be written; the database is closed all the same.
-        """
+        """Write what is queued, close the database and release the lock, even if the write fails. Idempotent."""
         if self._closed:
             return
         try:
@@ -173,7 +164,6 @@ class Database:
             with self._connection_lock:
                 self._connection.close()
                 if self._new_files is not None and (self._is_starting or self._is_abandoned):
-                    remove_draft(self._path)
                     self._new_files.remove()
             self._lock.release()
         if self._waiting.failure:
@@ -182,15 +172,8 @@ class Database:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         self.close()
-
-    @property
-    def path(self) -> Path:
-        """The database's file."""
-        return self._path
 
     # --- forking --------------------------------------------------------------------------------
 
@@ -209,7 +192,7 @@ class Database:
         if self._closed:
             return
         self._closed = True
-        bases = (self._path, draft_of(self._path))
+        bases = (self.path, draft_of(self.path))
         paths = (Path(f"{base}{suffix}") for base in bases for suffix in ("", LOG_SUFFIX, "-shm"))
         inherited.disconnect_files({*map(file_number, paths), *self._files.values()})
         closing = threading.Thread(target=self._connection.close, daemon=True)
@@ -220,31 +203,22 @@ class Database:
 
     def _read(self, query: str, parameters: Sequence[Any] = ()) -> list[Any]:
         if self._closed:
-            raise StoreError(f"{self._path} is closed")
-        try:
-            with self._connection_lock:
-                return self._connection.execute(query, parameters).fetchall()
-        except sqlite3.Error as error:
-            raise StoreError(sqlite_sentence(error, self._path)) from None
+            raise StoreError(f"{self.path} is closed")
+        with store_errors(self.path, "read"), self._connection_lock:
+            return self._connection.execute(query, parameters).fetchall()
 
     async def _save(self, *statements: Statement) -> None:
-        """Write statements to the disk, all or none; a caller that is cancelled meanwhile does not stop that.
+        """Write statements atomically and durably. Cancelling the caller does not interrupt the write.
 
-        Raises:
-            StoreError: the disk is full or failing, or the files are gone from their place; nothing of this save is
-                kept, nor of those written with it.
+        Saves that wait for the same commit share a transaction, and fail together.
         """
         self._waiting.is_synced = True
         await self._save_unsynced(*statements)
 
     async def _save_unsynced(self, *statements: Statement) -> None:
-        """Write statements as `_save`, without an fsync: they survive a kill -9, and maybe not a power cut.
-
-        Raises:
-            StoreError: as `_save`.
-        """
+        """Like `_save`, but without an fsync: the write survives kill -9, but perhaps not a power cut."""
         if self._closed:
-            raise StoreError(f"{self._path} is closed")
+            raise StoreError(f"{self.path} is closed")
         batch = self._waiting
         batch.statements.extend(statements)
         with trio.CancelScope(shield=True):
@@ -252,16 +226,16 @@ class Database:
                 if not batch.done:
                     self._waiting = Batch()
                     await trio.to_thread.run_sync(self._commit, batch, limiter=self._limiter)
-                    if not self._is_starting:  # else the start fails with it
+                    if not self._is_starting:  # during startup the error is fatal instead
                         self._set_failure(batch.failure)
         if batch.failure:
             raise StoreError(batch.failure)
         await trio.lowlevel.checkpoint_if_cancelled()
 
     def _commit(self, batch: Batch) -> None:
-        """Write a batch in one transaction, during a start in that of the start; runs in the writing thread."""
+        """Write a batch in its own transaction, or in the pending startup transaction. Runs in the writer thread."""
         with self._connection_lock:
-            batch.failure = f"{self._path} was not written"  # for the other savers, if SQLite cannot hold a value
+            batch.failure = f"{self.path} was not written"  # what other savers see after an unexpected error
             try:
                 if not self._is_starting:
                     self._check_files()
@@ -273,22 +247,19 @@ class Database:
                     self._connection.execute("COMMIT")
                 batch.failure = ""
             except sqlite3.Error as error:
-                batch.failure = sqlite_sentence(error, self._path)
+                batch.failure = describe_sqlite_error(error, self.path)
             except StoreError as error:
                 batch.failure = str(error)
             finally:
                 batch.done = True
                 if batch.failure:
-                    self._roll_back()
-
-    def _roll_back(self) -> None:
-        with suppress(sqlite3.Error):  # after some errors SQLite has done it by itself
-            self._connection.execute("ROLLBACK")
+                    with suppress(sqlite3.Error):  # SQLite rolls back by itself after some errors
+                        self._connection.execute("ROLLBACK")
 
     # --- checking the files ---------------------------------------------------------------------
 
     async def check(self) -> None:
-        """Check whether the disk would take a write now, and set `failure`."""
+        """Check whether a write would succeed, and update `failure`."""
         if self.failure:
             with suppress(StoreError):
                 await self._save(("INSERT OR REPLACE INTO meta VALUES ('tried_at', ?)", (time.time(),)))
@@ -298,14 +269,11 @@ class Database:
             self._set_failure(failure)
 
     def _find_failure(self) -> str:
-        with self._connection_lock:
-            try:
-                if not self._closed:
-                    self._check_files()
-            except sqlite3.Error as error:
-                return sqlite_sentence(error, self._path)
-            except StoreError as error:
-                return str(error)
+        try:
+            with self._connection_lock, store_errors(self.path):
+                self._check_files()
+        except StoreError as error:
+            return str(error)
         return ""
 
     def _set_failure(self, failure: str) -> None:
@@ -317,35 +285,34 @@ class Database:
         self.failure = failure
 
     def _remember_files(self) -> None:
-        paths = (self._path, self._path.with_name(self._path.name + LOG_SUFFIX))
+        paths = (self.path, self.path.with_name(self.path.name + LOG_SUFFIX))
         self._files = {path: file_number(path) for path in paths}
 
     def _check_files(self) -> None:
-        """Check that what is committed now would be found at the next start.
+        """Raise StoreError unless a commit made now would be found at the next start.
 
-        Raises:
-            StoreError: it would not: the database is closed or no longer at its path, or another agent has the
-                directory.
-            sqlite3.Error: its log was deleted, and its content cannot be merged into the database.
+        A deleted WAL or lock file is recreated, which can also raise sqlite3.Error.
         """
         if self._closed:
-            raise StoreError(f"{self._path} is closed: this node has ended")
+            raise StoreError(f"{self.path} is closed: this node has ended")
         moved = [path for path, number in self._files.items() if file_number(path) != number]
-        if self._path in moved:
-            what = "is gone" if file_number(self._path) is None else "is another file than this node opened"
+        if self.path in moved:
+            what = "is gone" if file_number(self.path) is None else "is another file than this node opened"
             raise StoreError(
-                f"{self._path} {what}: the data directory was deleted, moved or replaced under this node; put it back, "
+                f"{self.path} {what}: the data directory was deleted, moved or replaced under this node; put it back, "
                 "or restart the node to go on with what is there"
             )
         if moved:
             self._replace_log(moved[0])
-        self._lock.renew()
+        held = os.fstat(self._lock.fileno())
+        if file_number(self._lock.path) != (held.st_dev, held.st_ino):
+            self._lock.renew()
 
     def _replace_log(self, log: Path) -> None:
-        """Merge a log that was deleted, and is still open, into the database, and begin a new one."""
+        """Checkpoint a WAL that was deleted but is still open, and start a new one."""
         with suppress(sqlite3.ProgrammingError):  # closed already, by an earlier attempt that failed
             if self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
-                raise StoreError(f"{log} is gone, and another program holds {self._path}: end that one")
+                raise StoreError(f"{log} is gone, and another program holds {self.path}: end that one")
             self._connection.close()
-        self._connection = connect(self._path)
+        self._connection = connect(self.path)
         self._remember_files()

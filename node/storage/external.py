@@ -1,4 +1,4 @@
-"""Entries of external nodes in the node's database: those that were registered with this node."""
+"""Storage for the external nodes, services and checks that were registered with this node."""
 
 from collections.abc import Mapping
 
@@ -8,17 +8,13 @@ from shoal.protocol.error import InvalidRequest, MalformedMessage
 
 
 class ExternalStore:
-    """Loads and saves entries of external nodes through the node's store."""
+    """Loads and saves the `external_entries` table."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
 
     def load(self) -> dict[ExternalKey, ExternalEntry]:
-        """Read all valid entries, in order of keys.
-
-        Raises:
-            StoreError: the database cannot be read.
-        """
+        """Read all entries in key order, skipping invalid ones."""
         found = {}
         for key, value in self._store._read("SELECT key, value FROM external_entries ORDER BY key"):
             try:
@@ -30,11 +26,7 @@ class ExternalStore:
         return found
 
     async def save(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:
-        """Write entries, and delete those that are None; all or nothing.
-
-        Raises:
-            StoreError: the disk is full or failing; nothing changed.
-        """
+        """Atomically write entries, and delete those that are None."""
         await self._store._save(
             *(
                 ("DELETE FROM external_entries WHERE key = ?", (key.encode(),))

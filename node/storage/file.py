@@ -1,9 +1,10 @@
-"""Creating and syncing files, and decoding a token file."""
+"""File primitives: creating without overwriting, syncing, and durable renames."""
 
 import fcntl
 import os
 from errno import EINVAL, ENOTSUP, ENOTTY
 from pathlib import Path
+from typing import BinaryIO
 
 from shoal.decoding import decode_text
 from shoal.protocol.error import InvalidRequest
@@ -19,37 +20,52 @@ def decode_token(raw: bytes) -> str:
     return "\n".join(line for line in lines if line and not line.startswith("#")).strip("\"'")
 
 
-def write_new_file(file: Path, content: str, mode: int) -> None:
-    """Write text to a new file of a mode, and sync it. An existing file is never overwritten.
+def create_file(path: Path, mode: int = 0o600) -> BinaryIO:
+    """Open a new file for writing. Raise FileExistsError if the path exists."""
+    return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb")
 
-    Raises:
-        InvalidRequest: one sentence: the file exists or cannot be written; no half-written file is left.
-    """
+
+def write_file(path: Path, data: bytes, mode: int = 0o600, *, sync: bool = True) -> None:
+    """Create a file with the given content. If that fails or is interrupted, no partial file is left."""
+    file = create_file(path, mode)
     try:
-        descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-        try:
-            with os.fdopen(descriptor, "w", encoding="utf-8") as stream:
-                stream.write(content)
-                stream.flush()
-                os.fsync(stream.fileno())
-        except OSError:
-            file.unlink(missing_ok=True)
-            raise
+        with file:
+            file.write(data)
+            file.flush()
+            if sync:
+                os.fsync(file.fileno())
+    except BaseException:
+        path.unlink(missing_ok=True)
+        raise
+
+
+def write_new_file(file: Path, content: str, mode: int) -> None:
+    """Write text to a path that the user gave. Raise InvalidRequest if it exists or cannot be written."""
+    try:
+        write_file(file, content.encode(), mode)
     except FileExistsError:
         reason = "is a directory: give a file in it" if file.is_dir() else "exists: it is never overwritten"
         raise InvalidRequest(f"{file} {reason}") from None
     except OSError as error:
-        from shoal.node.storage.error import os_sentence  # with SQLite, which most commands do without
+        from shoal.node.storage.error import describe_os_error  # imports SQLite, which most commands don't need
 
-        raise InvalidRequest(os_sentence(error, file, "written")) from None
+        raise InvalidRequest(describe_os_error(error, file, "written")) from None
+
+
+def draft_of(path: Path) -> Path:
+    """Return the temporary path at which a file is written before it is renamed to `path`."""
+    return path.with_name(path.name + ".new")
+
+
+def publish(draft: Path, path: Path) -> None:
+    """Rename a finished draft to its path atomically, syncing its content before and the directory after."""
+    sync_path(draft)
+    draft.replace(path)
+    sync_path(path.parent)
 
 
 def sync_path(path: Path) -> None:
-    """Return when a file's content, or the names in a directory, are on the disk.
-
-    Raises:
-        OSError: the disk is full or failing.
-    """
+    """Flush a file's content, or a directory's entries, to the disk."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
         if hasattr(fcntl, "F_FULLFSYNC"):  # macOS: fsync alone stops at the drive's cache

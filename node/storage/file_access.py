@@ -1,4 +1,4 @@
-"""Checking by owner and mode who else may read or replace a secret; errors name the command that repairs it."""
+"""Permission checks for secret files. Each message includes the command that fixes the problem."""
 
 import os
 from pathlib import Path
@@ -7,23 +7,23 @@ from pwd import getpwuid
 from shoal.node.process.shell import quote_path
 
 CREDENTIALS_VARIABLE = "CREDENTIALS_DIRECTORY"
-"""Where systemd puts what LoadCredential= names, readable for the service by group or access list."""
+"""The directory for systemd's LoadCredential=, whose files the service reads through a group or an ACL."""
 ADMIN_TOKEN_FILE_NAME = "admin.token"
 SECRET_SIZE_MAX = 4096
-"""An identity has 56 bytes and a token 64 letters; what is larger is another file."""
+"""An identity has 56 bytes and a token 64, so anything larger is the wrong file."""
 INNER_NAME = "shoal"
 """The directory that a node creates for itself in a data directory that others can write to."""
 ROOT = 0
 
 _GROUP_READS = 0o040
 _OTHERS = 0o037
-"""What no secret allows: write and execute for its group, and anything for others."""
+"""Mode bits that no secret may have: group write and execute, and any access for others."""
 
 
 def explain_exposure(path: Path, status: os.stat_result) -> str:
-    """Return that other users can read a secret, with the command that repairs it; empty if they cannot.
+    """Return an error message if other users can read a secret, or an empty string.
 
-    The group may read a file that root owns, as Kubernetes mounts secrets (0440), and a credential of systemd.
+    Group read access is allowed for systemd credentials, and for files owned by root, as Kubernetes mounts them (0440).
     """
     mode = status.st_mode
     if not mode & (_OTHERS | _GROUP_READS):
@@ -40,7 +40,7 @@ def explain_exposure(path: Path, status: os.stat_result) -> str:
 
 
 def explain_owner(path: Path, status: os.stat_result) -> str:
-    """Return that a file belongs to neither this process's user nor root; empty if it does."""
+    """Return an error message unless a file belongs to this user or root."""
     if status.st_uid in (os.geteuid(), ROOT):
         return ""
     remedy = f"chown {own_name()} {quote_path(path)}"
@@ -48,7 +48,7 @@ def explain_owner(path: Path, status: os.stat_result) -> str:
 
 
 def can_others_write(status: os.stat_result) -> bool:
-    """Return whether a user other than this process's and root may put files into a directory."""
+    """Return whether anyone but this user and root can create files in a directory."""
     return bool(status.st_mode & 0o022) or status.st_uid not in (os.geteuid(), ROOT)
 
 

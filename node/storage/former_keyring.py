@@ -1,6 +1,6 @@
-"""Keyrings of the data directories that were written before changes of keys were signed.
+"""Reads the keyring format of older data directories, whose key changes are unsigned.
 
-msgpack [1, cluster id, [since when it is used, key in use], [[when added, key] or [when retired, id of the key], ...]]
+msgpack [1, cluster id, [primary since, primary key], [[added at, key] or [retired at, key id], ...]]
 """
 
 from shoal.protocol.swim.keys.keyring import Keyring
@@ -12,7 +12,7 @@ VERSION = 1
 
 
 def read_keyring(blob: bytes) -> tuple[Keyring, bool]:
-    """Read a stored keyring; return with it whether it has an earlier form.
+    """Decode a stored keyring, and return it with whether it was in the old format.
 
     Raises:
         MalformedMessage: it is damaged, or of a later version.

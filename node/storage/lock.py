@@ -1,4 +1,4 @@
-"""The data directory, and the lock that refuses it to a second agent."""
+"""Creates the data directory, and locks it against a second agent."""
 
 import fcntl
 import logging
@@ -9,7 +9,7 @@ from stat import S_ISDIR, S_ISREG
 
 from shoal.node.process.inherited import close_in_children
 from shoal.node.process.shell import quote_path
-from shoal.node.storage.error import StoreError, os_sentence
+from shoal.node.storage.error import StoreError, describe_os_error
 from shoal.node.storage.file_access import INNER_NAME, ROOT, can_others_write, explain_owner, own_name
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME
 
@@ -18,24 +18,12 @@ PID_LENGTH_MAX = 20
 
 _log = logging.getLogger("shoal.state")
 
-FileNumber = tuple[int, int]
-"""Device and inode: no other file has them while this one is open."""
-
-
-def file_number(path: Path) -> FileNumber | None:
-    """Return the device and inode of the file at a path; None if none can be reached."""
-    try:
-        found = path.stat()
-    except OSError:
-        return None
-    return found.st_dev, found.st_ino
-
 
 def prepare_directory(given: Path) -> Path:
-    """Create the data directory, and return where in it a node keeps its state.
+    """Create the data directory with mode 0700 if necessary, and return where the node keeps its state.
 
-    One that is created here has mode 0700, and is that place itself. One that others can write to (a Kubernetes
-    volume, /tmp) keeps its mode and gets an inner directory for this user alone.
+    That is normally the directory itself. If others can write to it (a Kubernetes volume, /tmp), its mode is left alone
+    and a private subdirectory is used.
 
     Raises:
         StoreError: it cannot be created, is not a directory, or is world-writable and not a volume.
@@ -64,18 +52,15 @@ def prepare_directory(given: Path) -> Path:
             _log.info("other users can write to %s: this node keeps its state in %s", given, inner)
         return inner
     except OSError as error:
-        sentence = os_sentence(error, given, "made")
+        sentence = describe_os_error(error, given, "made")
         raise StoreError(f"the data directory {sentence}; give another with --data-dir") from None
 
 
 def check_volume(given: Path, status: os.stat_result) -> None:
-    """Accept a world-writable directory only as a volume: owned by root, with the node's files in the inner directory.
+    """Raise StoreError for a world-writable directory, unless root owns it and the node uses a subdirectory.
 
     kind, k3s and minikube provide such volumes, and a pod cannot change their mode. Other users can rename the inner
     directory but cannot read it, and `_prepare_inner` rejects a substitute.
-
-    Raises:
-        StoreError: it is not such a volume.
     """
     if status.st_mode & 0o1002 != 0o002:  # not writable by all, or sticky
         return
@@ -97,7 +82,7 @@ def _prepare_inner(inner: Path) -> Path:
 
 
 def _has_own_state(directory: Path) -> bool:
-    """Return whether a node of this user has begun here: it would else start as a new member."""
+    """Return whether this user already has a node here. Moving to a subdirectory would change its identity."""
     try:
         return (directory / IDENTITY_FILE_NAME).lstat().st_uid == os.geteuid()
     except OSError:
@@ -105,12 +90,9 @@ def _has_own_state(directory: Path) -> bool:
 
 
 def _reclaim(directory: Path, status: os.stat_result) -> None:
-    """Remove the group's access to a data directory of this user and to its files.
+    """Remove group access from this user's data directory, and reject files that belong to others.
 
-    Kubernetes opens all of a volume to the fsGroup each time it mounts it.
-
-    Raises:
-        StoreError: another user has put a file there meanwhile.
+    Kubernetes grants the fsGroup access to the whole volume on every mount.
     """
     if status.st_uid != os.geteuid() or status.st_mode & 0o1000 or not status.st_mode & 0o077:
         return
@@ -127,7 +109,7 @@ class DirectoryLock:
     """An flock on a file in the data directory: held until released, or until the process ends."""
 
     def __init__(self, path: Path, descriptor: int) -> None:
-        self._path = path
+        self.path = path
         self._descriptor = descriptor
         self._pid = os.getpid()
         close_in_children(self)
@@ -138,11 +120,7 @@ class DirectoryLock:
 
     @classmethod
     def acquire(cls, directory: Path) -> "DirectoryLock":
-        """Lock the directory, and write this process's id into the lock file.
-
-        Raises:
-            StoreError: another living process holds it, or the file cannot be written.
-        """
+        """Lock a directory, and write this process's id to the lock file. Raise StoreError if it is in use."""
         path = directory / LOCK_FILE_NAME
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
@@ -150,7 +128,7 @@ class DirectoryLock:
             remedy = f"chown -R {own_name()} {quote_path(directory)}"
             raise StoreError(f"{path} is not this user's to write: give another --data-dir, or run {remedy}") from None
         except OSError as error:
-            raise StoreError(os_sentence(error, path, "written")) from None
+            raise StoreError(describe_os_error(error, path, "written")) from None
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             os.ftruncate(descriptor, 0)
@@ -162,20 +140,14 @@ class DirectoryLock:
             raise StoreError(f"{directory} is in use by another agent{by}: give this one its own --data-dir") from None
         except OSError as error:
             os.close(descriptor)
-            raise StoreError(os_sentence(error, path, "locked")) from None
+            raise StoreError(describe_os_error(error, path, "locked")) from None
         return cls(path, descriptor)
 
     def renew(self) -> None:
-        """Lock again if the lock file was deleted or replaced.
-
-        Raises:
-            StoreError: as `acquire`: another agent started meanwhile.
-        """
-        held = os.fstat(self._descriptor)
-        if file_number(self._path) != (held.st_dev, held.st_ino):
-            fresh = DirectoryLock.acquire(self._path.parent)
-            self._descriptor, fresh._descriptor = fresh._descriptor, self._descriptor
-            fresh.release()
+        """Lock again after the lock file was deleted or replaced. Raise StoreError if another agent was faster."""
+        fresh = DirectoryLock.acquire(self.path.parent)
+        self._descriptor, fresh._descriptor = fresh._descriptor, self._descriptor
+        fresh.release()
 
     def release(self) -> None:
         """Release the lock; a second call does nothing."""

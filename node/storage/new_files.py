@@ -1,15 +1,17 @@
-"""Undoing what a failed first start or a failed restore created in the data directory."""
+"""Cleans up the data directory after a failed first start or a failed restore."""
 
 import os
 from contextlib import suppress
 from pathlib import Path
 
+from shoal.node.storage.file import draft_of
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, INNER_NAME
 from shoal.node.storage.lock import LOCK_FILE_NAME
+from shoal.node.storage.schema import remove_database
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME
 
 KEY_FILE_NAME = "cluster.key"
-"""The keyring as a key file, kept up to date in the data directory: another node can start with a copy."""
+"""An up-to-date export of the keyring. Other nodes can join with a copy of it."""
 
 _NODE_FILES = (KEY_FILE_NAME, ADMIN_TOKEN_FILE_NAME, IDENTITY_FILE_NAME)
 
@@ -22,20 +24,23 @@ class NewFiles:
         inner = data_dir / INNER_NAME
         self._directories = _missing(inner, *inner.parents)
         self._locks = _missing(data_dir / LOCK_FILE_NAME, inner / LOCK_FILE_NAME)
+        self._databases: list[Path] = []
         self._files: list[Path] = []
 
     def on_locked(self, database: Path) -> None:
-        """Record the files to remove; `database` is the path of a database that is missing or empty.
+        """Record the files to remove. `database` is the path of a missing or empty database.
 
-        Only the holder of the lock can tell its own files from those of an agent that starts at the same time.
+        Only the lock holder can tell its own files from those of an agent that starts at the same time.
         """
         directory = database.parent
-        self._files = [directory / (database.name + suffix) for suffix in ("", "-wal", "-shm")]
-        self._files += _missing(*(directory / name for name in _NODE_FILES))
+        self._databases = [database, draft_of(database)]
+        self._files = _missing(*(directory / name for name in _NODE_FILES))
         self._files += [lock for lock in self._locks if lock.parent == directory]
 
     def remove(self) -> None:
         """Remove the new files, and the new directories if they are empty. Call this before releasing the lock."""
+        for database in self._databases:
+            remove_database(database)
         for file in self._files:
             with suppress(OSError):
                 file.unlink()

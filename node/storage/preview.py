@@ -1,4 +1,4 @@
-"""Looking at a data directory as a start would, without locking or changing it. An agent may be running in it."""
+"""A dry run of opening a data directory, without locking or changing it. An agent may be running there."""
 
 import os
 import sqlite3
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from shoal.node.process.regular_file import open_file
 from shoal.node.storage.database import DATABASE_NAME, LOG_SUFFIX
-from shoal.node.storage.error import StoreError, damage_sentence, os_sentence, sqlite_sentence
+from shoal.node.storage.error import StoreError, describe_os_error, store_errors
 from shoal.node.storage.file_access import INNER_NAME, can_others_write, is_read_only
 from shoal.node.storage.lock import DirectoryLock, check_volume
 from shoal.node.storage.schema import BUSY_TIMEOUT_S, check_database, migrate
@@ -24,12 +24,16 @@ def preview_store(data_dir: Path) -> Store | None:
         StoreError: the directory cannot be created or written, or a file in it is damaged.
     """
     _check_directory(data_dir)
-    places = (data_dir, data_dir / INNER_NAME)
-    place = next((one for one in places if os.access(one / DATABASE_NAME, os.R_OK)), data_dir)
-    if os.access(place, os.X_OK) and place.stat().st_uid == os.geteuid() and not can_others_write(place.stat()):
-        read_identity(place)
-        read_admin_token(place)
-    path = place / DATABASE_NAME
+    candidates = (data_dir, data_dir / INNER_NAME)
+    directory = next((one for one in candidates if os.access(one / DATABASE_NAME, os.R_OK)), data_dir)
+    if (
+        os.access(directory, os.X_OK)
+        and directory.stat().st_uid == os.geteuid()
+        and not can_others_write(directory.stat())
+    ):
+        read_identity(directory)
+        read_admin_token(directory)
+    path = directory / DATABASE_NAME
     if not os.access(path, os.R_OK):
         return None
     copy = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
@@ -52,7 +56,7 @@ def _check_directory(data_dir: Path) -> None:
         except PermissionError:
             return
         except OSError as error:
-            raise StoreError(f"the data directory {os_sentence(error, data_dir, 'made')}") from None
+            raise StoreError(f"the data directory {describe_os_error(error, data_dir, 'made')}") from None
     if not (os.access(nearest, os.F_OK) and nearest.is_dir()):
         raise StoreError(f"the data directory {data_dir} cannot be used: {nearest} is not a directory")
     if nearest == data_dir:
@@ -65,14 +69,8 @@ def _check_directory(data_dir: Path) -> None:
 def _copy_database(path: Path, copy: sqlite3.Connection) -> None:
     # SQLite would create a write-ahead log even to read. If there is none, no agent is using the database.
     mode = "mode=ro" if os.access(f"{path}{LOG_SUFFIX}", os.F_OK) else "immutable=1"
-    try:
+    with store_errors(path, "read"):
         open_file(path).close()  # SQLite would block on a named pipe
         with closing(sqlite3.connect(f"{path.absolute().as_uri()}?{mode}", uri=True, timeout=BUSY_TIMEOUT_S)) as stored:
             check_database(stored, path)
             stored.backup(copy)
-    except sqlite3.Error as error:
-        raise StoreError(sqlite_sentence(error, path)) from None
-    except UnicodeDecodeError:  # SQLite quotes the damage it found
-        raise StoreError(damage_sentence("its text cannot be read", path)) from None
-    except OSError as error:
-        raise StoreError(os_sentence(error, path, "read")) from None

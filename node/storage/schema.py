@@ -1,16 +1,15 @@
-"""The database's tables, how it is opened, and how an older one is migrated.
+"""The database schema, its migrations, and the connection settings.
 
-The version is SQLite's `user_version`; `MIGRATIONS[n]` leads from version n to n + 1. A new table is a new migration at
-the end; one that was released is never changed.
+The version is SQLite's `user_version`, and `MIGRATIONS[n]` upgrades version n to n + 1. To change the schema, append a
+migration. Never edit one that was released.
 """
 
 import os
 import sqlite3
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from shoal.node.storage.error import StoreError, damage_sentence, os_sentence, sqlite_sentence
-from shoal.node.storage.file import sync_path
+from shoal.node.storage.error import StoreError, describe_damage, describe_sqlite_error, store_errors
 
 APPLICATION_ID = 0x53484F41
 """"SHOA" in ASCII: distinguishes this database from another program's."""
@@ -89,55 +88,38 @@ _EXTERNAL_ENTRIES = (
 _FORMER_MEMBERS = ("ALTER TABLE revocations ADD COLUMN member_s REAL",)
 """For how many seconds the subject was on this node's list; NULL if it never was."""
 
-_ACQUAINTANCES = ("ALTER TABLE contacts ADD COLUMN member_s REAL NOT NULL DEFAULT 0",)
+_CONTACT_AGES = ("ALTER TABLE contacts ADD COLUMN member_s REAL NOT NULL DEFAULT 0",)
 
 MIGRATIONS: tuple[tuple[str, ...], ...] = (
     _CREATE, _REVOCATIONS, _SERVICES, _REGISTRATION_TOKENS, _EXTERNAL_ENTRIES, _FORMER_MEMBERS,
-    _ACQUAINTANCES,
+    _CONTACT_AGES,
 )  # fmt: skip
 
 
-def draft_of(path: Path) -> Path:
-    """Return where a new database is built before it is moved to `path`."""
-    return path.with_name(path.name + ".new")
-
-
 def connect(path: Path, *, is_draft: bool = False) -> sqlite3.Connection:
-    """Open the database, created if necessary, checked, in WAL mode, with an fsync at each commit.
+    """Open or create a database in WAL mode, and check it. Any thread may use the connection, one at a time.
 
-    Any thread may use the connection, one at a time. A draft is begun anew and without any fsync.
+    Every commit is synced, except in a draft, which also starts out empty.
 
     Raises:
-        StoreError: damaged, another program's, of a newer version, read-only, held, or the disk is full.
+        StoreError: the database is damaged, foreign, from a newer version, read-only or locked, or the disk is full.
     """
-    connection = None
-    try:
-        if is_draft:
-            _remove(path)
-        os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))  # SQLite creates the files beside it with the same mode
+    if is_draft:
+        remove_database(path)
+    with store_errors(path, "opened"), ExitStack() as undo:
+        os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))  # SQLite gives its other files the same mode
         connection = sqlite3.connect(path, timeout=BUSY_TIMEOUT_S, isolation_level=None, check_same_thread=False)
-        _prepare(connection, path, "OFF" if is_draft else "FULL")
-    except sqlite3.Error as error:
-        _close(connection)
-        raise StoreError(sqlite_sentence(error, path)) from None
-    except UnicodeDecodeError:  # SQLite quotes the damage it found
-        _close(connection)
-        raise StoreError(damage_sentence("its text cannot be read", path)) from None
-    except OSError as error:
-        raise StoreError(f"{path} cannot be opened: {error.strerror or error}") from None
-    except StoreError:
-        _close(connection)
-        raise
+        undo.callback(connection.close)
+        check_database(connection, path)
+        connection.execute(f"PRAGMA synchronous = {'OFF' if is_draft else 'FULL'}")
+        connection.execute("PRAGMA journal_mode = WAL")
+        connection.execute("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache
+        undo.pop_all()
     return connection
 
 
 def check_database(connection: sqlite3.Connection, path: Path) -> None:
-    """Check that a database is Shoal's, intact, and not from a newer version.
-
-    Raises:
-        StoreError: it is not.
-        sqlite3.Error: it cannot be read.
-    """
+    """Raise StoreError unless a database is Shoal's, intact, and not from a newer version."""
     version = _pragma(connection, "user_version")
     if _pragma(connection, "application_id") != APPLICATION_ID and _pragma(connection, "schema_version"):
         raise StoreError(f"{path} is another program's database: give another --data-dir")
@@ -145,22 +127,11 @@ def check_database(connection: sqlite3.Connection, path: Path) -> None:
         raise StoreError(f"{path} was written by a newer version of Shoal: run that version, or a newer one")
     found = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
     if found != "ok":
-        raise StoreError(damage_sentence(found, path))
-
-
-def _prepare(connection: sqlite3.Connection, path: Path, synchronous: str) -> None:
-    check_database(connection, path)
-    connection.execute(f"PRAGMA synchronous = {synchronous}")  # `Database` lowers it for some commits: WAL stays whole
-    connection.execute("PRAGMA journal_mode = WAL")
-    connection.execute("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache
+        raise StoreError(describe_damage(found, path))
 
 
 def migrate(connection: sqlite3.Connection, path: Path) -> None:
-    """Begin a transaction, and migrate the tables in it; the caller ends it.
-
-    Raises:
-        StoreError: the disk is full or failing, or another program holds the database; no transaction is open.
-    """
+    """Begin a transaction and apply the pending migrations in it. The caller commits; an error rolls back."""
     try:
         connection.execute("BEGIN IMMEDIATE")
         version = _pragma(connection, "user_version")
@@ -173,40 +144,16 @@ def migrate(connection: sqlite3.Connection, path: Path) -> None:
     except sqlite3.Error as error:
         if connection.in_transaction:
             connection.execute("ROLLBACK")
-        raise StoreError(sqlite_sentence(error, path)) from None
+        raise StoreError(describe_sqlite_error(error, path)) from None
 
 
-def publish_draft(path: Path) -> None:
-    """Sync a closed draft, move it to its path, and sync the directory with all that is new in it.
-
-    Raises:
-        StoreError: the disk is full or failing, or the directory cannot be written.
-    """
-    draft = draft_of(path)
-    try:
-        sync_path(draft)
-        draft.replace(path)
-        sync_path(path.parent)
-    except OSError as error:
-        raise StoreError(os_sentence(error, path, "written")) from None
-
-
-def remove_draft(path: Path) -> None:
-    """Remove the draft of a database; errors are ignored."""
-    with suppress(OSError):
-        _remove(draft_of(path))
-
-
-def _remove(draft: Path) -> None:
+def remove_database(path: Path) -> None:
+    """Delete a database and SQLite's files next to it, ignoring errors."""
     for suffix in ("", "-wal", "-shm", "-journal"):
-        draft.with_name(draft.name + suffix).unlink(missing_ok=True)
+        with suppress(OSError):
+            path.with_name(path.name + suffix).unlink()
 
 
 def _pragma(connection: sqlite3.Connection, name: str) -> int:
     value: int = connection.execute(f"PRAGMA {name}").fetchone()[0]
     return value
-
-
-def _close(connection: sqlite3.Connection | None) -> None:
-    if connection is not None:
-        connection.close()

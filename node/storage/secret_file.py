@@ -1,7 +1,6 @@
-"""Small secret files: the node's identity, the admin token, key files.
+"""Small secret files: the node's identity, the admin token and key files.
 
-Those of the data directory have mode 0600 and are written whole or not at all: to a file beside them, synced, then
-renamed. `node.storage.file_access` checks who may read and write a file before its content is used.
+They are written atomically with mode 0600. Their owner and mode are checked (`file_access`) before they are read.
 """
 
 import os
@@ -12,14 +11,9 @@ from pathlib import Path
 
 from shoal.decoding import EncodingError
 from shoal.node.process.regular_file import open_file
-from shoal.node.storage.error import StoreError, os_sentence
-from shoal.node.storage.file import decode_token, sync_path
-from shoal.node.storage.file_access import (
-    ADMIN_TOKEN_FILE_NAME,
-    SECRET_SIZE_MAX,
-    explain_exposure,
-    explain_owner,
-)
+from shoal.node.storage.error import StoreError, store_errors
+from shoal.node.storage.file import decode_token, draft_of, sync_path, write_file
+from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, SECRET_SIZE_MAX, explain_exposure, explain_owner
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.security.identity import Identity
 
@@ -28,107 +22,62 @@ TOKEN_SIZE = 32
 """Random bytes of a token."""
 
 _ADMIN_TOKEN = re.compile(r"[A-Za-z0-9_-]{32,}")
-"""An operator may write a token of another form; a shorter one could be guessed."""
+"""Operators may supply their own token, as long as it is too long to guess."""
 
 
-def read_secret(path: Path, size_max: int = SECRET_SIZE_MAX) -> bytes | None:
-    """Read a secret that a person passes to a command; None if there is no file.
+def read_secret(path: Path, size_max: int = SECRET_SIZE_MAX, *, check_owner: bool = False) -> bytes | None:
+    """Read a secret file, or return None if it does not exist.
 
-    Raises:
-        StoreError: unreadable, larger than `size_max` bytes, or open to other users.
-    """
-    return _read(path, size_max, explain_exposure)
-
-
-def read_node_secret(path: Path, size_max: int = SECRET_SIZE_MAX) -> bytes | None:
-    """Read a secret that decides who a node is, or whom it admits or obeys; None if there is no file.
+    Pass `check_owner` for a file that decides a node's identity or whom it trusts: it must belong to this user or root.
 
     Raises:
-        StoreError: as `read_secret`, or the file belongs to another user than this process's and root.
+        StoreError: the file is unreadable, larger than `size_max` bytes, or accessible to other users.
     """
-    return _read(path, size_max, lambda path, status: explain_owner(path, status) or explain_exposure(path, status))
+    with store_errors(path, "read"), suppress(FileNotFoundError), open_file(path) as file:
+        status = os.fstat(file.fileno())
+        if exposure := (check_owner and explain_owner(path, status)) or explain_exposure(path, status):
+            raise StoreError(exposure)
+        data = file.read(size_max + 1)
+        if len(data) > size_max:
+            raise StoreError(f"{path} is larger than {size_max} bytes: it is another file")
+        return data
+    return None
 
 
-def _read(path: Path, size_max: int, explain: Callable[[Path, os.stat_result], str]) -> bytes | None:
-    try:
-        with open_file(path) as file:
-            if exposure := explain(path, os.fstat(file.fileno())):
-                raise StoreError(exposure)
-            data = file.read(size_max + 1)
-    except FileNotFoundError:
-        return None
-    except OSError as error:
-        raise StoreError(os_sentence(error, path, "read")) from None
-    if len(data) > size_max:
-        raise StoreError(f"{path} is larger than {size_max} bytes: it is another file")
-    return data
+def write_secret(path: Path, data: bytes, *, sync: bool = True, sync_directory: bool = True) -> None:
+    """Replace a secret file atomically: after a crash or a StoreError it has either its old or its new content.
 
-
-def write_secret(path: Path, data: bytes, draft: Path | None = None) -> None:
-    """Write a secret file so that after any crash it has its old or its new content; `draft` as `place_secret`.
-
-    Raises:
-        StoreError: the disk is full, or the directory cannot be written; the old content stays.
+    Pass `sync_directory=False` if the caller syncs the directory later, and also `sync=False` for a file that can be
+    recreated after a power cut.
     """
-    place_secret(path, data, draft)
-    try:
-        sync_path(path.parent)
-    except OSError as error:
-        raise StoreError(os_sentence(error, path, "written")) from None
-
-
-def place_secret(path: Path, data: bytes, draft: Path | None = None, *, is_synced: bool = True) -> None:
-    """Write a secret file as `write_secret`, for a caller that syncs the directory.
-
-    Until then a power cut may take its name, and without `is_synced` its content, too: for what can be created again.
-    The draft, a file beside it, is overwritten; by default it has the same name with `.new`.
-
-    Raises:
-        StoreError: as `write_secret`.
-    """
-    draft = draft or path.with_name(path.name + ".new")
-    try:
-        with suppress(FileNotFoundError):
-            draft.unlink()  # left by a crash
-        descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(data)
-            file.flush()
-            if is_synced:
-                os.fsync(file.fileno())
-        draft.replace(path)
-    except BaseException as error:  # Ctrl-C, too
-        with suppress(OSError):
-            draft.unlink()
-        if isinstance(error, OSError):
-            raise StoreError(os_sentence(error, path, "written")) from None
-        raise
+    draft = draft_of(path)
+    with store_errors(path):
+        draft.unlink(missing_ok=True)  # left by a crash
+        write_file(draft, data, sync=sync)
+        try:
+            draft.replace(path)
+        finally:
+            draft.unlink(missing_ok=True)
+        if sync_directory:
+            sync_path(path.parent)
 
 
 def open_identity(data_dir: Path, now_ms: int, entropy: Callable[[int], bytes]) -> Identity:
-    """Read the node's identity, or create one at the first start; `now_ms` is unix time, for a new id.
+    """Read the node's identity, or create one dated `now_ms` (unix time) at the first start.
 
-    The store of the same directory must be open: its lock prevents two agents from creating two identities. A power cut
-    may take a new file until the directory is synced.
-
-    Raises:
-        StoreError: the file is unreadable, damaged or open to others, or cannot be written.
+    The caller must hold the directory lock, so that two agents cannot both create one, and must sync the directory.
     """
     identity = read_identity(data_dir)
     if identity is None:
         identity = Identity.generate(now_ms, entropy)
-        place_secret(data_dir / IDENTITY_FILE_NAME, identity.to_bytes())
+        write_secret(data_dir / IDENTITY_FILE_NAME, identity.to_bytes(), sync_directory=False)
     return identity
 
 
 def read_identity(data_dir: Path) -> Identity | None:
-    """Read the node's identity; None if there is no file.
-
-    Raises:
-        StoreError: the file is unreadable, damaged or open to others.
-    """
+    """Read the node's identity, or return None if there is no file."""
     path = data_dir / IDENTITY_FILE_NAME
-    blob = read_node_secret(path)
+    blob = read_secret(path, check_owner=True)
     if blob is None:
         return None
     try:
@@ -138,13 +87,9 @@ def read_identity(data_dir: Path) -> Identity | None:
 
 
 def read_admin_token(data_dir: Path) -> str | None:
-    """Read the admin token; None if there is no file.
-
-    Raises:
-        StoreError: the file is unreadable, holds no token, or is open to others.
-    """
+    """Read the admin token, or return None if there is no file."""
     path = data_dir / ADMIN_TOKEN_FILE_NAME
-    held = read_node_secret(path)
+    held = read_secret(path, check_owner=True)
     if held is None:
         return None
     try:
@@ -157,35 +102,27 @@ def read_admin_token(data_dir: Path) -> str | None:
 
 
 def make_admin_token(data_dir: Path, entropy: Callable[[int], bytes]) -> str:
-    """Write a fresh admin token: 64 hex letters. A power cut may take it until the directory is synced.
-
-    Raises:
-        StoreError: as `write_secret`.
-    """
+    """Write and return a new admin token of 64 hex digits. The caller must sync the directory."""
     token = entropy(TOKEN_SIZE).hex()
-    place_secret(data_dir / ADMIN_TOKEN_FILE_NAME, token.encode() + b"\n")
+    write_secret(data_dir / ADMIN_TOKEN_FILE_NAME, token.encode() + b"\n", sync_directory=False)
     return token
 
 
 def set_aside(path: Path) -> bool:
-    """Rename a secret file, so that a start no longer finds it; False: there is none.
+    """Rename a secret file so that the next start ignores it. Return False if it does not exist.
 
-    `put_back` undoes it. A rename needs no space, so a full disk does not stop it half-way.
-
-    Raises:
-        StoreError: the directory cannot be written; the file stays.
+    `put_back` undoes this. A rename needs no free space, so it also works on a full disk.
     """
-    try:
-        path.rename(_aside(path))
-    except FileNotFoundError:
-        return False
-    except OSError as error:
-        raise StoreError(os_sentence(error, path, "removed")) from None
-    try:
-        sync_path(path.parent)
-    except OSError as error:
-        put_back(path)
-        raise StoreError(os_sentence(error, path, "removed")) from None
+    with store_errors(path, "removed"):
+        try:
+            path.rename(_aside(path))
+            sync_path(path.parent)
+        except FileNotFoundError:
+            return False
+        except OSError:
+            if not path.exists():
+                put_back(path)
+            raise
     return True
 
 

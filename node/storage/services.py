@@ -1,4 +1,4 @@
-"""Services and checks in the node's database: definitions as JSON, so that a later version can read them."""
+"""Storage for services and checks. Definitions are stored as JSON, so that later versions can read them."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ NODE = ""
 """The service id under which the node's own maintenance is stored. No service has it."""
 
 CONFIGURED = "config"
-"""Stands for the id of a token where a file of the configuration defines an entry."""
+"""Stored in place of a token id for entries that come from a config file."""
 
 Registered = tuple[Literal["services", "checks", "maintenance"], str]
 """A table and an id in it."""
@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class StoredState:
-    """The last status of a TTL check that its owner reported."""
+    """The last reported status of a TTL check."""
 
     status: CheckStatus
     output: str
@@ -36,12 +36,12 @@ class StoredState:
 
 @dataclass(slots=True)
 class Edit:
-    """Changes by id; None: deleted. A deleted check's state is deleted with it."""
+    """A set of changes by id, where None means deletion. Deleting a check also deletes its state."""
 
     services: dict[str, Service | None] = field(default_factory=dict)
     checks: dict[str, CheckDefinition | None] = field(default_factory=dict)
     states: dict[str, None] = field(default_factory=dict)
-    """Deletions alone: `ServiceStore.save_states` writes states."""
+    """Deletions only. `ServiceStore.save_states` writes states."""
     maintenance: dict[str, str | None] = field(default_factory=dict)
     """The reason by service id."""
     token_id: str = ""
@@ -53,14 +53,14 @@ class Edit:
 
 @dataclass(slots=True)
 class StoredServices:
-    """All that the database holds of services and checks."""
+    """Everything stored about services and checks."""
 
     services: dict[str, Service]
     checks: dict[str, CheckDefinition]
     states: dict[str, StoredState]
     maintenance: dict[str, str]
     token_ids: dict[Registered, str]
-    """The ids of the tokens that they were registered with; without --acl there is none."""
+    """The token that each entry was registered with, if ACLs were enabled."""
     broken: Edit
     """Entries that cannot be read, to be deleted."""
 
@@ -107,11 +107,7 @@ class ServiceStore:
         return found, broken
 
     async def save(self, edit: Edit) -> None:
-        """Write a change, all or nothing.
-
-        Raises:
-            StoreError: the disk is full or failing; nothing changed.
-        """
+        """Write an edit atomically."""
         await self._store._save(
             *_rows("services", edit.services, edit.token_id),
             *_rows("checks", edit.checks, edit.token_id),
@@ -123,11 +119,7 @@ class ServiceStore:
         )
 
     async def save_states(self, states: Mapping[str, StoredState]) -> None:
-        """Write the last status of TTL checks without an fsync: it survives a kill -9, and maybe not a power cut.
-
-        Raises:
-            StoreError: the disk is full or failing; nothing changed.
-        """
+        """Write the last status of TTL checks. They change often, so this skips the fsync."""
         query = "INSERT OR REPLACE INTO check_states VALUES (?, ?, ?, ?)"
         await self._store._save_unsynced(
             *((query, (id, state.status.value, state.output, state.expires_at)) for id, state in states.items())

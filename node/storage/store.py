@@ -1,19 +1,18 @@
-"""What a node keeps between two runs: one SQLite database, written in a thread.
+"""Typed access to the tables of the node's SQLite database.
 
-`load_*` reads the disk, and is for the start. `save_*` returns when the change is on the disk: after that no kill -9
-and no power cut undoes it. (States of TTL checks are saved without an fsync, as they change often and are valid for
-seconds: a power cut may take them.) Saves are applied in the order of the calls; those that wait while one is written
-are written together, with one fsync for all.
+`load_*` methods block, and are meant for startup. `save_*` methods return once the change would survive a power cut.
+Saves are applied in call order, and those that queue up behind a commit share the next fsync.
 """
 
-import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Literal, TypeVar
 
+import msgspec
 import trio
 
 from shoal.node.storage.database import Database, Statement
-from shoal.node.storage.error import StoreError, damage_sentence
+from shoal.node.storage.error import StoreError, describe_damage
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact, RevocationMerged
@@ -21,26 +20,27 @@ from shoal.protocol.swim.members.address_book import CONTACTS_MAX
 from shoal.protocol.ulid import MemberId
 
 ADDRESSES_MAX = 256
-"""Seeds: far more than a node dials at a start."""
+"""Stored seeds: far more than a node dials at startup."""
 DISPLAY_NAMES_MAX = CONTACTS_MAX
-TOKENS_MAX = 256
-"""Each is compared at each request that needs one, without an early end, so the table must stay small."""
 TRIM_EVERY = 1_024
-"""Contacts saved between two counts of them: a count reads the whole index."""
+"""Contacts saved between two trims of the table, each of which scans an index."""
+
+MetaKey = Literal["reserve", "left", "lone", "tags", "display_name", "license"]
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
 class OwnState:
-    """The node's state from its former run."""
+    """The node's own state from its previous run."""
 
     reserve: int = 0
     """Incarnations below this may have been used; 0 at the first start."""
     left: bool = False
-    """Whether it left by a command: it stays out until it is asked to join."""
+    """Whether the node was told to leave."""
     tag_changes: Mapping[str, str | None] = field(default_factory=dict)
-    """Tags set while it ran, and deleted ones as None; they override the configuration's."""
+    """Tags set at runtime, with None for deleted ones. They override the configuration."""
     is_lone: bool = False
-    """Whether it made its cluster itself, and has never known another member."""
+    """Whether the node created its own cluster and has never had a contact."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,70 +57,60 @@ class StoredToken:
 
 
 class Store(Database):
-    """Loads and saves the node's state by name."""
+    """The database, with load and save methods for each kind of state."""
 
     _contacts_saved = 0
 
     # --- the node itself ------------------------------------------------------------------------
 
     def load_own(self) -> OwnState:
-        """Read the node's state from its former run."""
-        rows = dict(self._read("SELECT key, value FROM meta"))
-        reserve, left = rows.get("reserve", 0), rows.get("left", 0)
-        if not (isinstance(reserve, int) and reserve >= 0 and left in (0, 1)):
-            raise StoreError(damage_sentence("meta holds values that were never written", self._path))
-        return OwnState(reserve, bool(left), self._read_tag_changes(rows.get("tags", b"{}")), rows.get("lone") == 1)
-
-    def _read_tag_changes(self, stored: object) -> dict[str, str | None]:
+        """Read the node's state from its previous run."""
+        reserve, left = self._load_meta("reserve", int) or 0, self._load_meta("left", int) or 0
         try:
-            changes = json.loads(stored) if isinstance(stored, bytes) else None
+            tags = msgspec.json.decode(self._load_meta("tags", bytes) or b"{}", type=dict[str, str | None])
         except ValueError:
-            changes = None
-        if not isinstance(changes, dict) or not all(isinstance(value, str | None) for value in changes.values()):
-            raise StoreError(damage_sentence("meta holds values that were never written", self._path))
-        return changes
+            raise self._damaged_meta() from None
+        if reserve < 0 or left not in (0, 1):
+            raise self._damaged_meta()
+        return OwnState(reserve, bool(left), tags, self._load_meta("lone", int) == 1)
 
-    async def save_reserve(self, incarnation: int) -> None:
-        """Store that incarnations below this one may have been used."""
-        await self._save_meta("reserve", incarnation)
+    def _load_meta(self, key: MetaKey, kind: type[T]) -> T | None:
+        for (value,) in self._read("SELECT value FROM meta WHERE key = ?", (key,)):
+            if not isinstance(value, kind):
+                raise self._damaged_meta()
+            return value
+        return None
 
-    async def save_left(self, left: bool) -> None:
-        """Store whether the node left by a command."""
-        await self._save_meta("left", int(left))
+    def _damaged_meta(self) -> StoreError:
+        return StoreError(describe_damage("meta holds values that were never written", self.path))
 
-    async def save_lone(self, is_lone: bool) -> None:
-        """Store whether the node made its cluster itself; the first contact that is saved ends this."""
-        await self._save_meta("lone", int(is_lone))
+    async def save_meta(self, values: Mapping[MetaKey, int | str | bytes]) -> None:
+        """Store values of the node's own state."""
+        await self._save(*(("INSERT OR REPLACE INTO meta VALUES (?, ?)", row) for row in values.items()))
 
     def load_display_name(self) -> str | None:
-        """Read the display name that this node got while it ran; None if it got none."""
-        rows = self._read("SELECT value FROM meta WHERE key = 'display_name'")
-        if rows and not isinstance(rows[0][0], str):
-            raise StoreError(damage_sentence("meta holds values that were never written", self._path))
-        return rows[0][0] if rows else None
+        """Read the display name that was set for this node at runtime, if any."""
+        return self._load_meta("display_name", str)
 
     async def save_own_display_name(self, name: str) -> None:
-        """Store the display name that this node got while it ran."""
-        await self._save(("INSERT OR REPLACE INTO meta VALUES ('display_name', ?)", (name,)))
+        """Store a display name that was set for this node at runtime."""
+        await self.save_meta({"display_name": name})
 
     async def save_tag_changes(self, changes: Mapping[str, str | None]) -> None:
-        """Store which tags were set or (None) deleted while the node ran, in place of the former changes."""
-        await self._save_meta("tags", json.dumps(dict(changes), ensure_ascii=False).encode())
+        """Replace the stored runtime tag changes. None marks a deleted tag."""
+        await self.save_meta({"tags": msgspec.json.encode(dict(changes))})
 
     def load_license(self) -> str | None:
-        """Read the renewal of the license that was applied while the node ran; None if there was none."""
-        rows = self._read("SELECT value FROM meta WHERE key = 'license'")
+        """Read the license renewal that was applied at runtime, if any."""
+        raw = self._load_meta("license", bytes)
         try:
-            return rows[0][0].decode() if rows else None
-        except (AttributeError, UnicodeDecodeError):
-            raise StoreError(damage_sentence("meta holds values that were never written", self._path)) from None
+            return None if raw is None else raw.decode()
+        except UnicodeDecodeError:
+            raise self._damaged_meta() from None
 
     async def save_license(self, text: str) -> None:
         """Store a renewal of the license, as the text of its file."""
-        await self._save_meta("license", text.encode())
-
-    async def _save_meta(self, key: str, value: int | bytes) -> None:
-        await self._save(("INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, value)))
+        await self.save_meta({"license": text.encode()})
 
     def load_keyring(self) -> bytes | None:
         """Read the encoded keyring; None at the first start."""
@@ -134,7 +124,7 @@ class Store(Database):
     # --- other members --------------------------------------------------------------------------
 
     def load_contacts(self) -> list[Contact]:
-        """Read the address book, the contact that was silent for the longest time first."""
+        """Read the address book, least recently seen first."""
         rows = self._read(
             "SELECT id, public_key, name, host, port, incarnation, member_s FROM "
             "(SELECT * FROM contacts ORDER BY member_s DESC, last_seen DESC LIMIT ?) ORDER BY last_seen",
@@ -146,28 +136,16 @@ class Store(Database):
         ]
 
     async def save_contacts(self, kept: Iterable[tuple[Contact, float]], forgotten: Iterable[MemberId] = ()) -> None:
-        """Store contacts, each with when it was last heard from (unix seconds), and delete others; all or none."""
-        kept = list(kept)
+        """Store contacts with the unix time at which each was last seen, and delete others."""
+        query = "INSERT OR REPLACE INTO contacts VALUES (?, ?, ?, ?, ?, ?, ?, ?)"
         statements: list[Statement] = [
-            (
-                "INSERT OR REPLACE INTO contacts VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
-                (
-                    at.id,
-                    at.public_key,
-                    at.name,
-                    at.address.host,
-                    at.address.port,
-                    at.incarnation,
-                    last_seen,
-                    at.member_s,
-                ),
-            )
-            for at, last_seen in kept
+            (query, (peer.id, peer.public_key, peer.name, *peer.address, peer.incarnation, at, peer.member_s))
+            for peer, at in kept
         ]
-        statements += [("DELETE FROM contacts WHERE id = ?", (id_,)) for id_ in forgotten]
-        if kept:
+        self._contacts_saved += len(statements)
+        if statements:
             statements.append(("UPDATE meta SET value = 0 WHERE key = 'lone'", ()))
-        self._contacts_saved += len(kept)
+        statements += [("DELETE FROM contacts WHERE id = ?", (id,)) for id in forgotten]
         if self._contacts_saved >= TRIM_EVERY:
             self._contacts_saved = 0
             statements.append(_TRIM_CONTACTS)
@@ -178,12 +156,11 @@ class Store(Database):
         return [address for (address,) in self._read("SELECT address FROM seeds ORDER BY position")]
 
     async def save_seeds(self, addresses: Sequence[str]) -> None:
-        """Store the seeds in place of the former ones.
-
-        Raises:
-            InvalidRequest: more than 256.
-        """
-        await self._save(*_replace_addresses("seeds", addresses))
+        """Replace the stored seeds. Raise InvalidRequest for more than `ADDRESSES_MAX`."""
+        if len(addresses) > ADDRESSES_MAX:
+            raise InvalidRequest(f"{len(addresses)} seeds, at most {ADDRESSES_MAX}")
+        rows = (("INSERT INTO seeds VALUES (?, ?)", row) for row in enumerate(addresses))
+        await self._save(("DELETE FROM seeds", ()), *rows)
 
     def load_revocations(self) -> list[bytes]:
         """Read the signed revocations, raw."""
@@ -195,7 +172,7 @@ class Store(Database):
         return {MemberId(id_): float(member_s) for id_, member_s in rows}
 
     async def save_revocations(self, taken: Iterable[RevocationMerged], dropped: Iterable[MemberId] = ()) -> None:
-        """Store revocations, none in place of one with a larger version; delete those of other ids."""
+        """Store revocations unless a higher version is already stored, and delete those of `dropped`."""
         rows = ((one.revocation.subject, one.revocation.version, one.revocation.raw, one.member_s) for one in taken)
         await self._save(
             *((_KEEP_REVOCATION, row) for row in rows),
@@ -211,15 +188,14 @@ class Store(Database):
         await self._save(*(("DELETE FROM display_names WHERE id = ?", (id,)) for id in ids))
 
     async def save_display_name(self, id: MemberId, name: str) -> None:
-        """Store the display name that this node uses for a peer; an empty one is deleted.
-
-        Raises:
-            InvalidRequest: a new one beyond 32,768.
-        """
+        """Store this node's name for a peer, or delete it if empty. Raise InvalidRequest if the table is full."""
         if not name:
-            await self._save(("DELETE FROM display_names WHERE id = ?", (id,)))
+            await self.drop_display_names([id])
             return
-        await self._check_room("display_names", "id", id, DISPLAY_NAMES_MAX)
+        query = "SELECT count(*) FROM display_names WHERE id <> ?"
+        [(count,)] = await trio.to_thread.run_sync(self._read, query, (id,), limiter=self._limiter)
+        if count >= DISPLAY_NAMES_MAX:
+            raise InvalidRequest(f"{DISPLAY_NAMES_MAX} display names are stored, which is the limit")
         await self._save(("INSERT OR REPLACE INTO display_names VALUES (?, ?)", (id, name)))
 
     # --- tokens ---------------------------------------------------------------------------------
@@ -235,14 +211,9 @@ class Store(Database):
         ]
 
     async def save_token(self, token: StoredToken) -> None:
-        """Store a token, replacing one of the same hash.
-
-        Raises:
-            InvalidRequest: a new one beyond 256, or a scope with a space in it.
-        """
+        """Store a token, replacing any with the same hash. Raise InvalidRequest if a scope contains whitespace."""
         if any(len(scope.split()) != 1 for scope in token.scopes):
             raise InvalidRequest("a scope is one word")
-        await self._check_room("tokens", "hash", token.hash, TOKENS_MAX)
         row = (token.hash, token.name, " ".join(token.scopes), token.created_at, token.expires_at, token.last_used_at)
         await self._save(("INSERT OR REPLACE INTO tokens VALUES (?, ?, ?, ?, ?, ?)", row))
 
@@ -256,13 +227,6 @@ class Store(Database):
         """Delete a token; an unknown hash is no error."""
         await self._save(("DELETE FROM tokens WHERE hash = ?", (hash,)))
 
-    async def _check_room(self, table: str, key: str, value: bytes, rows_max: int) -> None:
-        query = f"SELECT (SELECT count(*) FROM {table}), EXISTS (SELECT 1 FROM {table} WHERE {key} = ?)"
-        rows = await trio.to_thread.run_sync(self._read, query, (value,), limiter=self._limiter)
-        count, known = rows[0]
-        if count >= rows_max and not known:
-            raise InvalidRequest(f"{rows_max} {table.replace('_', ' ')} are held, no more is taken")
-
 
 _KEEP_REVOCATION = (
     "INSERT INTO revocations VALUES (?, ?, ?, ?) ON CONFLICT (id) "
@@ -275,12 +239,3 @@ _TRIM_CONTACTS: Statement = (
     (CONTACTS_MAX,),
 )
 """Deletes the contacts that were members for the shortest time; the engine's address book has the same bound."""
-
-
-def _replace_addresses(table: str, addresses: Sequence[str]) -> list[Statement]:
-    if len(addresses) > ADDRESSES_MAX:
-        raise InvalidRequest(f"{len(addresses)} {table}, at most {ADDRESSES_MAX}")
-    return [
-        (f"DELETE FROM {table}", ()),
-        *((f"INSERT INTO {table} VALUES (?, ?)", row) for row in enumerate(addresses)),
-    ]

@@ -236,7 +236,7 @@ class MemoryNode(AgentView):
         config = _default_config().replace(**changes) if changes else _default_config()
         self.store = store = MemoryStore(_database_image())
         tokens = TokenStore(_empty_directory(), store)
-        state = _MemoryState(_empty_directory(), store, identity(1), _new_keyring(), tokens, is_keyring_new=False)
+        state = _MemoryState(store, identity(1), _new_keyring(), tokens, is_keyring_new=False)
         datagrams: Any = _Datagrams(member_address(1))
         self.node = node = await startup._make_node(config, state, datagrams, datagrams.address)
         self._now = node.driver.now

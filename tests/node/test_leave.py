@@ -97,13 +97,13 @@ async def test_dial_that_is_cancelled_before_its_task_begins_ends(tmp_path: Path
 
 async def test_join_that_was_answered_outlives_a_kill(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a leave and an answered join a killed node starts as a member, even if its disk is slow."""
-    save = Store.save_left
+    save = Store.save_meta
 
-    async def save_slowly(store: Store, left: bool) -> None:
+    async def save_slowly(store: Store, values: dict) -> None:
         await trio.sleep(0.5)
-        await save(store, left)
+        await save(store, values)
 
-    monkeypatch.setattr(Store, "save_left", save_slowly)
+    monkeypatch.setattr(Store, "save_meta", save_slowly)
     first, second = config(tmp_path, "a"), config(tmp_path, "b")
     async with open_node(first) as a:
         key_file = first.data_dir / "cluster.key"
@@ -119,7 +119,7 @@ async def test_key_file_is_written_although_the_writer_was_cancelled(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the node ends between the writes of database and key file, the key file is still written."""
-    state = await open_state(config(tmp_path))
+    state = await open_state(config(tmp_path).data_dir)
     await state.commit_start(1)
     key_file = config(tmp_path).data_dir / "cluster.key"
     key_file.unlink()

@@ -38,7 +38,7 @@ async def write():
         contact = Contact(number.to_bytes(16, "big"), b"k" * 32, "n", Address("10.0.0.1", 1), number)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(store.save_contacts, [(contact, float(number))])
-            nursery.start_soon(store.save_reserve, number)
+            nursery.start_soon(store.save_meta, {"reserve": number})
         print(number, flush=True)
 
 trio.run(write)
@@ -89,9 +89,9 @@ def healthy(tmp_path_factory: pytest.TempPathFactory) -> Image:
 
     async def fill(store: Store) -> None:
         contact = Contact(MemberId(b"i" * 16), b"k" * 32, "n", Address("10.0.0.1", 1), 1)
-        await store.save_reserve(1000)
-        await store.save_left(False)
-        await store._save_meta("record", b"r" * 300)
+        await store.save_meta({"reserve": 1000})
+        await store.save_meta({"left": False})
+        await store.save_meta({"record": b"r" * 300})
         await store.save_keyring(b"k" * 100)
         await store.save_contacts([(contact, 1.0)])
         await store.save_seeds(["a:1"])

@@ -5,14 +5,13 @@ from pathlib import Path
 import pytest
 import trio
 
-from shoal.node.config.config import Config
 from shoal.node.storage.state import open_state
 from shoal.protocol.ulid import format_ulid
 from tests.node.cli.conftest import Run
 
 
 async def _make_node(directory: Path) -> str:
-    state = await open_state(Config.local(name="n1", data_dir=directory))
+    state = await open_state(directory)
     await state.commit_start(0)
     await state.aclose()
     return format_ulid(state.identity.id)

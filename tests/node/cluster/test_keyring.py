@@ -8,7 +8,6 @@ import trio
 from trio.testing import MockClock
 
 from shoal.node.cluster.keyring import ClusterKeys, parse_key_id
-from shoal.node.config.config import Config
 from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.state import State, open_state
 from shoal.protocol.error import InvalidRequest
@@ -39,7 +38,7 @@ class KeyedPair:
 @pytest.fixture
 async def pair(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[KeyedPair]:
     """Yield a node's keys while its state is written."""
-    state = await open_state(Config.local(name="a", data_dir=tmp_path))
+    state = await open_state(tmp_path)
     await state.commit_start(1)
     nursery.start_soon(state.run)
     yield KeyedPair(state)

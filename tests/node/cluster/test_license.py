@@ -132,7 +132,7 @@ async def test_license_refuses_a_damaged_stored_renewal(tmp_path: Path, store: S
 async def test_license_refuses_a_stored_renewal_that_is_no_text(tmp_path: Path, store: Store, file: Path) -> None:
     """A stored renewal that is no text is an error."""
     for value in (7, b"\xff"):
-        await store._save_meta("license", value)
+        await store.save_meta({"license": value})
         with pytest.raises(StoreError, match=r"state.db is damaged"):
             open_licensing(config_with(tmp_path, license=file), store)
 

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.config.config import Config
 from shoal.node.storage import backup
 from shoal.node.storage.backup import PARTS, restore_backup, write_backup
 from shoal.node.storage.error import StoreError
@@ -26,7 +25,7 @@ OWNER = 12_345
 
 
 async def _opened(directory: Path) -> State:
-    state = await open_state(Config.local(name="n1", data_dir=directory))
+    state = await open_state(directory)
     await state.commit_start(state.reserve)
     return state
 
@@ -34,11 +33,11 @@ async def _opened(directory: Path) -> State:
 async def test_backup_of_an_open_directory_restores_the_node(tmp_path: Path) -> None:
     """A backup has what was saved until then, and a node that starts from it has the same identity, keys and tokens."""
     state = await _opened(tmp_path / "former")
-    await state.save_seeds(["a:1"])
+    await state.store.save_seeds(["a:1"])
     file = tmp_path / "n1.shoal"
     assert write_backup(tmp_path / "former", file).id == state.identity.id
     assert file.stat().st_mode & 0o777 == 0o600
-    await state.save_seeds(["b:2"])
+    await state.store.save_seeds(["b:2"])
     held = (state.identity.id, state.keyring.cluster_id, [token.id for token in state.tokens.list()])
     await state.aclose()
 
@@ -63,7 +62,7 @@ async def test_backup_leaves_the_directory_as_it_is(tmp_path: Path) -> None:
 async def test_backup_of_a_read_only_disk_has_the_last_changes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A directory on a disk that became read-only is backed up with what SQLite had not moved to its main file yet."""
     state = await _opened(tmp_path / "d")
-    await state.save_seeds(["a:1"])
+    await state.store.save_seeds(["a:1"])
     shutil.copytree(tmp_path / "d", tmp_path / "killed")
     await state.aclose()
     before = {path.name: path.read_bytes() for path in (tmp_path / "killed").iterdir()}
@@ -196,7 +195,7 @@ async def test_root_restores_for_the_owner_of_the_directory(tmp_path: Path) -> N
 async def test_restored_database_is_that_of_an_earlier_moment(tmp_path: Path) -> None:
     """A write that is under way when the backup is made is in it whole or not at all."""
     state = await _opened(tmp_path / "d")
-    await state.save_seeds([f"a:{port}" for port in range(1, 200)])
+    await state.store.save_seeds([f"a:{port}" for port in range(1, 200)])
     connection = state.store._connection
     connection.execute("BEGIN IMMEDIATE")
     connection.execute("DELETE FROM seeds")

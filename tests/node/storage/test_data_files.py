@@ -10,7 +10,6 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.node.config.config import Config
 from shoal.node.storage import data_files
 from shoal.node.storage.data_files import CHECK_INTERVAL_S, KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
@@ -22,7 +21,7 @@ from shoal.protocol.swim.keys.key_file import parse_key_file
 
 
 async def _started(directory: Path, **settings: Any) -> State:
-    state = await open_state(Config.local(name="n1", data_dir=directory, **settings))
+    state = await open_state(directory, **settings)
     await state.commit_start(1)
     return state
 
@@ -119,7 +118,7 @@ async def test_file_that_cannot_be_written_is_reported(state: State, monkeypatch
     file = state.data_dir / KEY_FILE_NAME
     file.unlink()
 
-    def refuse(path: Path, data: bytes) -> None:
+    def refuse(path: Path, data: bytes, **options: bool) -> None:
         raise StoreError(f"{path} cannot be written: the disk is full")
 
     with monkeypatch.context() as patch:

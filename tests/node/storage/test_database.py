@@ -104,7 +104,7 @@ async def test_deleted_log_loses_no_commit(store: Store) -> None:
     await store.save_seeds(["early:1"])
     for suffix in ("-wal", "-shm"):
         store.path.with_name(DATABASE_NAME + suffix).unlink()
-    await store.save_reserve(7)
+    await store.save_meta({"reserve": 7})
     copy = store.path.parent.with_name("copy")
     shutil.copytree(store.path.parent, copy)  # what a kill -9 leaves
     with Store.open(copy) as again:
@@ -123,7 +123,7 @@ async def test_log_that_cannot_be_replaced_is_tried_again(store: Store, monkeypa
         patch.setattr(database, "connect", refuse)
         for _ in range(2):
             with pytest.raises(StoreError, match="Too many open files"):
-                await store.save_reserve(7)
+                await store.save_meta({"reserve": 7})
     await store.check()
     assert not store.failure
     assert store.load_seeds() == ["early:1"]
@@ -144,7 +144,7 @@ async def test_close_changes_nothing_in_a_directory_that_replaced_it(store: Stor
 async def test_lost_lock_is_acquired_again(store: Store) -> None:
     """If the lock file is deleted, the next write locks the directory again."""
     (store.path.parent / LOCK_FILE_NAME).unlink()
-    await store.save_reserve(1)
+    await store.save_meta({"reserve": 1})
     with pytest.raises(StoreError, match="in use by another agent"):
         Store.open(store.path.parent)
 
@@ -154,9 +154,9 @@ async def test_agent_that_came_in_meanwhile_is_named(store: Store) -> None:
     (store.path.parent / LOCK_FILE_NAME).unlink()
     with Store.open(store.path.parent) as second:
         with pytest.raises(StoreError, match="in use by another agent"):
-            await store.save_reserve(1)
-        await second.save_reserve(2)
-    await store.save_reserve(3)
+            await store.save_meta({"reserve": 1})
+        await second.save_meta({"reserve": 2})
+    await store.save_meta({"reserve": 3})
     assert store.load_own().reserve == 3
 
 
@@ -181,7 +181,7 @@ async def test_start_is_all_or_nothing(tmp_path: Path) -> None:
     for settles in (False, True):
         store = Store.begin(tmp_path)
         assert store.load_own().reserve == 0
-        await store.save_reserve(5)
+        await store.save_meta({"reserve": 5})
         assert store.load_own().reserve == 5
         if settles:
             await store.commit_start()
@@ -194,7 +194,7 @@ async def test_start_is_all_or_nothing(tmp_path: Path) -> None:
 async def test_draft_of_a_killed_first_start_is_replaced(tmp_path: Path) -> None:
     """A draft left by a killed first start is replaced, whatever it contains."""
     store = Store.begin(tmp_path / "killed")
-    await store.save_reserve(5)
+    await store.save_meta({"reserve": 5})
     shutil.copytree(tmp_path / "killed", tmp_path / "left")
     store.close()
     (draft,) = (tmp_path / "left").glob(f"{DATABASE_NAME}*w")

@@ -73,5 +73,5 @@ async def test_directory_of_a_later_version_is_refused_in_words(tmp_path: Path) 
     database.close()
     before = path.read_bytes()
     with pytest.raises(StoreError, match="was written by a newer version of Shoal: run that version, or a newer one"):
-        await open_state(Config.local(name="n1", data_dir=directory))
+        await open_state(directory)
     assert path.read_bytes() == before

@@ -9,10 +9,9 @@ from shoal.node.client.tls import trust
 from shoal.node.client.token_file import read_token
 from shoal.node.config.load import load_config
 from shoal.node.storage.error import StoreError
-from shoal.node.storage.key_file import write_key_file
+from shoal.node.storage.key_file import read_key_file, write_key_file
 from shoal.node.storage.pem_file import BadPem, check_private_key, read_certificates
 from shoal.node.storage.secret_file import read_admin_token
-from shoal.node.storage.state import read_key_file
 from shoal.protocol.error import InvalidRequest
 from tests.certificate import make_certificate
 

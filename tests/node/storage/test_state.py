@@ -8,7 +8,6 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.node.config.config import Config
 from shoal.node.storage.data_files import KEY_FILE_NAME, RETRY_S
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.key_file import write_key_file
@@ -29,7 +28,7 @@ def _contact(number: int, incarnation: int = 1) -> Contact:
 
 
 async def _opened(directory: Path, **settings: Any) -> State:
-    state = await open_state(Config.local(name="n1", data_dir=directory, **settings))
+    state = await open_state(directory, **settings)
     await state.commit_start(state.reserve)
     return state
 
@@ -57,7 +56,7 @@ async def test_flushed_state_is_there_after_a_kill(tmp_path: Path, nursery: trio
     for contact in (_contact(1), _contact(2), _contact(1, incarnation=5)):
         state.put(PersistContact(contact))
     state.put(ForgetContact(_contact(2).id))
-    await state.save_seeds(["a:1", "b:2"])
+    await state.store.save_seeds(["a:1", "b:2"])
     await state.flush()
     nursery.cancel_scope.cancel()
     state.store.close()
@@ -70,10 +69,10 @@ async def test_flushed_state_is_there_after_a_kill(tmp_path: Path, nursery: trio
 
 async def test_reserve_lies_a_step_ahead(tmp_path: Path) -> None:
     """A start reserves the incarnations that it may use before anything is sent."""
-    state = await open_state(Config.local(name="n1", data_dir=tmp_path / "d"))
+    state = await open_state(tmp_path / "d")
     await state.commit_start(1_000)
     await state.aclose()
-    again = await open_state(Config.local(name="n1", data_dir=tmp_path / "d"))
+    again = await open_state(tmp_path / "d")
     assert again.reserve == 1_000 + RESERVE_STEP
     await again.aclose()
 
@@ -183,11 +182,11 @@ async def test_cluster_that_nobody_joined_is_given_up_for_a_key_file(
     own_key = tmp_path / "d" / KEY_FILE_NAME
     first = await _opened(tmp_path / "d")
     held = (first.identity.id, [token.id for token in first.tokens.list()])
-    first.put_presence(left=True)
+    first.put(PersistPresence(left=True))
     await first.aclose()
     former = own_key.read_text()
 
-    refused = await open_state(Config.local(name="n1", data_dir=tmp_path / "d", key_file=key_file))
+    refused = await open_state(tmp_path / "d", key_file=key_file)
     await refused.aclose()  # as after a port that is in use
     unchanged = await _opened(tmp_path / "d")
     assert (unchanged.keyring.cluster_id, own_key.read_text()) == (first.keyring.cluster_id, former)
@@ -211,7 +210,7 @@ async def test_key_file_may_be_put_in_the_place_of_the_former_one(tmp_path: Path
     key_file.unlink()
     write_key_file(key_file)
     given = key_file.read_text()
-    refused = await open_state(Config.local(name="n1", data_dir=tmp_path / "d", key_file=key_file))
+    refused = await open_state(tmp_path / "d", key_file=key_file)
     await refused.aclose()  # as after a port that is in use
     state = await _opened(tmp_path / "d", key_file=key_file)
     assert state.keyring.cluster_id == parse_key_file(given).cluster_id

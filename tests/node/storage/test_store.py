@@ -42,14 +42,14 @@ def _contact(number: int, incarnation: int = 1) -> Contact:
 
 def _reopened(store: Store) -> Store:
     store.close()
-    return Store.open(store._path.parent)
+    return Store.open(store.path.parent)
 
 
 async def test_store_returns_all_it_saved(store: Store) -> None:
     """Each kind of state is the same after a close and an open."""
     token = StoredToken(b"h" * 32, "ci", ("peers.read", "admin"), 5.0, 9.0)
-    await store.save_reserve(2**62)
-    await store.save_left(True)
+    await store.save_meta({"reserve": 2**62})
+    await store.save_meta({"left": True})
     await store.save_keyring(b"old")
     await store.save_keyring(b"keyring")
     await store.save_contacts([(_contact(1), 20.0), (_contact(2), 10.0), (_contact(3), 30.0)], [_id(3), _id(9)])
@@ -82,7 +82,7 @@ def test_store_of_a_first_start_is_empty(store: Store) -> None:
 
 def test_store_files_are_the_owners_alone(store: Store) -> None:
     """The data directory has mode 0700 and every file in it 0600, whatever the umask."""
-    directory = store._path.parent
+    directory = store.path.parent
     assert directory.stat().st_mode & 0o777 == 0o700
     assert {file.name: file.stat().st_mode & 0o777 for file in directory.iterdir()} == dict.fromkeys(
         ("lock", DATABASE_NAME, DATABASE_NAME + "-wal", DATABASE_NAME + "-shm"), 0o600
@@ -139,7 +139,7 @@ async def test_store_cancelled_save_is_on_the_disk_all_the_same(store: Store) ->
     """A save whose caller is cancelled is written completely, with those that share its transaction."""
     with trio.CancelScope() as scope:
         scope.cancel()
-        await store.save_reserve(5)
+        await store.save_meta({"reserve": 5})
     assert scope.cancelled_caught
     assert store.load_own().reserve == 5
 
@@ -166,7 +166,7 @@ async def test_store_value_that_no_database_holds_fails_for_all_beside_it(
 
     async def save(number: int) -> None:
         try:
-            await store.save_reserve(number)
+            await store.save_meta({"reserve": number})
         except (StoreError, OverflowError) as error:
             raised.append(type(error).__name__)
 
@@ -191,10 +191,9 @@ async def test_store_returns_contacts_known_for_longest(store: Store, monkeypatc
 
 
 async def test_store_bounds_are_kept(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The oldest contacts beyond the bound are deleted; tokens, names and seeds beyond theirs are refused."""
+    """The oldest contacts beyond the bound are deleted; names and seeds beyond theirs are refused."""
     monkeypatch.setattr(store_module, "TRIM_EVERY", 10)
     monkeypatch.setattr(store_module, "_TRIM_CONTACTS", (store_module._TRIM_CONTACTS[0], (4,)))
-    monkeypatch.setattr(store_module, "TOKENS_MAX", 1)
     monkeypatch.setattr(store_module, "DISPLAY_NAMES_MAX", 1)
     await store.save_contacts([(_contact(number), float(number)) for number in range(10)])
     assert [contact.id for contact in store.load_contacts()] == [_id(number) for number in range(6, 10)]
@@ -204,7 +203,6 @@ async def test_store_bounds_are_kept(store: Store, monkeypatch: pytest.MonkeyPat
     await store.save_display_name(_id(1), "one")
     await store.save_display_name(_id(1), "uno")
     refused: list[Callable[[], Awaitable[None]]] = [
-        lambda: store.save_token(StoredToken(b"b" * 32, "b", (), 1.0)),
         lambda: store.save_token(StoredToken(b"a" * 32, "b", ("two words",), 1.0)),
         lambda: store.save_display_name(_id(2), "two"),
         lambda: store.save_seeds(["a:1"] * (ADDRESSES_MAX + 1)),
@@ -221,7 +219,7 @@ async def test_store_closed_refuses_and_closes_once(store: Store) -> None:
     store.close()
     store.close()
     with pytest.raises(StoreError, match="is closed"):
-        await store.save_reserve(1)
+        await store.save_meta({"reserve": 1})
     with pytest.raises(StoreError, match="is closed"):
         store.load_seeds()
 
@@ -229,7 +227,7 @@ async def test_store_closed_refuses_and_closes_once(store: Store) -> None:
 async def test_store_closed_while_a_save_waits_writes_it(store: Store) -> None:
     """A close writes the saves that wait."""
     async with trio.open_nursery() as nursery, store._save_lock:
-        nursery.start_soon(store.save_reserve, 7)
+        nursery.start_soon(store.save_meta, {"reserve": 7})
         await wait_all_tasks_blocked()
         store.close()
     with Store.open(store.path.parent) as again:
@@ -238,7 +236,7 @@ async def test_store_closed_while_a_save_waits_writes_it(store: Store) -> None:
 
 def test_store_admits_one_agent(store: Store) -> None:
     """A second agent is refused with the process id of the first, and admitted after its close."""
-    directory = store._path.parent
+    directory = store.path.parent
     with pytest.raises(StoreError, match=rf"in use by another agent \(process {os.getpid()}\): .*--data-dir"):
         Store.open(directory)
     store.close()
@@ -248,11 +246,11 @@ def test_store_admits_one_agent(store: Store) -> None:
 def test_store_of_a_newer_version_is_not_touched(store: Store) -> None:
     """A database of a newer version is refused and unchanged, and the lock released."""
     store.close()
-    with sqlite3.connect(store._path) as connection:
+    with sqlite3.connect(store.path) as connection:
         connection.execute("PRAGMA user_version = 99")
     for _ in range(2):
         with pytest.raises(StoreError, match="newer version"):
-            Store.open(store._path.parent)
+            Store.open(store.path.parent)
 
 
 def test_store_of_another_program_is_not_touched(tmp_path: Path) -> None:
@@ -274,7 +272,7 @@ async def test_store_migrates_from_each_version(tmp_path: Path, monkeypatch: pyt
     every = schema.MIGRATIONS
     monkeypatch.setattr(schema, "MIGRATIONS", every[:version])
     with Store.open(tmp_path) as old:
-        await old.save_reserve(3)
+        await old.save_meta({"reserve": 3})
     monkeypatch.setattr(schema, "MIGRATIONS", every)
     added = (*schema.MIGRATIONS, ("CREATE TABLE later (x)", "INSERT INTO later VALUES (1)"))
     monkeypatch.setattr(schema, "MIGRATIONS", added)

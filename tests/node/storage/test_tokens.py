@@ -12,11 +12,12 @@ from trio.testing import MockClock
 
 from shoal.node.storage import tokens as tokens_module
 from shoal.node.storage.secret_file import read_admin_token
-from shoal.node.storage.store import TOKENS_MAX, Store
+from shoal.node.storage.store import Store
 from shoal.node.storage.tokens import (
     ADMIN_TOKEN_NAME,
     EXPIRY_MAX_S,
     NAME_LENGTH_MAX,
+    TOKENS_MAX,
     USES_WRITTEN_S,
     LastAdminToken,
     check_name,
@@ -166,7 +167,6 @@ async def test_tokens_are_bounded_and_leave_room_for_the_admin(
 ) -> None:
     """The number of tokens is bounded, with one place reserved for `admin.token`."""
     monkeypatch.setattr(tokens_module, "TOKENS_MAX", 4)
-    monkeypatch.setattr("shoal.node.storage.store.TOKENS_MAX", 4)
     assert TOKENS_MAX == 256
     tokens = await fixture.start()
     made = [await tokens.create(f"t{number}", ["admin"], None) for number in range(3)]
