@@ -1,39 +1,66 @@
-"""h11, with two of its patterns replaced by ones that accept the same lines in linear time.
+"""A private copy of h11 that rejects malformed lines in linear time.
 
-Up to 0.16 it tries every way to divide a run of blanks before it refuses a header or a chunk's size: 32 KiB of them
-took ten seconds, from any client of the API and any service that a check asks. h11 has no setting for that, and a run
-of blanks may be part of a body, so bytes cannot be refused before it has read them.
+Two patterns in h11 0.16 backtrack quadratically on a long run of whitespace: 32 KiB of it block the event loop for ten
+seconds, and any API client or checked service can send that. The input cannot be filtered first, because only a parser
+can tell a chunk header from body data. So this module imports the installed package a second time under another name
+and replaces the patterns there, which leaves the `h11` of an embedding program untouched.
+
+Import `h11` from here: the event and exception classes of the two copies are distinct.
 """
 
 import re
-from typing import Final
+import sys
+from importlib import import_module
+from importlib.util import find_spec
+from types import ModuleType
+from typing import TYPE_CHECKING, Final
 
-import h11
-from h11 import _readers
+__all__ = ["h11", "make_client_parser", "make_server_parser", "use_linear_patterns"]
 
-ANSWER_HEAD_SIZE_MAX: Final = 16 << 10
-"""The default of h11."""
+RESPONSE_HEAD_SIZE_MAX: Final = 16 << 10
+"""h11's default."""
 LINEAR: Final = {
     "header_field_re": (rb":[ \t]*(?P<field_value>", rb":[ \t]*+(?P<field_value>"),
     "chunk_header_re": (rb"(?P<chunk_ext>;.*)?[ \t]*\r\n", rb"(?:(?P<chunk_ext>;.*)|[ \t]*)\r\n"),
 }
-"""By h11's name of a pattern: a part of it, and what stands there instead. A pattern without that part stays."""
+"""For each pattern in `h11._readers`, the fragment that backtracks and its replacement."""
+_COPY: Final = f"{__name__}_h11"
 
 
-def _replace_patterns() -> None:
+def use_linear_patterns(package: ModuleType) -> None:
+    """Replace the slow patterns in a copy of h11. A release that no longer has them is left as it is."""
+    readers = getattr(package, "_readers", None)
     for name, (slow, linear) in LINEAR.items():
-        if (found := getattr(_readers, name, None)) is not None:
-            setattr(_readers, name, re.compile(found.pattern.replace(slow, linear)))
+        if (found := getattr(readers, name, None)) is not None:
+            setattr(readers, name, re.compile(found.pattern.replace(slow, linear)))
 
 
-_replace_patterns()
+def _load_copy() -> ModuleType:
+    """Import h11's modules under a new package name. Its `__init__` is skipped, because that imports the originals."""
+    installed = find_spec("h11")
+    package = sys.modules[_COPY] = ModuleType(_COPY)
+    package.__path__ = list((installed and installed.submodule_search_locations) or ())
+    try:
+        for part in ("_connection", "_events", "_state", "_util"):
+            module = import_module(f"{_COPY}.{part}")
+            vars(package).update({name: getattr(module, name) for name in module.__all__})
+    except (ImportError, AttributeError):  # a release with another layout, or a frozen program
+        return import_module("h11")
+    use_linear_patterns(package)
+    return package
 
 
-def make_client_parser(head_size_max: int = ANSWER_HEAD_SIZE_MAX) -> h11.Connection:
-    """Return the state of a connection that reads answers, whose heads have at most so many bytes."""
+if TYPE_CHECKING:
+    import h11
+else:
+    h11 = _load_copy()
+
+
+def make_client_parser(head_size_max: int = RESPONSE_HEAD_SIZE_MAX) -> h11.Connection:
+    """Return a parser for responses whose status line and headers take at most `head_size_max` bytes."""
     return h11.Connection(h11.CLIENT, max_incomplete_event_size=head_size_max)
 
 
 def make_server_parser(head_size_max: int) -> h11.Connection:
-    """Return the state of a connection that reads requests, whose heads have at most so many bytes."""
+    """Return a parser for requests whose request line and headers take at most `head_size_max` bytes."""
     return h11.Connection(h11.SERVER, max_incomplete_event_size=head_size_max)

@@ -3,11 +3,10 @@
 Only the address in the answer is used: the handshake there proves the peer's identity. So no certificate is checked.
 """
 
-import h11
 import msgspec
 import trio
 
-from shoal.http_parser import make_client_parser
+from shoal.http_parser import h11, make_client_parser
 from shoal.node.transport.tcp import connect
 from shoal.node.version import VERSION
 from shoal.protocol.address import PORT_MAX, Address, parse_address

@@ -1,9 +1,8 @@
 """Stops the nodes that are still running when the process ends.
 
-`atexit` is enough for an ordinary program. A worker of multiprocessing or Celery never gets that far: it ends through
-`os._exit`, or its pool terminates it with SIGTERM. Neither offers a hook, so while a node runs in a worker, `os._exit`
-is wrapped and SIGTERM is handled. A SIGTERM handler that the program installed is left alone. In both cases the process
-still ends with the status that it would have had.
+`atexit` is enough for an ordinary program. A pool worker never gets that far: it ends through `os._exit`, or its pool
+terminates it with SIGTERM. So in a worker, the callbacks also run from the exit hooks of multiprocessing and billiard,
+and from a SIGTERM handler unless the program has its own. The process still ends with the status it would have had.
 """
 
 import atexit
@@ -15,10 +14,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from types import FrameType
-from typing import Any, NoReturn
+from typing import Any
 
 _callbacks: list[Callable[[], None]] = []
-_real_exit = os._exit
 _importing_pid = os.getpid()
 
 
@@ -27,8 +25,8 @@ def register(callback: Callable[[], None]) -> None:
     _callbacks.append(callback)
     atexit.register(callback)
     if _is_worker():
-        if os._exit is _real_exit:
-            os._exit = _exit
+        for pool in filter(None, map(sys.modules.get, ("multiprocessing.util", "billiard.util"))):
+            pool.Finalize(None, _run_callbacks, exitpriority=0)
         _replace_handler(signal.SIG_DFL, _terminate)
         _hook_billiard_worker()
 
@@ -39,8 +37,6 @@ def unregister(callback: Callable[[], None]) -> None:
     with suppress(ValueError):
         _callbacks.remove(callback)
     if not _callbacks:
-        if os._exit is _exit:
-            os._exit = _real_exit
         _replace_handler(_terminate, signal.SIG_DFL)
 
 
@@ -81,16 +77,9 @@ def _ignore_termination() -> None:
 
 
 def _run_callbacks() -> None:
-    _ignore_termination()
     for callback in _callbacks.copy():
+        _ignore_termination()
         callback()
-
-
-def _exit(status: int) -> NoReturn:
-    try:
-        _run_callbacks()
-    finally:
-        _real_exit(status)
 
 
 def _terminate(number: int, _: FrameType | None) -> None:

@@ -1,14 +1,16 @@
 """The patterns that stand in for h11's accept the same lines, and refuse a run of blanks at once."""
 
 import re
+import sys
+from types import ModuleType
 
-import h11
 import pytest
-from h11 import _abnf, _readers
+from h11 import _abnf
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.http_parser import LINEAR, make_client_parser, make_server_parser
+from shoal import http_parser
+from shoal.http_parser import LINEAR, h11, make_client_parser, make_server_parser, use_linear_patterns
 
 ORIGINAL = {"header_field_re": _abnf.header_field, "chunk_header_re": _abnf.chunk_header}
 BLANKS = 1 << 20
@@ -30,7 +32,7 @@ def test_pattern_is_replaced(name: str) -> None:
     """If this fails after an upgrade, h11 has changed the pattern: see whether it still needs another."""
     slow, linear = LINEAR[name]
     assert slow in ORIGINAL[name].encode()
-    assert linear in getattr(_readers, name).pattern
+    assert linear in getattr(h11._readers, name).pattern
 
 
 @pytest.mark.parametrize(
@@ -40,7 +42,7 @@ def test_pattern_is_replaced(name: str) -> None:
 def test_pattern_reads_what_the_original_reads(name: str, begin: bytes, end: bytes, middle: bytes) -> None:
     """The same lines, with the same parts."""
     line = begin + middle + end
-    found, wanted = getattr(_readers, name).fullmatch(line), re.fullmatch(ORIGINAL[name].encode(), line)
+    found, wanted = getattr(h11._readers, name).fullmatch(line), re.fullmatch(ORIGINAL[name].encode(), line)
     assert (found and found.groupdict()) == (wanted and wanted.groupdict())
 
 
@@ -57,3 +59,16 @@ def test_run_of_blanks_is_refused_in_linear_time(kind: str, is_server: bool) -> 
     with pytest.raises(h11.RemoteProtocolError, match="illegal"):
         for _ in range(3):
             parser.next_event()
+
+
+def test_release_without_the_patterns_is_left_alone():
+    other = ModuleType("h11")
+    use_linear_patterns(other)
+    assert not hasattr(other, "_readers")
+
+
+def test_installed_h11_is_used_if_it_cannot_be_copied(monkeypatch):
+    monkeypatch.setattr(http_parser, "_COPY", "no_copy")
+    monkeypatch.setattr(http_parser, "find_spec", lambda name: None)
+    monkeypatch.setitem(sys.modules, "no_copy", None)
+    assert http_parser._load_copy() is sys.modules["h11"]

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-import h11
 import trio
 
 from shoal.api.http.middleware import REPLAY, App
@@ -20,7 +19,7 @@ from shoal.api.http.server.places import Places
 from shoal.api.http.server.replay import Replays
 from shoal.api.http.server.transport import Gone, Transport
 from shoal.api.http.server.wire import answer_bytes, escape_target, make_scope
-from shoal.http_parser import make_server_parser
+from shoal.http_parser import h11, make_server_parser
 from shoal.turns import take_next_turn, take_turn
 
 HEAD_SIZE_MAX: Final = 64 << 10

@@ -7,11 +7,11 @@ requires; only then is anything read, so a plain request costs no further task.
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-import h11
 import trio
 
 from shoal.api.http.server.transport import Gone
 from shoal.api.http.server.wire import header_list, reason_of
+from shoal.http_parser import h11
 from shoal.turns import take_next_turn
 
 JOINED_SIZE_MAX: Final = 128 << 10

@@ -6,8 +6,7 @@ No route is involved, so the answer is plain text in every dialect, and the conn
 import re
 from typing import Final
 
-import h11
-
+from shoal.http_parser import h11
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 
 NOT_HTTP: Final = "this is not an HTTP request: it begins with METHOD TARGET HTTP/1.1 on one line"

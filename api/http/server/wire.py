@@ -12,7 +12,7 @@ from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote_from_bytes, unquote
 
-import h11
+from shoal.http_parser import h11
 
 Headers = Sequence[tuple[bytes, bytes]]
 

@@ -8,10 +8,9 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-import h11
 import trio
 
-from shoal.http_parser import make_client_parser
+from shoal.http_parser import h11, make_client_parser
 from shoal.node.services.checks.response_head import NoHttp, ResponseHead
 from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, Pace
 from shoal.turns import take_turn

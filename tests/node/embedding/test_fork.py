@@ -207,10 +207,10 @@ def test_pool_worker_leaves_and_removes_its_directory(config, tmp_path, library,
 
 
 @pytest.mark.parametrize(
-    ("end", "exit_code"), [(lambda: os._exit(3), 3), (lambda: signal.raise_signal(signal.SIGTERM), -signal.SIGTERM)]
+    ("end", "exit_code"), [(lambda: sys.exit(3), 3), (lambda: signal.raise_signal(signal.SIGTERM), -signal.SIGTERM)]
 )
 def test_worker_keeps_its_exit_status(config, tmp_path, end, exit_code):
-    """Celery's workers call os._exit directly. The directory of a kinship cluster is removed too."""
+    """The directory of a kinship cluster is removed too."""
 
     def work():
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
@@ -230,10 +230,9 @@ def test_worker_keeps_its_own_signal_handler(config):
     def work():
         for handler in (signal.default_int_handler, signal.SIG_DFL):
             signal.signal(signal.SIGTERM, handler)
-            original = os._exit
             with blocking.Cluster(config):
                 assert handler is signal.SIG_DFL or signal.getsignal(signal.SIGTERM) is handler
-            assert (signal.getsignal(signal.SIGTERM), os._exit) == (handler, original)
+            assert signal.getsignal(signal.SIGTERM) == handler
 
     with child(work):
         pass

@@ -1,0 +1,77 @@
+"""Embedding a node changes no other library, and Shoal survives the loss of each private name that it uses."""
+
+import ssl
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import nacl
+import pytest
+import trio
+
+import shoal
+from shoal.node.agent.tls import certificate_expiry
+from shoal.node.process import inherited_loop
+from shoal.node.transport import idle_loop
+from shoal.protocol.security import aead
+from tests.certificate import make_certificate
+
+EMBEDDER = """
+import hashlib, multiprocessing, os, pkgutil, sys, importlib
+import h11, msgpack, nacl.signing, quart_trio, ssl, trio
+
+def snapshot():
+    modules = {name: one for name, one in sys.modules.items() if not name.startswith(("shoal", "__"))}
+    return {(name, key): value for name, one in modules.items() for key, value in vars(one).items()
+            if callable(value) or type(value).__name__ in ("Pattern", "module")} | modules
+
+def work():
+    before = snapshot()
+    import shoal.blocking, shoal.node.agent.http, shoal.node.cli.root, shoal.node.services.checks.http
+    with shoal.blocking.Cluster(shoal.Config.local(bind="127.0.0.1:0"), is_temporary=True):
+        after = snapshot()
+    print([key for key, value in before.items() if after.get(key, value) is not value])
+
+worker = multiprocessing.get_context("fork").Process(target=work)
+worker.start()
+worker.join()
+"""
+
+
+def test_embedded_node_replaces_nothing_in_other_modules():
+    """Checked in a pool worker, where a node needs the most from its process."""
+    done = subprocess.run([sys.executable, "-c", EMBEDDER], capture_output=True, text=True, timeout=120, check=True)
+    assert (done.stdout, done.stderr) == ("[]\n", "")
+
+
+def test_nodes_join_without_the_internals_of_trio(tmp_path, monkeypatch):
+
+    public = SimpleNamespace(**{name: value for name, value in vars(trio).items() if not name.startswith("_")})
+    for module in (idle_loop, inherited_loop):
+        monkeypatch.setattr(module, "trio", public)
+
+    async def join():
+        config = shoal.Config.local(name="a", bind="127.0.0.1:0", data_dir=tmp_path / "a")
+        async with shoal.open_node(config) as a:
+            other = config.replace(name="b", data_dir=tmp_path / "b", key_file=tmp_path / "a" / "cluster.key")
+            async with shoal.open_node(other) as b:
+                await b.join([str(a.address)])
+                return len(b.members())
+
+    assert trio.run(join) == 2
+
+
+def test_encryption_works_without_the_internals_of_pynacl(monkeypatch):
+    monkeypatch.setattr(nacl, "_sodium", SimpleNamespace())
+    seal, _ = aead._fastest_calls()
+    assert aead.open_sealed(seal(b"text", b"data", bytes(24), bytes(32)), b"data", bytes(24), bytes(32)) == b"text"
+
+
+@pytest.mark.parametrize("has_decoder", [True, False])
+def test_certificate_expiry_is_unknown_without_the_internals_of_ssl(tmp_path, monkeypatch, has_decoder):
+
+    certificate, key = make_certificate(tmp_path)
+    if not has_decoder:
+        monkeypatch.delattr(ssl._ssl, "_test_decode_cert")
+    config = shoal.Config.local(http_tls_cert=certificate, http_tls_key=key)
+    assert (certificate_expiry(config) is not None) == has_decoder
