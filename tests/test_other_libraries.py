@@ -17,8 +17,8 @@ from shoal.protocol.security import aead
 from tests.certificate import make_certificate
 
 EMBEDDER = """
-import hashlib, multiprocessing, os, pkgutil, sys, importlib
-import h11, msgpack, nacl.signing, quart_trio, ssl, trio
+import hashlib, multiprocessing, os, sys
+import h11, msgpack, msgspec, nacl.signing, quart_trio, ssl, trio
 
 def snapshot():
     modules = {name: one for name, one in sys.modules.items() if not name.startswith(("shoal", "__"))}
