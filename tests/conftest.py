@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from shoal.api.http import fast_path, read_pace
 from shoal.node.process.repeat_limit import REPEATS
 from tests.effort import examples
 
@@ -104,16 +103,6 @@ def _log_as_found() -> Iterator[None]:
     logger.handlers[:], logger.propagate = handlers, propagate
     logger.setLevel(level)
     REPEATS.forget()  # else a test would not see a warning that the one before it logged
-
-
-@pytest.fixture(autouse=True)
-def _reads_without_rest(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Switch rests and portions of reads off in this process: which way a request takes would depend on the load.
-
-    tests/api/test_read_pace.py has the pace under a mock clock; agents keep theirs.
-    """
-    monkeypatch.setattr(read_pace, "BURST_S", float("inf"))
-    monkeypatch.setattr(fast_path, "PORTION_S", float("inf"))
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 import trio
 
-from shoal import turns
+from shoal import scheduler
 
 
 class RoundCounter(trio.abc.Instrument):
@@ -38,7 +38,7 @@ def counting_rounds(round_s: float = -1.0) -> Iterator[RoundCounter]:
     trio.lowlevel.add_instrument(counter)
     try:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(turns, "ROUND_S", round_s)
+            patch.setattr(scheduler, "BUDGET_S", round_s)
             yield counter
     finally:
         trio.lowlevel.remove_instrument(counter)

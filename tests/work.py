@@ -5,7 +5,7 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any, TypeVar
 
-from shoal.api.http.steps import Steps
+from shoal.scheduler import Steps
 
 T = TypeVar("T")
 

@@ -10,8 +10,6 @@ answers for what a Consul stores and Shoal does not, `acl` for its tokens. `seri
 Requests are read as by 0.7 (GET where it says so, unknown keys ignored), answers are those of 1.x.
 """
 
-from quart_trio import QuartTrio
-
 from shoal.api.consul.acl import add_acl_routes
 from shoal.api.consul.agent.agent import add_agent_routes
 from shoal.api.consul.agent.check import add_check_routes
@@ -32,35 +30,33 @@ from shoal.api.consul.status import add_status_routes
 from shoal.api.consul.stubs import add_vacancy_routes
 from shoal.api.facade.node import NodeView
 from shoal.api.http.auth import Access
-from shoal.api.http.fast_path import FastPath
-from shoal.api.http.middleware import RequestCounter
+from shoal.api.http.pipeline import HttpApp, RequestCounter
 
 __all__ = ["add_consul_routes"]
 
 
 def add_consul_routes(
-    app: QuartTrio,
+    app: HttpApp,
     view: NodeView,
     access: Access,
     counter: RequestCounter,
-    fast_path: FastPath,
 ) -> None:
     """Add the dialect to an app."""
     lister = Lister(view, access)
     prepare_routes(app)
-    add_agent_routes(app, view, access, counter, fast_path)
+    add_agent_routes(app, view, access, counter)
     add_host_route(app, access)
     add_monitor_route(app, access)
-    add_service_routes(app, view, access, fast_path)
-    add_check_routes(app, view, access, fast_path)
+    add_service_routes(app, view, access)
+    add_check_routes(app, view, access)
     add_maintenance_routes(app, view, access)
-    add_local_health_routes(app, view, access, fast_path)
-    add_catalog_routes(app, view, lister, fast_path)
+    add_local_health_routes(app, view, access)
+    add_catalog_routes(app, view, lister)
     add_external_routes(app, view, access)
-    add_health_routes(app, view, lister, fast_path)
-    add_coordinate_routes(app, view, access, lister, fast_path)
-    add_mesh_routes(app, view, lister, fast_path)
-    add_intention_routes(app, view, access, fast_path)
-    add_vacancy_routes(app, view, lister, fast_path)
+    add_health_routes(app, view, lister)
+    add_coordinate_routes(app, view, access, lister)
+    add_mesh_routes(app, view, lister)
+    add_intention_routes(app, view, access)
+    add_vacancy_routes(app, view, lister)
     add_acl_routes(app, access)
-    add_status_routes(app, view, fast_path)
+    add_status_routes(app, view)

@@ -2,12 +2,10 @@
 
 from typing import Final
 
-from quart import Response
-from quart_trio import QuartTrio
-
-from shoal.api.consul.routes import add_routes
 from shoal.api.http.auth import Access
-from shoal.api.http.responses import Problem
+from shoal.api.http.pipeline import HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi.operation import operation
 
 METHODS: Final = ("GET", "PUT", "DELETE", "POST")
@@ -15,11 +13,11 @@ DISABLED: Final = "ACL support disabled"
 ELSEWHERE: Final = "tokens are made, listed and revoked at /v1/cluster/tokens, by an admin's token"
 
 
-def add_acl_routes(app: QuartTrio, access: Access) -> None:
+def add_acl_routes(app: HttpApp, access: Access) -> None:
     """Refuse all that is under /v1/acl."""
 
     @operation(status=401)
-    async def refuse(rest: str) -> Response:
+    async def refuse(_request: Request, rest: str) -> Response:
         """Not supported: Shoal does not implement Consul's ACL API. Use /v1/cluster/tokens instead.
 
         Raises:
@@ -30,4 +28,4 @@ def add_acl_routes(app: QuartTrio, access: Access) -> None:
             raise Problem(404, "NOT_FOUND", f"there are no policies and roles here: {ELSEWHERE}")
         raise Problem(401, "DISABLED", DISABLED)
 
-    add_routes(app, (("/v1/acl/<rest:rest>", METHODS, refuse),))
+    app.add_routes((("/v1/acl/<rest:rest>", METHODS, refuse),))

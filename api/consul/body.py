@@ -2,14 +2,13 @@
 
 import json
 import logging
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
 import msgspec
-from quart import request
 
-from shoal.api.http.query import current_body
+from shoal.api.http.request import Request
 from shoal.decoding import EncodingError, decode_text
 from shoal.protocol.catalog.fields import Fields, Undecoded, kind_of
 from shoal.protocol.catalog.text import quote
@@ -22,25 +21,24 @@ _BLANKS: Final = " \t\r\n"
 _log = logging.getLogger("shoal.http")
 
 
-@asynccontextmanager
-async def body_fields() -> AsyncIterator[Fields]:
-    """Provide the body of the current request, whatever its Content-Type says; then log the keys that were not read.
+@contextmanager
+def body_fields(request: Request) -> Iterator[Fields]:
+    """Provide the body of a request, whatever its Content-Type says; then log the keys that were not read.
 
     Raises:
         InvalidRequest: the body is no JSON object; the text begins as Consul's does.
     """
-    fields = await _read_fields()
+    fields = _read_fields(request.body)
     yield fields
     if ignored := list(dict.fromkeys(map(str, fields.ignored()))):
         names = ", ".join(map(quote, ignored[:LOGGED_KEYS_MAX]))
         if len(ignored) > LOGGED_KEYS_MAX:
             names += f" and {len(ignored) - LOGGED_KEYS_MAX} more"
-        route = str(request.url_rule).partition("<")[0]
+        route = request.rule.partition("<")[0]
         _log.warning("ignored keys in the body of a request to %s: %s", route, names)
 
 
-async def _read_fields() -> Fields:
-    body = await current_body()
+def _read_fields(body: bytes) -> Fields:
     if not body.strip():
         raise Undecoded("EOF")
     try:

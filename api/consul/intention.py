@@ -5,17 +5,16 @@ Their list is among the empty stores (`api.consul.stubs`).
 
 from typing import Any, Final, NoReturn
 
-from quart_trio import QuartTrio
-
 from shoal.api.consul.answers import ConsulAllowed, Intentions
 from shoal.api.consul.messages import failed, uuid_failure
 from shoal.api.consul.query_options import is_pretty, read_block_options
-from shoal.api.consul.routes import GET, add_reads, add_routes, check_readable
+from shoal.api.consul.routes import check_readable
 from shoal.api.facade.node import NodeView
 from shoal.api.http.auth import Access
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.query import Query, current_query
-from shoal.api.http.responses import Problem, RawResponse, encode_json
+from shoal.api.http.encoding import encode_json
+from shoal.api.http.pipeline import GET, HttpApp
+from shoal.api.http.request import Query, Request
+from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import BLOCKING, BY, DESTINATION, SERVICES, SOURCE, SOURCE_KIND
 from shoal.protocol.catalog.text import quote
@@ -28,15 +27,16 @@ SLASHES_MAX: Final = 1
 SOURCE_TYPE: Final = "consul"
 
 
-def add_intention_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_intention_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add the routes of single intentions."""
     intentions = IntentionRoutes(view, access)
-    add_reads(
-        app,
-        fast_path,
-        (("/v1/connect/intentions/match", intentions.match), ("/v1/connect/intentions/check", intentions.check)),
+    app.add_routes(
+        (
+            ("/v1/connect/intentions/match", GET, intentions.match),
+            ("/v1/connect/intentions/check", GET, intentions.check),
+        )
     )
-    add_routes(app, (("/v1/connect/intentions/<rest_of_intentions:id>", GET, intentions.show),))
+    app.add_routes((("/v1/connect/intentions/<rest_of_intentions:id>", GET, intentions.show),))
 
 
 class IntentionRoutes:
@@ -47,7 +47,7 @@ class IntentionRoutes:
         self._access = access
 
     @operation(None, BY, SERVICES, *BLOCKING, answer=Intentions)
-    def match(self, request: RawRequest) -> RawResponse:
+    def match(self, request: Request) -> Response:
         """Return an empty list of intentions for each service."""
         query = self._read_query(request)
         if _read_one(query, "by") not in SIDES:
@@ -58,7 +58,7 @@ class IntentionRoutes:
         return _answer({_checked(name, "name"): None for name in names}, query)
 
     @operation(None, SOURCE, DESTINATION, SOURCE_KIND, *BLOCKING, answer=ConsulAllowed)
-    def check(self, request: RawRequest) -> RawResponse:
+    def check(self, request: Request) -> Response:
         """Report whether one service may connect to another: always true without `--acl`, and always false with it."""
         query = self._read_query(request)
         kind = query.first("source-type") or SOURCE_TYPE
@@ -70,18 +70,18 @@ class IntentionRoutes:
         return _answer({"Allowed": not self._access.enforces}, query)
 
     @operation(None, *BLOCKING, status=404)
-    async def show(self, id: str) -> NoReturn:
+    async def show(self, request: Request, id: str) -> NoReturn:
         """Report that the intention does not exist.
 
         Raises:
             Problem: 404; 400 for a malformed id.
         """
-        read_block_options(self._view.catalog, current_query())
-        if failure := uuid_failure(check_readable(id)):
+        read_block_options(self._view.catalog, request.query())
+        if failure := uuid_failure(check_readable(id, request)):
             raise InvalidRequest(f"Bad request: failed intention lookup: {failure}")
         raise Problem(404, "NOT_FOUND", "Intention not found", {"X-Consul-Index": "1"})
 
-    def _read_query(self, request: RawRequest) -> Query:
+    def _read_query(self, request: Request) -> Query:
         return read_block_options(self._view.catalog, request.query()).query
 
 
@@ -102,5 +102,5 @@ def _checked(text: str, what: str) -> str:
     return text
 
 
-def _answer(value: Any, query: Query) -> RawResponse:
-    return RawResponse(encode_json(value, is_pretty(query)))
+def _answer(value: Any, query: Query) -> Response:
+    return Response(encode_json(value, is_pretty(query)))

@@ -2,20 +2,19 @@
 
 from typing import Any, Final
 
-from quart import Response
-from quart_trio import QuartTrio
-
 from shoal.api.consul.answers import Empty
 from shoal.api.consul.catalog.listing import Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, service_watches
 from shoal.api.consul.filters import ENTRY, INSTANCE
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import read_options
-from shoal.api.consul.routes import GET, GET_PUT, add_reads, add_routes, check_readable
+from shoal.api.consul.routes import GET_PUT, check_readable
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.schema import Schema
-from shoal.api.http.fast_path import FastPath, RawRequest
+from shoal.api.http.pipeline import GET, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import CACHED, CHOICE, LISTING
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
@@ -33,27 +32,25 @@ OFF: Final = (
 """A Consul's refusal while the mesh is disabled; intentions can be read all the same."""
 
 
-def add_mesh_routes(app: QuartTrio, view: NodeView, lister: Lister, fast_path: FastPath) -> None:
+def add_mesh_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
     """Add the lists of services, instances and gateways in a mesh: empty, but with all headers of a list.
 
     What would run the mesh is refused, as by a Consul that has it disabled.
     """
     mesh = MeshRoutes(view)
-    add_routes(app, [(rule, methods, refuse_mesh) for rule, methods in OFF])
-    add_reads(
-        app,
-        fast_path,
+    app.add_routes([(rule, methods, refuse_mesh) for rule, methods in OFF])
+    app.add_routes(
         (
-            ("/v1/health/connect/<rest:name>", lister.read(mesh.list_no_entry)),
-            ("/v1/health/ingress/<rest:name>", lister.read(mesh.list_no_entry)),
-            ("/v1/catalog/connect/<rest:name>", lister.read(mesh.list_no_instance)),
-            ("/v1/catalog/gateway-services/<rest:name>", lister.read(mesh.list_no_gateway)),
-        ),
+            ("/v1/health/connect/<rest:name>", GET, lister.read(mesh.list_no_entry)),
+            ("/v1/health/ingress/<rest:name>", GET, lister.read(mesh.list_no_entry)),
+            ("/v1/catalog/connect/<rest:name>", GET, lister.read(mesh.list_no_instance)),
+            ("/v1/catalog/gateway-services/<rest:name>", GET, lister.read(mesh.list_no_gateway)),
+        )
     )
 
 
 @operation(status=500)
-async def refuse_mesh(**_parts: str) -> Response:
+async def refuse_mesh(_request: Request, *_parts: str) -> Response:
     """Not supported: Shoal has no service mesh.
 
     Raises:
@@ -69,21 +66,21 @@ class MeshRoutes:
         self._view = view
 
     @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=Empty)
-    def list_no_entry(self, request: RawRequest, name: str) -> Plan:
+    def list_no_entry(self, request: Request, name: str) -> Plan:
         """Return an empty list, as for a service without instances. Blocking queries still wait."""
         return self._list_nothing(request, name, ENTRY)
 
     @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=Empty)
-    def list_no_instance(self, request: RawRequest, name: str) -> Plan:
+    def list_no_instance(self, request: Request, name: str) -> Plan:
         """Return an empty list; Shoal has no service mesh."""
         return self._list_nothing(request, name, INSTANCE)
 
     @operation(Scope.SERVICE_READ, *CHOICE, answer=Empty)
-    def list_no_gateway(self, request: RawRequest, name: str) -> Plan:
+    def list_no_gateway(self, request: Request, name: str) -> Plan:
         """Return an empty list; Shoal has no gateways. This route takes no filter."""
         return self._list_nothing(request, name, None)
 
-    def _list_nothing(self, request: RawRequest, name: str, schema: Schema | None) -> Plan:
+    def _list_nothing(self, request: Request, name: str, schema: Schema | None) -> Plan:
         options = read_options(self._view.catalog, schema, request.query())
         if not check_readable(name, request):
             raise InvalidRequest(SERVICE_NAME_MISSING)

@@ -10,7 +10,7 @@ from shoal.api.facade.catalog import CatalogNode, CatalogView
 from shoal.api.filter.filter import Filter, keep_all
 from shoal.api.filter.schema import Schema
 from shoal.api.http.blocking import WAIT_DEFAULT_S, bound_wait_s
-from shoal.api.http.query import Query, parse_index
+from shoal.api.http.request import Query, parse_index
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 

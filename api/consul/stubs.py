@@ -7,20 +7,17 @@ one sentence, what there is instead.
 
 from typing import Any, Final
 
-from quart import Response
-from quart_trio import QuartTrio
-
 from shoal.api.consul.answers import Empty
 from shoal.api.consul.catalog.listing import Absent, Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory
 from shoal.api.consul.filters import INTENTION
 from shoal.api.consul.messages import NODE_NAME_MISSING, failed, uuid_failure
 from shoal.api.consul.query_options import read_block_options, read_options
-from shoal.api.consul.routes import GET, PUT, Row, add_reads, add_routes, check_readable
+from shoal.api.consul.routes import check_readable
 from shoal.api.facade.node import NodeView
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.query import current_query
-from shoal.api.http.responses import Problem
+from shoal.api.http.pipeline import GET, PUT, HttpApp, Route
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import BLOCKING, KEYS, LISTING, RECURSE
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX, quote
@@ -99,28 +96,26 @@ REFUSALS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], str], ...]] = (
 """The refused writes: their routes, their methods, and the sentence."""
 
 
-def add_vacancy_routes(app: QuartTrio, view: NodeView, lister: Lister, fast_path: FastPath) -> None:
+def add_vacancy_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
     """Add the reads, each as of an empty store, and refuse the writes."""
     vacancy = VacancyRoutes(view)
-    add_reads(
-        app,
-        fast_path,
+    app.add_routes(
         (
-            ("/v1/kv/<rest:key>", lister.read(vacancy.key)),
-            ("/v1/event/list", lister.read(vacancy.nothing)),
-            ("/v1/session/list", lister.read(vacancy.nothing)),
-            ("/v1/session/node/<rest:node>", lister.read(vacancy.sessions_of_node)),
-            ("/v1/session/info/<rest:id>", lister.read(vacancy.session)),
-            ("/v1/query", lister.read(vacancy.nothing)),
-            ("/v1/config/<rest:entry>", lister.read(vacancy.config_entry)),
-            ("/v1/connect/intentions", lister.read(vacancy.intentions)),
-        ),
+            ("/v1/kv/<rest:key>", GET, lister.read(vacancy.key)),
+            ("/v1/event/list", GET, lister.read(vacancy.nothing)),
+            ("/v1/session/list", GET, lister.read(vacancy.nothing)),
+            ("/v1/session/node/<rest:node>", GET, lister.read(vacancy.sessions_of_node)),
+            ("/v1/session/info/<rest:id>", GET, lister.read(vacancy.session)),
+            ("/v1/query", GET, lister.read(vacancy.nothing)),
+            ("/v1/config/<rest:entry>", GET, lister.read(vacancy.config_entry)),
+            ("/v1/connect/intentions", GET, lister.read(vacancy.intentions)),
+        )
     )
-    rows: list[Row] = [("/v1/query/<rest:id>", GET, vacancy.query)]
+    rows: list[Route] = [("/v1/query/<rest:id>", GET, vacancy.query)]
     for number, (rules, methods, sentence) in enumerate(REFUSALS):
         refuse = _refusal(f"refuse {number}", sentence)
         rows += [(rule, methods, refuse) for rule in rules]
-    add_routes(app, rows)
+    app.add_routes(rows)
 
 
 class VacancyRoutes:
@@ -130,7 +125,7 @@ class VacancyRoutes:
         self._view = view
 
     @operation(None, KEYS, RECURSE, *BLOCKING, answer=Empty)
-    def key(self, request: RawRequest, key: str) -> Plan:
+    def key(self, request: Request, key: str) -> Plan:
         """Return 404 with an empty body, or an empty list when listing the root's keys."""
         options = read_block_options(self._view.catalog, request.query())
         check_readable(key, request)
@@ -140,17 +135,17 @@ class VacancyRoutes:
         return _hold(Absent() if key or not lists_keys else []), options
 
     @operation(None, *BLOCKING, answer=Empty)
-    def nothing(self, request: RawRequest) -> Plan:
+    def nothing(self, request: Request) -> Plan:
         """Return an empty list."""
         return _hold([]), read_block_options(self._view.catalog, request.query())
 
     @operation(None, *LISTING, answer=Empty)
-    def intentions(self, request: RawRequest) -> Plan:
+    def intentions(self, request: Request) -> Plan:
         """Return an empty list. The filter is still validated."""
         return _hold([]), read_options(self._view.catalog, INTENTION, request.query())
 
     @operation(None, *BLOCKING, answer=Empty)
-    def sessions_of_node(self, request: RawRequest, node: str) -> Plan:
+    def sessions_of_node(self, request: Request, node: str) -> Plan:
         """Return an empty list of sessions."""
         options = read_block_options(self._view.catalog, request.query())
         if not check_readable(node, request):
@@ -158,7 +153,7 @@ class VacancyRoutes:
         return _hold([]), options
 
     @operation(None, *BLOCKING, answer=Empty)
-    def session(self, request: RawRequest, id: str) -> Plan:
+    def session(self, request: Request, id: str) -> Plan:
         """Return an empty result, as for an unknown session."""
         options = read_block_options(self._view.catalog, request.query())
         if not check_readable(id, request):
@@ -167,17 +162,17 @@ class VacancyRoutes:
         return _hold([]), options
 
     @operation(None, *BLOCKING, status=404)
-    async def query(self, id: str) -> Response:
+    async def query(self, request: Request, id: str) -> Response:
         """Return 404 immediately, as Consul does for an unknown prepared query."""
-        read_block_options(self._view.catalog, current_query())
-        name, slash, verb = check_readable(id).rpartition("/")
+        read_block_options(self._view.catalog, request.query())
+        name, slash, verb = check_readable(id, request).rpartition("/")
         if not (name and slash and verb in ("execute", "explain")):
             _check_uuid(id, "failed prepared query lookup")
         # clients read the index of every 404, and fail without it
         raise Problem(404, "NOT_FOUND", QUERY_UNKNOWN, {"X-Consul-Index": "1"})
 
     @operation(None, *BLOCKING, answer=Empty)
-    def config_entry(self, request: RawRequest, entry: str) -> Plan:
+    def config_entry(self, request: Request, entry: str) -> Plan:
         """Return an empty list for a kind of config entry, or "not found" for a named entry."""
         options = read_block_options(self._view.catalog, request.query())
         kind, slash, name = check_readable(entry, request).partition("/")
@@ -209,7 +204,7 @@ def _check_uuid(text: str, failure: str) -> None:
 
 def _refusal(name: str, sentence: str) -> Any:
     @operation(status=400)
-    async def refuse(**_parts: str) -> Response:
+    async def refuse(_request: Request, *_parts: str) -> Response:
         raise InvalidRequest(sentence)
 
     refuse.__name__ = name

@@ -7,7 +7,7 @@ route, cache or replay sees the request. `protocol.catalog.registration` does th
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from shoal.api.http.query import Query
+from shoal.api.http.request import Query
 from shoal.protocol.catalog.registration import NAMESPACE, PARTITION, PEER, SAMENESS_GROUP, Unsupported
 
 _NAMESPACED: Final = (

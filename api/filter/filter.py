@@ -17,7 +17,7 @@ from shoal.api.filter.grammar import parse_filter
 from shoal.api.filter.literal import INVALID, parse_integer
 from shoal.api.filter.regexp import BadRegexp, Regexp, TimeSpent
 from shoal.api.filter.schema import Field, FieldKind, Schema
-from shoal.api.http.query import parse_bool
+from shoal.api.http.request import parse_bool
 from shoal.protocol.catalog.text import quote
 
 FILTER_LENGTH_MAX: Final = 1_024

@@ -17,8 +17,7 @@ from werkzeug.datastructures import Headers
 
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.fast_path import RawRequest, TokenReader, current_request
-from shoal.api.http.query import Query
+from shoal.api.http.request import Query, Request, TokenReader
 from shoal.api.http.responses import Problem
 
 TOKEN_LENGTH_MAX: Final = 512
@@ -58,9 +57,9 @@ def consul_header_token(headers: Headers, query: bytes = b"") -> str:
     return headers.get("X-Consul-Token", "").strip() or bearer_token(headers, query)
 
 
-def describe_caller(token_id: str) -> str:
+def describe_caller(request: Request, token_id: str) -> str:
     """Return, for the log, the id of the token and the address of the current request."""
-    client = current_request().scope.get("client")
+    client = request.scope.get("client")
     return f"asked by HTTP with the token {token_id}" + (f" from {client[0]}" if client else "")
 
 
@@ -125,10 +124,8 @@ class Access:
         self._enforces = enforces
         self._wording = wording
 
-    def require(self, scope: Scope, request: RawRequest | None = None) -> str:
+    def require(self, scope: Scope, request: Request) -> str:
         """Check a right; return the id of the token, empty where none is required.
-
-        Without `request` the request is Quart's current one.
 
         Raises:
             Problem: the right is required, and the token is missing, unknown, or lacks it.
@@ -138,7 +135,7 @@ class Access:
             raise self._problem(verdict, scope)
         return verdict
 
-    def shows(self, scope: Scope, request: RawRequest | None = None) -> bool:
+    def shows(self, scope: Scope, request: Request) -> bool:
         """Return whether a list is shown. Without the right it is answered as if empty, as Consul does.
 
         Raises:
@@ -149,9 +146,8 @@ class Access:
             raise self._problem(verdict, scope)
         return not isinstance(verdict, AccessRefusal)
 
-    def follow(self, scope: Scope) -> Callable[[], bool]:
+    def follow(self, scope: Scope, request: Request) -> Callable[[], bool]:
         """Return a function that checks, also after the current request, whether its token still has a right."""
-        request = current_request()
         return lambda: not isinstance(self._judge(scope, request), AccessRefusal)
 
     @property
@@ -159,10 +155,9 @@ class Access:
         """Whether access control lists are on."""
         return self._enforces
 
-    def _judge(self, scope: Scope, request: RawRequest | None) -> AccessRefusal | str:
+    def _judge(self, scope: Scope, request: Request) -> AccessRefusal | str:
         if not self._enforces and scope not in ALWAYS_ASKED:
             return ""
-        request = request or current_request()
         secret = request.token(self._read_token)
         if not secret:
             return self._wording.missing
@@ -178,11 +173,11 @@ class Access:
         return Problem(refusal.status, refusal.code, sentence, dict(refusal.headers))
 
 
-def require_join(access: Access, view: NodeView) -> None:
+def require_join(request: Request, access: Access, view: NodeView) -> None:
     """Check the scope for Nomad's join, which is open as in Nomad unless it is protected or would reverse a leave.
 
     Raises:
         Problem: as `Access.require` for agent:write.
     """
     if access.protects_join or view.is_leaving:
-        access.require(Scope.AGENT_WRITE)
+        access.require(Scope.AGENT_WRITE, request)

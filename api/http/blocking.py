@@ -1,35 +1,35 @@
-"""Blocking queries: an answer that waits until it has changed, or its time is up.
+"""Blocking queries: requests that wait until their result changes or their time is up.
 
-A request that waits costs its connection, its tasks and an event; nothing polls. While it waits it releases its slot
-among the requests in service, and takes one again before it answers, so that ten thousand that wake at once are
-answered 64 at a time. The server knows the cancel scopes of waiting requests, and cancels them when it stops.
+Each `require_` function returns if the response is due and raises `MustWait` otherwise. A waiting request costs its
+connection, three tasks and an event; nothing polls.
 """
 
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Hashable, Sequence
 from functools import partial
 from math import inf
-from typing import Final
+from typing import Final, TypeVar
 
 import trio
 
 from shoal.api.facade.catalog import CatalogView, TopicWatch
-from shoal.api.http.fast_path import CLOSING, SLOT, MustWait, RawRequest
-from shoal.api.http.middleware import WAITING, ConcurrencySlot
+from shoal.api.http.pipeline import MustWait
+from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, is_native
+from shoal.scheduler import Backoff, Steps
 
 WAIT_DEFAULT_S: Final = 300.0
 WAIT_MAX_S: Final = 600.0
 """Both as in Consul."""
 JITTER_SHARE: Final = 16
-"""A wait is longer by up to this share of it, so that requests begun together do not all return together."""
+"""A wait is extended by up to a sixteenth, so that requests that began together do not all return together."""
 
 FOREIGN_WAIT_MAX_S: Final = 10.0
-"""Seconds that a request waits at most with an index that this node returned for another answer, never for this one.
+"""The longest wait for an index that this node returned for a different result.
 
-A Consul waits the whole time, for there one number counts everywhere. Here the index may also be of another node that
-started at about the same time: what changed before its client switched would not be seen for minutes. An immediate
-answer would let a client spin that waits for one answer with the index of another.
+Consul waits the full time, because its indexes are cluster-wide. Here the index may come from another node that started
+at about the same time, and changes made before the client switched nodes would go unnoticed for minutes. Responding at
+once is no better: a client that watches one result with the index of another would spin.
 """
 
 SYNC_WAIT_S: Final = 3.0
@@ -37,124 +37,82 @@ SYNC_WAIT_S: Final = 3.0
 NO_LEADER: Final = "No cluster leader"
 """The error of Consul and Nomad for a read that they cannot serve yet. Their clients retry it."""
 
+T = TypeVar("T")
 
-def require_sync(request: RawRequest, catalog: CatalogView) -> None:
+
+def require_sync(request: Request, catalog: CatalogView) -> None:
     """Return if a cluster-wide read may be served. Call it before any cache lookup or index comparison.
 
     `?stale` is no exception: a Consul or Nomad client without servers fails those reads too, and an empty catalog is
     not an old one.
 
     Raises:
-        MustWait: the node has not synced its catalog, and the request has waited less than `SYNC_WAIT_S`.
+        MustWait: the node has not synced its catalog, and the request has not waited yet.
         Problem: it still has not, or is shutting down: 503 on the native routes, 500 in the dialects.
     """
     reason = catalog.sync.unreadable_reason
     if not reason:
         return
     if request.waited_s < SYNC_WAIT_S:
-        raise MustWait(partial(_wait_for_sync, request, catalog))
-    if is_native(request.scope["path"]):
+        raise MustWait(partial(_wait_for_sync, request, catalog), SYNC_WAIT_S - request.waited_s)
+    if is_native(request.path):
         raise Problem(503, "CATALOG_UNAVAILABLE", reason, {"Retry-After": "1"})
     raise Problem(500, "CATALOG_UNAVAILABLE", NO_LEADER)
 
 
-async def await_sync(request: RawRequest, catalog: CatalogView) -> None:
-    """Like `require_sync`, for a handler that waits by itself instead of raising `MustWait`."""
-    try:
-        require_sync(request, catalog)
-    except MustWait as pending:
-        await pending.wait()
-        require_sync(request, catalog)
-
-
-async def _wait_for_sync(request: RawRequest, catalog: CatalogView) -> None:
-    await _wait_aside(request, SYNC_WAIT_S - request.waited_s, catalog.sync.wait_readable)
-    if catalog.sync.unreadable_reason:
+async def _wait_for_sync(request: Request, catalog: CatalogView) -> None:
+    await catalog.sync.wait_readable()
+    if catalog.sync.unreadable_reason:  # the node is shutting down
         request.waited_s = inf
 
 
 def bound_wait_s(wanted_s: float) -> float:
-    """Return for how many seconds a request waits at most that asks for a time; 0 or less: for the default."""
+    """Limit the wait that a client asked for. Zero or less selects the default."""
     return min(wanted_s, WAIT_MAX_S) if wanted_s > 0 else WAIT_DEFAULT_S
 
 
 def index_of(catalog: CatalogView, watches: Sequence[TopicWatch]) -> int:
-    """Return the index of an answer that shows all of these: the largest; 1 if it shows nothing, ever."""
+    """Return the index of a result that depends on these watches: their maximum, and at least 1."""
     return max((1, *(catalog.index(watch) for watch in watches)))
 
 
 def require_change(
-    request: RawRequest, catalog: CatalogView, watches: Sequence[TopicWatch], index: int, wait_s: float
+    request: Request, catalog: CatalogView, watches: Sequence[TopicWatch], index: int, wait_s: float
 ) -> None:
-    """Return if the answer to a request with an index is due; without an index (0) it always is.
+    """Return if the result has changed since `index`, the request has waited for `wait_s`, or the index is 0.
 
-    Raises:
-        MustWait: nothing changed after that index, and the request has not waited for `wait_s` yet.
+    An index above any that this node has returned comes from another node or an earlier run. The response is then due
+    at once, and its lower index makes the client start over.
     """
     if not index:
         return
-    left_s = _allowed_wait_s(catalog, watches, index, wait_s) - request.waited_s
-    if left_s > 0:
-        raise MustWait(partial(_wait_for_change, request, catalog, watches, index, left_s))
-
-
-def _allowed_wait_s(catalog: CatalogView, watches: Sequence[TopicWatch], index: int, wait_s: float) -> float:
-    """Return how long an answer may wait for a change; 0: it is due at once.
-
-    It is due where the answer has a larger index, and where this node never returned so large a one: it is of another
-    node or of an earlier run, and a client that sees a smaller one starts over.
-    """
     own = index_of(catalog, watches)
     if index < own or index > max(own, catalog.newest):
-        return 0.0
-    return wait_s if index == own else min(wait_s, FOREIGN_WAIT_MAX_S)
+        return
+    left_s = (wait_s if index == own else min(wait_s, FOREIGN_WAIT_MAX_S)) - request.waited_s
+    if left_s > 0:
+        jitter_s = random.uniform(0, left_s / JITTER_SHARE)
+        raise MustWait(partial(wait_for_any, catalog, watches, index), left_s + jitter_s)
 
 
-def require_rest(request: RawRequest, rest_s: float) -> None:
-    """Return if the answer to a request that waited may be made now, or the server is about to stop.
+def require_delay(request: Request, delay_s: float) -> None:
+    """Delay the response, unless the request's time is up or the server is shutting down."""
+    if delay_s > 0 and request.waited_s < inf:
+        raise MustWait(partial(trio.sleep, delay_s), inf)
 
-    Raises:
-        MustWait: it is to be made after `rest_s`.
+
+def build_with_backoff(
+    request: Request, backoff: Backoff, key: Hashable, version: object, wait_s: float, steps: Steps[T]
+) -> Steps[T]:
+    """Build a version of a result, after a delay if the previous version was expensive.
+
+    `wait_s` is how long the request may wait in total; 0 if it is not a blocking query.
     """
-    if rest_s > 0 and request.waited_s < inf:
-        raise MustWait(partial(_rest, request, rest_s))
-
-
-async def _rest(request: RawRequest, rest_s: float) -> None:
-    await _wait_aside(request, rest_s, trio.sleep_forever)
-
-
-async def _wait_for_change(
-    request: RawRequest, catalog: CatalogView, watches: Sequence[TopicWatch], index: int, left_s: float
-) -> None:
-    """Wait until an answer changes, the time is up, or the server stops; note in the request which it was."""
-    left_s += random.uniform(0, left_s / JITTER_SHARE)
-    if await _wait_aside(request, left_s, partial(wait_for_any, catalog, watches, index)):
-        request.waited_s = inf
-
-
-async def _wait_aside(request: RawRequest, left_s: float, wait: Callable[[], Awaitable[None]]) -> bool:
-    """Wait without a slot among the requests in service; return whether the time is up, or the server stops."""
-    state = request.scope.get("state", {})
-    if CLOSING in state and state[CLOSING].is_set():
-        request.waited_s = inf
-        return True
-    waiting: set[trio.CancelScope] = state.get(WAITING, set())
-    slot: ConcurrencySlot = request.scope[SLOT]
-    began = trio.current_time()
-    scope = trio.CancelScope(deadline=began + left_s)
-    waiting.add(scope)
-    slot.counter.waiting += 1
-    slot.release()
-    try:
-        with scope:
-            await wait()
-    finally:
-        waiting.discard(scope)
-        slot.counter.waiting -= 1
-    request.waited_s += trio.current_time() - began
-    await slot.acquire()
-    return scope.cancelled_caught
+    delay_s = backoff.remaining_s(key, version)
+    if delay_s > 0 and not request.has_backed_off:  # only once, because other requests' builds extend the backoff
+        request.has_backed_off = True
+        require_delay(request, min(delay_s, wait_s - request.waited_s))
+    return backoff.measure(key, version, steps)
 
 
 async def wait_for_any(catalog: CatalogView, watches: Sequence[TopicWatch], index: int) -> None:

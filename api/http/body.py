@@ -4,10 +4,10 @@ import re
 from typing import Final, TypeVar
 
 import msgspec
-from quart import Response
 
-from shoal.api.http.query import current_body, current_query
-from shoal.api.http.responses import encode_json, json_answer
+from shoal.api.http.encoding import encode_json
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response
 from shoal.decoding import EncodingError, decode_text
 from shoal.protocol.error import InvalidRequest
 
@@ -36,26 +36,26 @@ def use_json_types(sentence: str) -> str:
     return _TYPES.sub(lambda found: found[1] + name(found[2]) + found[3] + name(found[4]) + found[5], sentence)
 
 
-async def read_text_body() -> str:
-    """Return the body of the current request as text.
+def read_text_body(request: Request) -> str:
+    """Return the body of the request as text.
 
     Raises:
         InvalidRequest: it is not UTF-8.
     """
     try:
-        return decode_text(await current_body())
+        return decode_text(request.body)
     except EncodingError as error:
         actual = f": it is {error.encoding}" if error.encoding else ""
         raise InvalidRequest(f"the body is not UTF-8{actual}") from None
 
 
-async def read_body(wanted: type[Wanted], empty: Wanted | None = None) -> Wanted:
-    """Decode the body of the current request; an empty one is `empty`, where that is given.
+def read_body(request: Request, wanted: type[Wanted], empty: Wanted | None = None) -> Wanted:
+    """Decode the body of the request; an empty one is `empty`, where that is given.
 
     Raises:
         InvalidRequest: not JSON, not UTF-8, nested too deeply, or of another shape.
     """
-    body = await read_text_body()
+    body = read_text_body(request)
     if not body.strip():
         if empty is not None:
             return empty
@@ -71,13 +71,11 @@ async def read_body(wanted: type[Wanted], empty: Wanted | None = None) -> Wanted
         raise InvalidRequest("the body is nested too deeply") from None
 
 
-def secret_response(value: object) -> Response:
+def secret_response(request: Request, value: object) -> Response:
     """Return a 201 with a secret in it, which no cache may keep."""
-    response = json_response(value, 201)
-    response.headers["Cache-Control"] = "no-store"
-    return response
+    return Response(encode_json(value, request.query().is_pretty), 201, extra=(("Cache-Control", "no-store"),))
 
 
-def json_response(value: object, status: int = 200) -> Response:
-    """Return a value as JSON, indented if the current request wants that."""
-    return json_answer(encode_json(value, current_query().is_pretty), status)
+def json_response(request: Request, value: object, status: int = 200) -> Response:
+    """Return a value as JSON, indented if the request wants that."""
+    return Response(encode_json(value, request.query().is_pretty), status)

@@ -8,7 +8,8 @@ from collections.abc import Iterable, Sequence
 from enum import Enum
 from typing import Final
 
-from shoal.api.http.responses import quote_input
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Problem, Response, quote_input
 
 
 class ListenerKind(Enum):
@@ -122,6 +123,14 @@ class Absence:
         """Keep the paths of all routes; each is a rule of werkzeug's, whose parameters begin with `<`."""
         self._listener = listener
         self._paths = frozenset(rule.partition("<")[0].rstrip("/") for rule in rules)
+
+    def respond(self, request: Request, allowed: Sequence[str]) -> Response:
+        """Return a 405 if the path allows other methods, and a 404 otherwise."""
+        if allowed:
+            return Problem(405, "INVALID_METHOD", "Invalid method", {"Allow": ", ".join(allowed)}).response(
+                request.path
+            )
+        return Problem(404, "NOT_FOUND", self.explain(request.path)).response(request.path)
 
     def explain(self, path: str) -> str:
         """Return the sentence for a path that no route takes."""

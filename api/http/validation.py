@@ -1,180 +1,239 @@
-"""Validation of every request before its route.
+"""Checks that every request passes before it is routed. A rejected request raises `Problem`.
 
-1. The target is cleaned, or refused (`api.http.target`).
-2. The sender must not be a web page of another site (`origin`); `Changes` has the routes for which that is strict.
-3. The body is read, at most `BODY_SIZE_MAX` within `BODY_TIMEOUT_S`. A larger one is rejected as soon as its size is
-   known; `api.http.middleware` discards the rest.
+**The body** is read in full, up to `BODY_SIZE_MAX` and within `BODY_TIMEOUT_S`.
+
+**The path** is cleaned as by Go's ServeMux, but only up to where an ID begins, because an ID may contain slashes, even
+two in a row. (Consul cleans the whole path, so such an ID cannot be reached there.) An ID may even begin with a slash
+or a dot segment, which Consul's own client does not escape, so the path of a registered ID is left alone.
+
+**The sender** must not be another site's web page. Any page can make a browser send requests to loopback, by address or
+through DNS rebinding. The browser cannot hide, though: it sends Host, Origin with a POST, and otherwise Sec-Fetch-Site
+or at least Referer and its User-Agent.
 """
 
-from collections.abc import Awaitable, Callable, Iterable, MutableMapping
-from dataclasses import dataclass
-from typing import Any, Final
+from collections.abc import Callable, Iterable
+from ipaddress import ip_address
+from typing import Final
 from urllib.parse import unquote
 
 import trio
 
-from shoal.api.http.origin import OriginPolicy, Sender
-from shoal.api.http.responses import quote_input
-from shoal.api.http.target import PathCleaner, TargetRefused, check_query, read_path
+from shoal.api.http.request import Receive, Scope, find_bad_escape
+from shoal.api.http.responses import Problem, quote_input
+from shoal.protocol.address import split_host_port
+from shoal.protocol.error import InvalidRequest
 
 BODY_SIZE_MAX: Final = 1 << 20
-"""The largest definition of a service with its checks is a few KiB; 1 MiB is generous."""
+"""The largest service definition, with its checks, is a few KiB."""
 BODY_TIMEOUT_S: Final = 10.0
-"""A slower body is abandoned, so that slow clients hold nothing."""
 DRAIN_SIZE_MAX: Final = 16 << 20
 """The connection stays open after a rejected body of up to this size."""
+DISCARD_S: Final = 30.0
+"""How long the rest of an oversized body is read and discarded. Many clients read the response only after they have
+sent everything, and would report a broken pipe instead of the 413 if the connection were closed earlier."""
+DISCARD_IDLE_S: Final = 2.0
+"""Discarding ends early when the client stops sending for this long."""
 
-METHOD: Final = "shoal.method"
-"""Key of an ASGI scope: the method as the client wrote it, where no route knows it."""
-UNKNOWN_METHOD: Final = "UNKNOWN"
-"""Stands for such a method, so that no route matches."""
+QUERY_SIZE_MAX: Final = 32 << 10
+"""Enough for 64 addresses of 255 characters."""
+HOSTS_CACHED_MAX: Final = 64
 
+_SCHEMES: Final = (b"http://", b"https://")
 _SAFE_METHODS: Final = ("GET", "HEAD", "OPTIONS")
+_CLOSE: Final = {"Connection": "close"}
 
-Scope = MutableMapping[str, Any]
-Receive = Callable[[], Awaitable[Any]]
-
-
-@dataclass(frozen=True, slots=True)
-class RequestRefusal:
-    """Why a request is refused, and its answer."""
-
-    status: int
-    code: str
-    sentence: str
-    closes: bool = False
-    """Whether the connection cannot be used again."""
-    location: bytes | None = None
-    """The target of a redirection."""
+_SENDER_HEADERS: Final = frozenset({b"origin", b"sec-fetch-site", b"referer"})
+"""Conflicting values of one of these headers count as a foreign sender."""
+_OWN_SITES: Final = (b"same-origin", b"none")
+"""Values of Sec-Fetch-Site that may change state: this API's own page, or an address typed by the user."""
+_BROWSER: Final = b"Mozilla/"
+_NOT_A_BROWSER: Final = b"PowerShell/"
+"""Invoke-RestMethod's User-Agent begins like a browser's. A page that sets one triggers a preflight, which fails."""
 
 
-class Changes:
-    """The requests that change something: all methods but GET, HEAD and OPTIONS, and GET of some prefixes."""
+async def read_body(scope: Scope, receive: Receive) -> bytes:
+    """Read the whole body. An oversized one is rejected as soon as its size is known.
 
-    def __init__(self, prefixes: Iterable[str] = ()) -> None:
-        """At these prefixes a GET changes something, as old clients of Consul use it."""
-        self._prefixes = tuple(prefixes)
-
-    def does(self, method: str, path: str) -> bool:
-        """Return whether a request is of that kind."""
-        return method not in _SAFE_METHODS or path.startswith(self._prefixes)
-
-
-DialectCheck = Callable[[Scope], RequestRefusal | None]
-"""A dialect's own check of a request's query and headers, once its path is clean."""
-
-
-class RequestValidator:
-    """Validates the requests of one listener."""
-
-    def __init__(
-        self,
-        allowed_hosts: frozenset[str],
-        cleaner: PathCleaner | None = None,
-        changes: Changes | None = None,
-        check_dialect: DialectCheck | None = None,
-    ) -> None:
-        """`allowed_hosts` are further names, in lower case, of this API; the others describe the routes."""
-        self._check_dialect = check_dialect
-        self._policy = OriginPolicy(allowed_hosts)
-        self._cleaner = cleaner or PathCleaner()
-        self._changes = changes or Changes()
-
-    def judge(self, scope: Scope) -> tuple[RequestRefusal | None, bool]:
-        """Clean a request's target and check it and its sender; return why it is refused, and whether it has a body."""
-        sender, has_body = _read_headers(scope)
-        return self._refuse(scope, sender), has_body
-
-    def _refuse(self, scope: Scope, sender: Sender) -> RequestRefusal | None:
-        method = scope["method"]
-        if not method.isupper():  # methods are case-sensitive, but not in Quart
-            scope[METHOD], method = method, UNKNOWN_METHOD
-            scope["method"] = method
-        try:
-            path = read_path(scope["raw_path"])
-            check_query(scope["query_string"])
-        except TargetRefused as refused:
-            return RequestRefusal(refused.status, refused.code, refused.sentence)
-        if path != scope["raw_path"]:  # a target with scheme and host: that host counts
-            sender.host = scope["raw_path"].partition(b"//")[2].partition(b"/")[0]
-            scope["raw_path"], scope["path"] = path, unquote(path.decode("ascii", "replace"))
-        if scope["path"].startswith("//") and not path.startswith(b"//"):  # the router ignores it, and Changes does not
-            return RequestRefusal(404, "NOT_FOUND", "the path begins with an encoded slash: leave it out")
-        clean = self._cleaner.clean(path)
-        if clean != path:
-            return _redirect(method, clean, scope["query_string"])
-        sentence = self._policy.refuse(sender, self._changes.does(method, scope["path"]))
-        if sentence is not None:
-            return RequestRefusal(403, "FORBIDDEN", sentence)
-        return None if self._check_dialect is None else self._check_dialect(scope)
-
-
-def _read_headers(scope: Scope) -> tuple[Sender, bool]:
-    """Return the headers of the sender, and whether a body may follow."""
-    sender = Sender()
-    has_body = scope["http_version"] not in ("1.0", "1.1")  # later versions do not announce a body
-    for name, value in scope["headers"]:
-        if name == b"host":
-            sender.host = value
-        elif name == b"user-agent":
-            sender.agent = value
-        elif name == b"origin":
-            sender.origin = value if sender.origin in (None, value) else b"more than one"
-        elif name == b"sec-fetch-site":
-            sender.site = value if sender.site in (None, value) else b"more than one"
-        elif name == b"referer":
-            sender.referer = value if sender.referer in (None, value) else b"more than one"
-        elif name == b"transfer-encoding" or (name == b"content-length" and value != b"0"):
-            has_body = True
-    return sender, has_body
-
-
-def _redirect(method: str, clean: bytes, query: bytes) -> RequestRefusal:
-    """Redirect a GET to the clean path, and refuse all else, as most clients would not send their body again."""
-    target = clean + (b"?" + query if query else b"")
-    sentence = f"the path has an empty segment, or one of dots: use {quote_input(clean.decode('latin-1'))}"
-    if method in ("GET", "HEAD"):
-        return RequestRefusal(301, "MOVED", sentence, location=target)
-    return RequestRefusal(404, "NOT_FOUND", sentence)
-
-
-async def read_body(scope: Scope, receive: Receive) -> tuple[bytes | None, RequestRefusal | None]:
-    """Read the whole body; None for it when the client disconnected, and empty when it is rejected."""
+    Raises:
+        EOFError: the client disconnected.
+        Problem: 408 or 413.
+    """
     headers = dict(scope["headers"])
-    length = b"" if b"transfer-encoding" in headers else headers.get(b"content-length", b"")
-    if length.isdigit() and float(length) > BODY_SIZE_MAX:  # int() limits the number of digits
+    length = b"" if b"transfer-encoding" in headers else headers.get(b"content-length")
+    if length in (None, b"0") and scope["http_version"] in ("1.0", "1.1"):  # HTTP/2 need not announce a body
+        return b""
+    if length and length.isdigit() and float(length) > BODY_SIZE_MAX:  # int() limits the number of digits
         # a client that waits for 100 Continue may or may not send the body after a rejection
-        return b"", _too_large(closes=float(length) > DRAIN_SIZE_MAX or b"expect" in headers)
-    chunks: list[bytes] = []
-    size = 0
+        raise _too_large(closes=float(length) > DRAIN_SIZE_MAX or b"expect" in headers)
+    body = bytearray()
     with trio.move_on_after(BODY_TIMEOUT_S):
         while True:
             message = await receive()
             if message["type"] == "http.disconnect":
-                return None, None
-            chunks.append(message.get("body", b""))
-            size += len(chunks[-1])
-            is_complete = not message.get("more_body", False)
-            if size > BODY_SIZE_MAX:
-                return b"", _too_large(closes=not is_complete)
-            if is_complete:
-                return b"".join(chunks), None
-    return b"", RequestRefusal(408, "TIMEOUT", f"the body did not arrive within {BODY_TIMEOUT_S:.0f} s", closes=True)
+                raise EOFError
+            body += message.get("body", b"")
+            has_more = message.get("more_body", False)
+            if len(body) > BODY_SIZE_MAX:
+                raise _too_large(closes=has_more)
+            if not has_more:
+                return bytes(body)
+    raise Problem(408, "TIMEOUT", f"the body did not arrive within {BODY_TIMEOUT_S:.0f} s", _CLOSE)
 
 
-def _too_large(*, closes: bool) -> RequestRefusal:
-    return RequestRefusal(413, "BODY_TOO_LARGE", f"the body is larger than {BODY_SIZE_MAX} bytes", closes)
+def _too_large(*, closes: bool) -> Problem:
+    return Problem(413, "BODY_TOO_LARGE", f"the body is larger than {BODY_SIZE_MAX} bytes", _CLOSE if closes else None)
 
 
-def hand_out(body: bytes, receive: Receive) -> Receive:
-    """Return an ASGI receive that returns a body read before, then what follows it."""
-    is_first = True
+async def discard_body(receive: Receive) -> None:
+    """Let the client finish sending a rejected body."""
+    end = trio.current_time() + DISCARD_S
+    with trio.move_on_after(DISCARD_IDLE_S) as waiting:
+        while (await receive()).get("more_body", False):
+            waiting.deadline = min(end, trio.current_time() + DISCARD_IDLE_S)
 
-    async def receive_again() -> Any:
-        nonlocal is_first
-        if is_first:
-            is_first = False
-            return {"type": "http.request", "body": body, "more_body": False}
-        return await receive()
 
-    return receive_again
+class RequestValidator:
+    """Validates the target and the sender of one listener's requests."""
+
+    def __init__(self, allowed_hosts: Iterable[str], cleaner: "PathCleaner", writes_by_get: Iterable[str]) -> None:
+        """Set up the validator.
+
+        Args:
+            allowed_hosts: Names besides localhost that requests may use. A leading `*.` matches any one label.
+            cleaner: Knows where IDs begin in this listener's paths.
+            writes_by_get: Path prefixes at which a GET changes state, as older Consul clients expect.
+        """
+        self._allowed_hosts = {"localhost", *(name.lower().removesuffix(".") for name in allowed_hosts)}
+        self._known_hosts: set[bytes] = set()
+        self._cleaner = cleaner
+        self._writes_by_get = tuple(writes_by_get)
+
+    def validate(self, scope: Scope) -> bool:
+        """Check a request, and reduce an absolute target to its path.
+
+        Returns:
+            Whether the same request would always pass. An unclean path passes only while its ID is registered.
+        """
+        headers: dict[bytes, bytes] = {}
+        for name, value in scope["headers"]:
+            is_conflict = name in _SENDER_HEADERS and headers.get(name, value) != value
+            headers[name] = b"more than one" if is_conflict else value
+        path, query = _read_path(scope["raw_path"]), scope["query_string"]
+        if len(query) > QUERY_SIZE_MAX:
+            raise Problem(414, "QUERY_TOO_LONG", f"the query has {len(query)} bytes, at most {QUERY_SIZE_MAX}")
+        if path != scope["raw_path"]:  # the host in an absolute target overrides the header
+            headers[b"host"] = scope["raw_path"].partition(b"//")[2].partition(b"/")[0]
+            scope["raw_path"], scope["path"] = path, unquote(path.decode("ascii", "replace"))
+        if scope["path"].startswith("//") and not path.startswith(b"//"):  # the router would ignore the extra slash
+            raise Problem(404, "NOT_FOUND", "the path begins with an encoded slash: leave it out")
+        is_plain = b"//" not in path and b"/." not in path
+        if not is_plain and (clean := self._cleaner.clean(path)) != path:
+            raise _redirect(scope["method"], clean, query)
+        is_write = scope["method"] not in _SAFE_METHODS or scope["path"].startswith(self._writes_by_get)
+        if reason := self._check_host(headers.get(b"host")) or _check_sender(headers, is_write):
+            raise Problem(403, "FORBIDDEN", reason)
+        return is_plain
+
+    def _check_host(self, host: bytes | None) -> str | None:
+        if host is None or host in self._known_hosts:  # only HTTP/1.0 omits it, which no browser speaks
+            return None
+        text = host.decode("latin-1")
+        if not self._is_allowed_host(text):
+            return (
+                f"the Host {quote_input(text)} is neither an IP address, localhost "
+                "nor a name that the agent allows with --http-allowed-host"
+            )
+        if len(self._known_hosts) >= HOSTS_CACHED_MAX:
+            self._known_hosts.clear()
+        self._known_hosts.add(host)
+        return None
+
+    def _is_allowed_host(self, text: str) -> bool:
+        try:
+            name, _ = split_host_port(text, default_port=0)
+            relative = name.lower().removesuffix(".")
+            label, _, parent = relative.partition(".")
+            if relative not in self._allowed_hosts and not (label and f"*.{parent}" in self._allowed_hosts):
+                ip_address(name)
+        except ValueError:
+            return False
+        return True
+
+
+def _check_sender(headers: dict[bytes, bytes], is_write: bool) -> str | None:
+    """Return why a web page may not send this request, or None. A GET for an image or a link has no Origin."""
+    host = headers.get(b"host", b"").lower()
+    own_origins = (b"http://" + host, b"https://" + host) if host else ()
+    origin, site, referer = headers.get(b"origin"), headers.get(b"sec-fetch-site"), headers.get(b"referer")
+    if origin is not None and origin.lower() not in own_origins:
+        return f"requests from the web origin {quote_input(origin.decode('latin-1').lower())} are not served"
+    if not is_write:
+        return None
+    if site is not None and site.strip().lower() not in _OWN_SITES:
+        quoted = quote_input(site.decode("latin-1"))
+        return f"a web page of another site (Sec-Fetch-Site: {quoted}) changes nothing here"
+    if site is not None or origin is not None:
+        return None
+    if referer is not None and not (referer.lower() + b"/").startswith(tuple(own + b"/" for own in own_origins)):
+        return f"a web page ({quote_input(referer.decode('latin-1'))}) changes nothing here"
+    agent = headers.get(b"user-agent", b"")
+    if agent.startswith(_BROWSER) and _NOT_A_BROWSER not in agent:
+        return "a browser changes nothing here: use the command line, or a program that does not call itself Mozilla"
+    return None
+
+
+def _read_path(target: bytes) -> bytes:
+    """Return the path of a target. Proxies put a scheme and a host before it."""
+    if not target.startswith(b"/"):
+        scheme = next((scheme for scheme in _SCHEMES if target.lower().startswith(scheme)), None)
+        slash = target.find(b"/", len(scheme)) if scheme else -1
+        if slash < 0:
+            raise InvalidRequest("the request target does not begin with /")
+        target = target[slash:]
+    if bad := find_bad_escape(target):
+        raise InvalidRequest(f"the path has {bad!a}: two hex digits follow a percent sign")
+    return target
+
+
+def _redirect(method: str, clean: bytes, query: bytes) -> Problem:
+    """Redirect a GET to the clean path. Reject other methods, because most clients would not resend their body."""
+    message = f"the path has an empty segment, or one of dots: use {quote_input(clean.decode('latin-1'))}"
+    if method not in ("GET", "HEAD"):
+        return Problem(404, "NOT_FOUND", message)
+    return Problem(301, "MOVED", message, {"Location": (clean + (b"?" + query if query else b"")).decode("latin-1")})
+
+
+class PathCleaner:
+    """Removes empty and dot segments from a path, up to where an ID begins."""
+
+    def __init__(self, prefixes: Iterable[str] = (), is_registered: Callable[[str], bool] = lambda _: False) -> None:
+        """Each prefix is followed by an ID, and begins and ends with a slash."""
+        self._is_registered = is_registered
+        self._prefixes = frozenset(prefixes)
+        self._depth = max((prefix.count("/") for prefix in self._prefixes), default=0)
+        self._length = max(map(len, self._prefixes), default=0)
+        self._parents = frozenset(
+            prefix[: end + 1] for prefix in self._prefixes for end, letter in enumerate(prefix) if letter == "/"
+        )
+
+    def clean(self, path: bytes) -> bytes:
+        """Return the cleaned form of a raw path, in linear time."""
+        text = unquote(path.decode("ascii", "replace"))
+        if any(text.startswith(prefix) and self._is_registered(text[len(prefix) :]) for prefix in self._prefixes):
+            return path
+        segments = path.split(b"/")[1:]
+        done: list[bytes] = []
+        # a segment longer than every prefix cannot be part of one, so its beginning is enough
+        decoded = {one: unquote(one.decode("ascii", "replace"))[: self._length] for one in set(segments)}
+        for number, segment in enumerate(segments):
+            is_name = segment not in (b"", b".", b"..")
+            if is_name and len(done) <= self._depth:
+                parent = "".join(f"/{decoded[one]}" for one in done) + "/"
+                if parent in self._prefixes and f"{parent}{decoded[segment]}/" not in self._parents:
+                    return parent.encode() + b"/".join(segments[number:])  # the rest is an ID
+            if segment == b"..":
+                del done[-1:]
+            elif is_name:
+                done.append(segment)
+        end = b"/" if segments[-1] == b"" and done else b""
+        return b"/" + b"/".join(done) + end

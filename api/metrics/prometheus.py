@@ -10,9 +10,9 @@ from prometheus_client.openmetrics import exposition as openmetrics
 from prometheus_client.registry import Collector
 
 from shoal.api.facade.node import Histogram, Metric, NodeView, Sample
-from shoal.api.http.fast_path import RawRequest
-from shoal.api.http.middleware import RequestCounter
-from shoal.api.http.responses import RawResponse
+from shoal.api.http.pipeline import RequestCounter
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response
 
 VARY: Final = (("Vary", "Accept"),)
 
@@ -50,7 +50,7 @@ def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
     )  # fmt: skip
 
 
-def exposition_answer(view: NodeView, counter: RequestCounter, *, is_open: bool = False) -> RawResponse:
+def exposition_answer(view: NodeView, counter: RequestCounter, *, is_open: bool = False) -> Response:
     """Return the answer with all metrics as they are now; `is_open`: in the format of OpenMetrics."""
     registry = CollectorRegistry()
     registry.register(_NodeCollector((*view.counters(), *http_metrics(counter))))
@@ -58,11 +58,11 @@ def exposition_answer(view: NodeView, counter: RequestCounter, *, is_open: bool 
         registry.register(collector)
     if is_open:
         text = openmetrics.generate_latest(registry)  # type: ignore[no-untyped-call]
-        return RawResponse(text, 200, openmetrics.CONTENT_TYPE_LATEST, VARY)
-    return RawResponse(generate_latest(registry), 200, CONTENT_TYPE_PLAIN_0_0_4, VARY)
+        return Response(text, 200, openmetrics.CONTENT_TYPE_LATEST, VARY)
+    return Response(generate_latest(registry), 200, CONTENT_TYPE_PLAIN_0_0_4, VARY)
 
 
-def wants_openmetrics(request: RawRequest) -> bool:
+def wants_openmetrics(request: Request) -> bool:
     """Return whether a client prefers OpenMetrics, as Prometheus does."""
     return "application/openmetrics-text" in request.headers().get("Accept", "")
 

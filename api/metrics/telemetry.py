@@ -7,8 +7,9 @@ from functools import partial
 from typing import Final, TypedDict
 
 from shoal.api.facade.node import Histogram, Metric, NodeView, Sample
-from shoal.api.http.middleware import RequestCounter
-from shoal.api.http.responses import RawResponse, RecentAnswer, encode_json
+from shoal.api.http.encoding import encode_json
+from shoal.api.http.pipeline import RequestCounter
+from shoal.api.http.responses import RecentAnswer, Response
 from shoal.api.metrics.prometheus import exposition_answer, http_metrics
 
 PROMETHEUS: Final = "prometheus"
@@ -61,15 +62,15 @@ class Telemetry:
         """`more` measures what is of the dialect alone, and only in its JSON."""
         self._text = RecentAnswer(partial(metrics_version, view), lambda: exposition_answer(view, counter))
 
-        def measure(is_pretty: bool) -> RawResponse:
+        def measure(is_pretty: bool) -> Response:
             now = time.time()
             metrics = (*view.counters(), *http_metrics(counter), *more())
-            return RawResponse(encode_json(metrics_answer(metrics, now, now - view.started_at), is_pretty))
+            return Response(encode_json(metrics_answer(metrics, now, now - view.started_at), is_pretty))
 
         self._plain = RecentAnswer(partial(metrics_version, view), lambda: measure(False))
         self._pretty = RecentAnswer(partial(metrics_version, view), lambda: measure(True))
 
-    def response(self, format: str | None, is_pretty: bool) -> RawResponse:
+    def response(self, format: str | None, is_pretty: bool) -> Response:
         """Return every measurement."""
         if format == PROMETHEUS:
             return self._text.response()

@@ -8,7 +8,7 @@ from typing import Annotated, Literal, NotRequired, TypedDict
 
 from msgspec import Meta
 
-from shoal.api.http.timestamps import Moment
+from shoal.api.http.encoding import Moment
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.status import Status
 

@@ -4,19 +4,15 @@ from typing import Final
 
 import msgspec
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.facade.node import ExplainedChange, Explanation, NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
-from shoal.api.http.detached import complete
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.query import current_query
-from shoal.api.http.responses import Problem, RawResponse, encode_json, quote_input, write_response
-from shoal.api.http.steps import JsonList, JsonObject, Steps
-from shoal.api.http.timestamps import format_moment
+from shoal.api.http.encoding import JsonList, JsonObject, encode_json, format_moment
+from shoal.api.http.pipeline import GET_HEAD, POST, PUT, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import (
     EvictionAnswer,
     EvidenceAnswer,
@@ -34,6 +30,7 @@ from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import MEMBER_TAG, NAME, PRETTY, STATUS, STAY
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
+from shoal.scheduler import Steps
 
 MAINTENANCE_PATH: Final = "/v1/cluster/maintenance"
 EXPLAIN_RULE: Final = "/v1/cluster/explain/<path:node>"
@@ -41,22 +38,22 @@ NODE_TEXT_MAX: Final = 160
 """A name of 64 letters with its suffix, a dot and a region of 64; ids are shorter."""
 
 
-def add_cluster_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_cluster_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add the routes directly under /v1/cluster."""
     cluster = ClusterRoutes(view, access)
     routes = (
-        ("/v1/cluster/identity", "GET", cluster.identity),
-        ("/v1/cluster/members", "GET", cluster.members),
-        (EXPLAIN_RULE, "GET", cluster.explain),
-        ("/v1/cluster/tags", "GET", cluster.own_tags),
-        (MAINTENANCE_PATH, "GET", cluster.maintenance),
-        (MAINTENANCE_PATH, "PUT", cluster.set_maintenance),
-        ("/v1/cluster/force-leave", "POST", cluster.force_leave),
-        ("/v1/cluster/leave", "POST", cluster.leave),
-        ("/v1/cluster/reload", "POST", cluster.reload),
-        ("/v1/cluster/tags", "PUT", cluster.tags),
+        ("/v1/cluster/identity", GET_HEAD, cluster.identity),
+        ("/v1/cluster/members", GET_HEAD, cluster.members),
+        (EXPLAIN_RULE, GET_HEAD, cluster.explain),
+        ("/v1/cluster/tags", GET_HEAD, cluster.own_tags),
+        (MAINTENANCE_PATH, GET_HEAD, cluster.maintenance),
+        (MAINTENANCE_PATH, PUT, cluster.set_maintenance),
+        ("/v1/cluster/force-leave", POST, cluster.force_leave),
+        ("/v1/cluster/leave", POST, cluster.leave),
+        ("/v1/cluster/reload", POST, cluster.reload),
+        ("/v1/cluster/tags", PUT, cluster.tags),
     )
-    fast_path.add_routes(app, "cluster", routes)
+    app.add_routes(routes)
 
 
 class TagChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -92,7 +89,7 @@ class ClusterRoutes:
         self._members = MemberTexts(view)
 
     @operation(None, PRETTY, answer=IdentityAnswer)
-    def identity(self, request: RawRequest) -> RawResponse:
+    def identity(self, request: Request) -> Response:
         """Show the node's public identity. No token is needed, so that another node can invite this one."""
         local = self._view.local()
         answer: IdentityAnswer = {
@@ -103,10 +100,10 @@ class ClusterRoutes:
             "version": self._view.version,
             "address": str(local.address),
         }
-        return RawResponse(encode_json(answer, request.query().is_pretty))
+        return Response(encode_json(answer, request.query().is_pretty))
 
     @operation(Scope.NODE_READ, STATUS, NAME, MEMBER_TAG, PRETTY, answer=MembersAnswer)
-    def members(self, request: RawRequest) -> Steps[RawResponse]:
+    def members(self, request: Request) -> Steps[Response]:
         """List the members. To follow later changes, start an event stream at the returned `index`."""
         self._access.require(Scope.NODE_READ, request)
         view, query = self._view, request.query()
@@ -125,16 +122,16 @@ class ClusterRoutes:
         return (yield from write_response(whole, query.is_pretty))
 
     @operation(Scope.NODE_READ, PRETTY, answer=TagsAnswer)
-    def own_tags(self, request: RawRequest) -> RawResponse:
+    def own_tags(self, request: Request) -> Response:
         """Show this node's tags, both those from its configuration and those set at run time."""
         self._access.require(Scope.NODE_READ, request)
-        return RawResponse(encode_json({"tags": dict(self._view.local().tags)}, request.query().is_pretty))
+        return Response(encode_json({"tags": dict(self._view.local().tags)}, request.query().is_pretty))
 
     @operation(Scope.NODE_READ, PRETTY, answer=ExplanationAnswer)
-    def explain(self, request: RawRequest, node: str) -> RawResponse:
+    def explain(self, request: Request, node: str) -> Response:
         """Explain the status of a member, given its name, name.region or ID."""
         self._access.require(Scope.NODE_READ, request)
-        return RawResponse(encode_json(log_answer(self._find(node)), request.query().is_pretty))
+        return Response(encode_json(log_answer(self._find(node)), request.query().is_pretty))
 
     def _find(self, node: str) -> Explanation:
         log = self._view.explain(node) if len(node) <= NODE_TEXT_MAX else None
@@ -144,34 +141,34 @@ class ClusterRoutes:
         return log
 
     @operation(Scope.ADMIN, PRETTY, body=EvictionRequest, answer=EvictionAnswer)
-    async def force_leave(self) -> Response:
+    async def force_leave(self, request: Request) -> Response:
         """Mark a failed member as left. The request is rejected if the member is alive."""
-        self._access.require(Scope.ADMIN)
-        body = await read_body(EvictionRequest)
+        self._access.require(Scope.ADMIN, request)
+        body = read_body(request, EvictionRequest)
         found = self._find(body.node)
         if found.status is Status.ALIVE:
             sentence = f"{found.name} is alive and would stay: stop it, or revoke it"
             raise Problem(409, "NOT_FAILED", sentence)
         with trio.CancelScope(shield=True):
             await self._view.force_leave(found.member_id, body.prune)
-        return json_response({"evicted": found.name})
+        return json_response(request, {"evicted": found.name})
 
     @operation(Scope.NODE_READ, PRETTY, answer=MaintenanceAnswer)
-    def maintenance(self, request: RawRequest) -> RawResponse:
+    def maintenance(self, request: Request) -> Response:
         """Show whether this node is in maintenance."""
         self._access.require(Scope.NODE_READ, request)
-        return RawResponse(encode_json(self._maintenance(), request.query().is_pretty))
+        return Response(encode_json(self._maintenance(), request.query().is_pretty))
 
     @operation(Scope.ADMIN, PRETTY, body=MaintenanceChange, answer=MaintenanceAnswer)
-    async def set_maintenance(self) -> Response:
+    async def set_maintenance(self, request: Request) -> Response:
         """Turn maintenance mode on or off. While it is on, this node's services are critical."""
-        token_id = self._access.require(Scope.ADMIN)
-        change = await read_body(MaintenanceChange)
+        token_id = self._access.require(Scope.ADMIN, request)
+        change = read_body(request, MaintenanceChange)
         with trio.CancelScope(shield=True):
             await self._view.services.set_maintenance(
                 None, enabled=change.enabled, reason=change.reason, token_id=token_id
             )
-        return json_response(self._maintenance())
+        return json_response(request, self._maintenance())
 
     def _maintenance(self) -> MaintenanceAnswer:
         checks = (listed.check for listed in self._view.services.checks().values())
@@ -179,34 +176,35 @@ class ClusterRoutes:
         return {"enabled": found is not None, "reason": "" if found is None else found.notes}
 
     @operation(Scope.ADMIN, STAY, PRETTY, answer=LeaveAnswer)
-    async def leave(self) -> Response:
+    async def leave(self, request: Request) -> Response:
         """Leave the cluster and exit. With `stay`, the agent keeps running and can rejoin."""
-        by = describe_caller(self._access.require(Scope.ADMIN))
-        stay = current_query().flag("stay")
-        await complete(self._view.leave(stay, by))  # a leave once begun is finished
-        return json_response({"left": True, "stay": stay})
+        by = describe_caller(request, self._access.require(Scope.ADMIN, request))
+        stay = request.query().flag("stay")
+        with request.waiting_for_nodes():
+            await self._view.leave(stay, by)
+        return json_response(request, {"left": True, "stay": stay})
 
     @operation(Scope.ADMIN, PRETTY, answer=ReloadAnswer)
-    async def reload(self) -> Response:
+    async def reload(self, request: Request) -> Response:
         """Reload the configuration, like SIGHUP. If it has an error, none of it is applied."""
-        self._access.require(Scope.ADMIN)
+        self._access.require(Scope.ADMIN, request)
         try:
             with trio.CancelScope(shield=True):
                 report = await self._view.reload()
         except InvalidRequest as refusal:
             raise Problem(422, "CONFIGURATION_REFUSED", str(refusal)) from None
-        return json_response({"changes": list(report.changes), "restart": list(report.restart)})
+        return json_response(request, {"changes": list(report.changes), "restart": list(report.restart)})
 
     @operation(Scope.ADMIN, PRETTY, body=TagChange, answer=TagsAnswer)
-    async def tags(self) -> Response:
+    async def tags(self, request: Request) -> Response:
         """Change the node's own tags."""
-        self._access.require(Scope.ADMIN)
-        change = await read_body(TagChange)
+        self._access.require(Scope.ADMIN, request)
+        change = read_body(request, TagChange)
         if both := sorted(change.set.keys() & set(change.delete)):
             raise InvalidRequest(f"the tag {quote_input(both[0])} is both to be set and to be deleted")
         with trio.CancelScope(shield=True):
             tags = await self._view.set_tags(change.set, change.delete)
-        return json_response({"tags": dict(tags)})
+        return json_response(request, {"tags": dict(tags)})
 
 
 def log_answer(log: Explanation) -> ExplanationAnswer:

@@ -18,24 +18,20 @@ from typing import Final
 
 import trio
 from msgspec import Raw
-from quart import Response, request
-from quart_trio import QuartTrio
 
 from shoal.api.facade.node import Event, NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.middleware import RequestCounter
-from shoal.api.http.query import current_query, parse_index
-from shoal.api.http.responses import RawResponse, encode_json, quote_input, write_response
-from shoal.api.http.steps import JsonList, JsonObject, Steps
-from shoal.api.http.streams import OpenStreams, current_closing, wait_unless_closing
-from shoal.api.http.timestamps import format_moment
+from shoal.api.http.encoding import JsonList, JsonObject, encode_json, format_moment
+from shoal.api.http.pipeline import GET_HEAD, HttpApp, RequestCounter, wait_unless_closing
+from shoal.api.http.request import Request, parse_index
+from shoal.api.http.responses import OpenStreams, Response, quote_input, write_response
 from shoal.api.native.answers import EventAnswer, HistoryAnswer
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EVENTS_INDEX, PRETTY, SINCE
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
+from shoal.scheduler import Steps
 
 EVENTS_TYPE: Final = "text/event-stream"
 HISTORY_PATH: Final = "/v1/cluster/history"
@@ -53,15 +49,13 @@ HEARTBEAT_S: Final = 15.0
 END_TEXT: Final = b'event: end\ndata: {"reason": "the right to follow has ended"}\n\n'
 
 
-def add_event_routes(
-    app: QuartTrio, view: NodeView, access: Access, counter: RequestCounter, fast_path: FastPath
-) -> None:
+def add_event_routes(app: HttpApp, view: NodeView, access: Access, counter: RequestCounter) -> None:
     """Add /v1/cluster/events, and /v1/cluster/history for the same events as a list."""
     streams = EventStreams(view, access, counter)
-    app.add_url_rule("/v1/cluster/events", "cluster events", streams.open, methods=("GET",))
+    app.add_routes([("/v1/cluster/events", GET_HEAD, streams.open)])
 
     @operation(Scope.NODE_READ, SINCE, PRETTY, answer=HistoryAnswer)
-    def history(request: RawRequest) -> Steps[RawResponse]:
+    def history(request: Request) -> Steps[Response]:
         """List recent membership changes, by default for the last hour. The node retains about 4,000."""
         access.require(Scope.NODE_READ, request)
         query = request.query()
@@ -70,7 +64,7 @@ def add_event_routes(
         fields = {"whole_since": format_moment(found.whole_since), "index": view.event_index, "events": events}
         return write_response(JsonObject(fields.items()), query.is_pretty)
 
-    app.add_url_rule(HISTORY_PATH, "cluster history", fast_path.route(HISTORY_PATH, history), methods=("GET",))
+    app.add_routes([(HISTORY_PATH, GET_HEAD, history)])
 
 
 def read_moment(text: str) -> float:
@@ -102,19 +96,19 @@ class EventStreams:
         self._streams = OpenStreams("event")
 
     @operation(Scope.NODE_READ, EVENTS_INDEX, answer=EventAnswer, content_type=EVENTS_TYPE)
-    async def open(self) -> Response:
+    async def open(self, request: Request) -> Response:
         """Stream membership changes as server-sent events."""
-        self._access.require(Scope.NODE_READ)
-        index = self._begin()
+        self._access.require(Scope.NODE_READ, request)
+        index = self._begin(request)
         if request.method == "HEAD":
-            return Response(b"", 200, {"Content-Type": EVENTS_TYPE})
-        body = follow(self._view, index, current_closing(), self._access.follow(Scope.NODE_READ))
+            return Response(b"", 200, EVENTS_TYPE)
+        body = follow(self._view, index, request.closing, self._access.follow(Scope.NODE_READ, request))
         response = self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, self._end)
         self._counter.streams += 1
         return response
 
-    def _begin(self) -> int:
-        given = [text for text in (current_query().first("index"), request.headers.get("Last-Event-ID")) if text]
+    def _begin(self, request: Request) -> int:
+        given = [text for text in (request.query().first("index"), request.headers().get("Last-Event-ID")) if text]
         try:
             return max((parse_index(text) for text in given), default=self._view.event_index)
         except ValueError as error:

@@ -5,32 +5,31 @@ from base64 import b64decode
 
 import msgspec
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.facade.node import KeyView, NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import json_response, read_body
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.query import current_query
-from shoal.api.http.responses import Problem, RawResponse, encode_json, quote_input
+from shoal.api.http.encoding import encode_json
+from shoal.api.http.pipeline import GET_HEAD, POST, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Problem, Response, quote_input
 from shoal.api.native.answers import KeyAnswer, KeyChangeAnswer, KeysAnswer, RetiredKeyAnswer
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import FORCE, PRETTY
 from shoal.protocol.error import InvalidRequest
 
 
-def add_key_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_key_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add the routes under /v1/cluster/keys."""
     keys = KeyRoutes(view, access)
     routes = (
-        ("/v1/cluster/keys", "GET", keys.list),
-        ("/v1/cluster/keys", "POST", keys.add),
-        ("/v1/cluster/keys/<key_id>/use", "POST", keys.use),
-        ("/v1/cluster/keys/<key_id>/retire", "POST", keys.retire),
+        ("/v1/cluster/keys", GET_HEAD, keys.list),
+        ("/v1/cluster/keys", POST, keys.add),
+        ("/v1/cluster/keys/<key_id>/use", POST, keys.use),
+        ("/v1/cluster/keys/<key_id>/retire", POST, keys.retire),
     )
-    fast_path.add_routes(app, "keys", routes)
+    app.add_routes(routes)
 
 
 class NewKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -52,59 +51,59 @@ class KeyRoutes:
         self._access = access
 
     @operation(Scope.ADMIN, PRETTY, answer=KeysAnswer)
-    def list(self, request: RawRequest) -> RawResponse:
+    def list(self, request: Request) -> Response:
         """List the cluster keys, and how many members have confirmed each."""
         self._access.require(Scope.ADMIN, request)
         keys = self._view.keys()
-        return RawResponse(encode_json({"keys": [key_answer(key) for key in keys]}, request.query().is_pretty))
+        return Response(encode_json({"keys": [key_answer(key) for key in keys]}, request.query().is_pretty))
 
     @operation(
         Scope.ADMIN, FORCE, PRETTY,
         body=NewKey, is_body_optional=True, answer=KeyChangeAnswer, status=201, also=(200,),
     )  # fmt: skip
-    async def add(self) -> Response:
+    async def add(self, request: Request) -> Response:
         """Add a cluster key and distribute it to all members."""
-        self._access.require(Scope.ADMIN)
-        body = await read_body(NewKey, NewKey())
+        self._access.require(Scope.ADMIN, request)
+        body = read_body(request, NewKey, NewKey())
         if body.statement is not None:
-            return await self._take_statement(body)
+            return await self._take_statement(request, body)
         secret = None if body.key is None else _read_base64(body.key, "key")
         if secret == b"":  # else the node would take it for missing, and make a key
             raise InvalidRequest("key is empty: give base64 of 32 bytes, or leave it out")
         with trio.CancelScope(shield=True):
             key = await self._view.add_key(secret)
-        return json_response(key_answer(key), 201)
+        return json_response(request, key_answer(key), 201)
 
-    async def _take_statement(self, body: NewKey) -> Response:
+    async def _take_statement(self, request: Request, body: NewKey) -> Response:
         """Apply a signed change of keys."""
         if body.key is not None or body.statement is None:
             raise InvalidRequest("give either key or statement")
-        statement, force = _read_base64(body.statement, "statement"), current_query().flag("force")
+        statement, force = _read_base64(body.statement, "statement"), request.query().flag("force")
         with trio.CancelScope(shield=True):
             key = await self._view.apply_key_change(statement, force)
-        return json_response({"retired": key} if isinstance(key, str) else key_answer(key))
+        return json_response(request, {"retired": key} if isinstance(key, str) else key_answer(key))
 
     @operation(Scope.ADMIN, FORCE, PRETTY, answer=KeyAnswer)
-    async def use(self, key_id: str) -> Response:
+    async def use(self, request: Request, key_id: str) -> Response:
         """Switch the cluster to a key. Without `force`, all live members must have confirmed it."""
-        self._access.require(Scope.ADMIN)
-        force = current_query().flag("force")
+        self._access.require(Scope.ADMIN, request)
+        force = request.query().flag("force")
         with trio.CancelScope(shield=True):
             key = await self._view.use_key(key_id, force)
         if key is None:
             raise _no_such_key(key_id)
-        return json_response(key_answer(key))
+        return json_response(request, key_answer(key))
 
     @operation(Scope.ADMIN, FORCE, PRETTY, answer=RetiredKeyAnswer)
-    async def retire(self, key_id: str) -> Response:
+    async def retire(self, request: Request, key_id: str) -> Response:
         """Remove a key from the cluster. Without `force`, all live members must have confirmed the active key."""
-        self._access.require(Scope.ADMIN)
-        force = current_query().flag("force")
+        self._access.require(Scope.ADMIN, request)
+        force = request.query().flag("force")
         with trio.CancelScope(shield=True):
             is_retired = await self._view.retire_key(key_id, force)
         if not is_retired:
             raise _no_such_key(key_id)
-        return json_response({"retired": key_id})
+        return json_response(request, {"retired": key_id})
 
 
 def _read_base64(text: str, field: str) -> bytes:

@@ -3,17 +3,16 @@
 from collections.abc import Sequence
 
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.facade.license import LicenseView, LicensingView
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import read_text_body
-from shoal.api.http.fast_path import FastPath, RawRequest, current_request
-from shoal.api.http.responses import RawResponse, encode_json
-from shoal.api.http.timestamps import format_moment
+from shoal.api.http.encoding import encode_json, format_moment
+from shoal.api.http.pipeline import GET_HEAD, PUT, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response
 from shoal.api.native.answers import LicenseAnswer, LicenseTermsAnswer
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
@@ -22,11 +21,11 @@ from shoal.protocol.error import InvalidRequest
 LICENSE_PATH = "/v1/cluster/license"
 
 
-def add_license_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_license_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add the route of the license."""
     license = LicenseRoute(view.licensing, access)
-    routes = ((LICENSE_PATH, "GET", license.show), (LICENSE_PATH, "PUT", license.apply))
-    fast_path.add_routes(app, "license", routes)
+    routes = ((LICENSE_PATH, GET_HEAD, license.show), (LICENSE_PATH, PUT, license.apply))
+    app.add_routes(routes)
 
 
 class LicenseRoute:
@@ -37,25 +36,25 @@ class LicenseRoute:
         self._access = access
 
     @operation(Scope.NODE_READ, PRETTY, answer=LicenseAnswer)
-    def show(self, request: RawRequest) -> RawResponse:
+    def show(self, request: Request) -> Response:
         """Show the current license, or null if the cluster has none."""
         self._access.require(Scope.NODE_READ, request)
         return self._answer(self._licensing.current(), request)
 
     @operation(Scope.ADMIN, PRETTY, body=str, answer=LicenseAnswer)
-    async def apply(self) -> Response:
+    async def apply(self, request: Request) -> Response:
         """Renew the license. The body is the license file; the renewal completes even if the client disconnects."""
-        self._access.require(Scope.ADMIN)
-        text = await read_text_body()
+        self._access.require(Scope.ADMIN, request)
+        text = read_text_body(request)
         if not text.strip():
             raise InvalidRequest("the body is empty, and this route takes a license file as it is")
         with trio.CancelScope(shield=True):
             license = await self._licensing.apply(text)
-        return self._answer(license, current_request()).as_quart()
+        return self._answer(license, request)
 
-    def _answer(self, license: LicenseView | None, request: RawRequest) -> RawResponse:
+    def _answer(self, license: LicenseView | None, request: Request) -> Response:
         shown = None if license is None else license_answer(license, self._licensing.warnings())
-        return RawResponse(encode_json({"license": shown}, request.query().is_pretty))
+        return Response(encode_json({"license": shown}, request.query().is_pretty))
 
 
 def license_answer(license: LicenseView, warnings: Sequence[str]) -> LicenseTermsAnswer:

@@ -9,10 +9,9 @@ from msgspec import Raw
 
 from shoal.api.facade.catalog import Coordinate
 from shoal.api.facade.node import MemberView, NodeView
-from shoal.api.http.responses import encode_json
-from shoal.api.http.steps import JsonList, Steps, gather
-from shoal.api.http.timestamps import format_moment
+from shoal.api.http.encoding import JsonList, encode_json, format_moment
 from shoal.api.native.answers import CoordinateAnswer, MemberAnswer
+from shoal.scheduler import Steps, gather
 
 AGE_MAX_S: Final = 1.0
 """For how long a list is used after it was built; its round trips, and the count of members that agree, go stale."""

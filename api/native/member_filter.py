@@ -6,7 +6,7 @@ from fnmatch import translate
 from typing import Final
 
 from shoal.api.facade.node import MemberView
-from shoal.api.http.query import Query
+from shoal.api.http.request import Query
 from shoal.api.http.responses import quote_input
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status

@@ -2,14 +2,13 @@
 
 from functools import partial
 
-from quart_trio import QuartTrio
-
 from shoal.api.facade.node import Health, NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.middleware import RequestCounter
-from shoal.api.http.responses import TEXT_TYPE, RawResponse, RecentAnswer, encode_json
+from shoal.api.http.encoding import encode_json
+from shoal.api.http.pipeline import GET_HEAD, HttpApp, RequestCounter
+from shoal.api.http.request import Request
+from shoal.api.http.responses import TEXT_TYPE, RecentAnswer, Response
 from shoal.api.metrics.prometheus import exposition_answer, wants_openmetrics
 from shoal.api.metrics.telemetry import metrics_version
 from shoal.api.native.answers import HealthAnswer
@@ -17,18 +16,16 @@ from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 
 
-def add_probe_routes(
-    app: QuartTrio, view: NodeView, access: Access, counter: RequestCounter, fast_path: FastPath
-) -> None:
+def add_probe_routes(app: HttpApp, view: NodeView, access: Access, counter: RequestCounter) -> None:
     """Add /livez, /readyz and /metrics."""
 
     @operation(None, PRETTY, answer=HealthAnswer, also=(503,))
-    def livez(request: RawRequest) -> RawResponse:
+    def livez(request: Request) -> Response:
         """Liveness probe: return 200 while the gossip engine is running."""
         return _health_answer(view.live(), "NOT_LIVE", request)
 
     @operation(None, PRETTY, answer=HealthAnswer, also=(503,))
-    def readyz(request: RawRequest) -> RawResponse:
+    def readyz(request: Request) -> Response:
         """Readiness probe: 200 if the node has joined, serves its catalog, can write to disk and is not leaving."""
         return _health_answer(view.health(), "NOT_READY", request)
 
@@ -38,20 +35,18 @@ def add_probe_routes(
     )
 
     @operation(Scope.NODE_READ, answer=str, content_type=TEXT_TYPE)
-    def metrics(request: RawRequest) -> RawResponse:
+    def metrics(request: Request) -> Response:
         """Return all metrics in Prometheus text format, or in OpenMetrics format if the client prefers it."""
         access.require(Scope.NODE_READ, request)
         return (openmetrics if wants_openmetrics(request) else plain).response()
 
-    for answer in (livez, readyz, metrics):
-        path = f"/{answer.__name__}"
-        app.add_url_rule(path, answer.__name__, fast_path.route(path, answer), methods=("GET",))
+    app.add_routes((("/livez", GET_HEAD, livez), ("/readyz", GET_HEAD, readyz), ("/metrics", GET_HEAD, metrics)))
 
 
-def _health_answer(health: Health, code: str, request: RawRequest) -> RawResponse:
+def _health_answer(health: Health, code: str, request: Request) -> Response:
     answer: HealthAnswer = {"ok": health.ok}
     if not health.ok:
         answer["error"], answer["code"] = health.reason, code
     if health.warnings:
         answer["warnings"] = health.warnings
-    return RawResponse(encode_json(answer, request.query().is_pretty), 200 if health.ok else 503)
+    return Response(encode_json(answer, request.query().is_pretty), 200 if health.ok else 503)

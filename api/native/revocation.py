@@ -11,18 +11,16 @@ from typing import Final
 
 import msgspec
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.peers import RevocationView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import json_response, read_body
-from shoal.api.http.detached import complete
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.responses import RawResponse, encode_json
-from shoal.api.http.timestamps import format_moment
+from shoal.api.http.encoding import encode_json, format_moment
+from shoal.api.http.pipeline import GET_HEAD, POST, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response
 from shoal.api.native.answers import RevocationAnswer, RevocationsAnswer, RotationAnswer
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
@@ -34,15 +32,15 @@ STATEMENTS_MAX: Final = 16
 """A rotation adds and uses one key, and retires seven others at most."""
 
 
-def add_revocation_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_revocation_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add /v1/cluster/revocations, and the rotation that makes a revocation last."""
     revocations = RevocationRoutes(view, access)
     routes = (
-        ("/v1/cluster/revocations", "GET", revocations.list),
-        ("/v1/cluster/revocations", "POST", revocations.add),
-        ("/v1/cluster/keys/rotate", "POST", revocations.rotate),
+        ("/v1/cluster/revocations", GET_HEAD, revocations.list),
+        ("/v1/cluster/revocations", POST, revocations.add),
+        ("/v1/cluster/keys/rotate", POST, revocations.rotate),
     )
-    fast_path.add_routes(app, "revocations", routes)
+    app.add_routes(routes)
 
 
 class SignedRevocation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -67,17 +65,17 @@ class RevocationRoutes:
         self._access = access
 
     @operation(Scope.NODE_READ, PRETTY, answer=RevocationsAnswer)
-    def list(self, request: RawRequest) -> RawResponse:
+    def list(self, request: Request) -> Response:
         """List revocations and reinstatements, sorted by ID."""
         self._access.require(Scope.NODE_READ, request)
         revocations = [revocation_answer(one) for one in self._view.peers.revocations()]
-        return RawResponse(encode_json({"revocations": revocations}, request.query().is_pretty))
+        return Response(encode_json({"revocations": revocations}, request.query().is_pretty))
 
     @operation(Scope.ADMIN, PRETTY, body=SignedRevocation, answer=RevocationAnswer)
-    async def add(self) -> Response:
+    async def add(self, request: Request) -> Response:
         """Revoke or reinstate an ID, and return its resulting revocation record."""
-        self._access.require(Scope.ADMIN)
-        body = await read_body(SignedRevocation)
+        self._access.require(Scope.ADMIN, request)
+        body = read_body(request, SignedRevocation)
         peers = self._view.peers
         with trio.CancelScope(shield=True):
             if body.statement is not None and body.id is None and body.revoked is None:
@@ -86,17 +84,18 @@ class RevocationRoutes:
                 held = await peers.revoke(body.id, revoked=body.revoked)
             else:
                 raise InvalidRequest("give either id and revoked, or statement")
-        return json_response(revocation_answer(held))
+        return json_response(request, revocation_answer(held))
 
     @operation(Scope.ADMIN, PRETTY, body=RotationRequest, is_body_optional=True, answer=RotationAnswer)
-    async def rotate(self) -> Response:
+    async def rotate(self, request: Request) -> Response:
         """Rotate the cluster key. The new key is sent to all members, but never to a revoked node."""
-        self._access.require(Scope.ADMIN)
-        body = await read_body(RotationRequest, RotationRequest())
+        self._access.require(Scope.ADMIN, request)
+        body = read_body(request, RotationRequest, RotationRequest())
         if len(body.statements) > STATEMENTS_MAX:
             raise InvalidRequest(f"{len(body.statements)} statements, at most {STATEMENTS_MAX}")
         statements = [_read_statement(text) for text in body.statements]
-        done = await complete(self._view.peers.rotate(statements))
+        with request.waiting_for_nodes():
+            done = await self._view.peers.rotate(statements)
         answer: RotationAnswer = {
             "key": done.key_id,
             "retired": done.retired,
@@ -105,7 +104,7 @@ class RevocationRoutes:
             "away": done.away,
             "left_out": done.left_out,
         }
-        return json_response(answer)
+        return json_response(request, answer)
 
 
 def revocation_answer(revocation: RevocationView) -> RevocationAnswer:

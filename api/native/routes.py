@@ -1,11 +1,8 @@
 """All of our own routes, added to an app."""
 
-from quart_trio import QuartTrio
-
 from shoal.api.facade.node import NodeView
 from shoal.api.http.auth import Access
-from shoal.api.http.fast_path import FastPath
-from shoal.api.http.middleware import RequestCounter
+from shoal.api.http.pipeline import HttpApp, RequestCounter
 from shoal.api.native.cluster import add_cluster_routes
 from shoal.api.native.event import add_event_routes
 from shoal.api.native.key import add_key_routes
@@ -17,16 +14,14 @@ from shoal.api.native.sign_in import add_sign_in_routes
 from shoal.api.native.token import add_token_routes
 
 
-def add_native_routes(
-    app: QuartTrio, view: NodeView, access: Access, counter: RequestCounter, fast_path: FastPath
-) -> None:
+def add_native_routes(app: HttpApp, view: NodeView, access: Access, counter: RequestCounter) -> None:
     """Add them to an app; `access` reads tokens as that app's dialect does."""
-    add_cluster_routes(app, view, access, fast_path)
-    add_event_routes(app, view, access, counter, fast_path)
-    add_key_routes(app, view, access, fast_path)
-    add_revocation_routes(app, view, access, fast_path)
-    add_license_routes(app, view, access, fast_path)
-    add_token_routes(app, view, access, fast_path)
+    add_cluster_routes(app, view, access)
+    add_event_routes(app, view, access, counter)
+    add_key_routes(app, view, access)
+    add_revocation_routes(app, view, access)
+    add_license_routes(app, view, access)
+    add_token_routes(app, view, access)
     add_sign_in_routes(app, view, access)
-    add_service_routes(app, view, access, fast_path)
-    add_probe_routes(app, view, access, counter, fast_path)
+    add_service_routes(app, view, access)
+    add_probe_routes(app, view, access, counter)

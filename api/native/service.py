@@ -8,25 +8,23 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import Final
 
-from quart_trio import QuartTrio
-
 from shoal.api.facade.catalog import CatalogView, TopicWatch
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.service_health import Instance, NodeChecks, TagsByService, limit_repeats, read_instances
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import bound_wait_s, index_of, require_change, require_sync
-from shoal.api.http.build_pace import BuildPace
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.query import Query, parse_index
-from shoal.api.http.responses import RawResponse, write_response
-from shoal.api.http.steps import JsonList, JsonObject, Steps, gather
+from shoal.api.http.blocking import bound_wait_s, build_with_backoff, index_of, require_change, require_sync
+from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.pipeline import GET_HEAD, HttpApp
+from shoal.api.http.request import Query, Request, parse_index
+from shoal.api.http.responses import Response, write_response
 from shoal.api.native.answers import InstanceAnswer, InstancesAnswer, ServicesAnswer
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
+from shoal.scheduler import Backoff, Steps, gather
 
 LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 """What the list shows: the instances, and the status of all checks."""
@@ -35,14 +33,14 @@ Fields = dict[str, object]
 """Of an answer, but for its index."""
 
 
-def add_service_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_service_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add /v1/cluster/services."""
     services = ServiceListRoutes(view, access)
     routes = (
-        ("/v1/cluster/services", "GET", services.list),
-        ("/v1/cluster/services/<path:name>", "GET", services.instances),
+        ("/v1/cluster/services", GET_HEAD, services.list),
+        ("/v1/cluster/services/<path:name>", GET_HEAD, services.instances),
     )
-    fast_path.add_routes(app, "services", routes)
+    app.add_routes(routes)
 
 
 class ServiceListRoutes:
@@ -51,12 +49,12 @@ class ServiceListRoutes:
     def __init__(self, view: NodeView, access: Access) -> None:
         self._view = view
         self._access = access
-        self._pace = BuildPace()
-        self._lists: dict[bool, tuple[int, RawResponse]] = {}
+        self._backoff = Backoff()
+        self._lists: dict[bool, tuple[int, Response]] = {}
         """The last list with its index, by whether it is pretty."""
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=ServicesAnswer)
-    def list(self, request: RawRequest) -> Steps[RawResponse]:
+    def list(self, request: Request) -> Steps[Response]:
         """List the cluster's services, sorted by name."""
         self._access.require(Scope.SERVICE_READ, request)
         index, is_pretty = self._index_when_due(request, LIST_WATCHES), request.query().is_pretty
@@ -66,7 +64,7 @@ class ServiceListRoutes:
         return self._lists[is_pretty][1]
 
     @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, INDEX, WAIT, PRETTY, answer=InstancesAnswer)
-    def instances(self, request: RawRequest, name: str) -> Steps[RawResponse]:
+    def instances(self, request: Request, name: str) -> Steps[Response]:
         """List a service's instances, sorted by node and ID. The list is empty for an unknown service.
 
         If no service has exactly this name, those that differ in case are listed.
@@ -80,7 +78,7 @@ class ServiceListRoutes:
         index = self._index_when_due(request, watches)
         return self._build(request, watches, index, list_instances(self._view.catalog, name, wanted, is_passing))
 
-    def _index_when_due(self, request: RawRequest, watches: tuple[TopicWatch, ...]) -> int:
+    def _index_when_due(self, request: Request, watches: tuple[TopicWatch, ...]) -> int:
         """Return the index of an answer.
 
         Raises:
@@ -93,8 +91,8 @@ class ServiceListRoutes:
         return index_of(self._view.catalog, watches)
 
     def _build(
-        self, request: RawRequest, watches: tuple[TopicWatch, ...], index: int, build: Steps[Fields]
-    ) -> Steps[RawResponse]:
+        self, request: Request, watches: tuple[TopicWatch, ...], index: int, build: Steps[Fields]
+    ) -> Steps[Response]:
         """Build an answer.
 
         Raises:
@@ -102,10 +100,10 @@ class ServiceListRoutes:
         """
         known, wait_s = _read_wait(request.query())
         steps = _write(index, build, self._view.catalog.sync.is_partial, request.query().is_pretty)
-        return self._pace.build(request, watches, index, wait_s if known else 0.0, steps)
+        return build_with_backoff(request, self._backoff, watches, index, wait_s if known else 0.0, steps)
 
 
-def _write(index: int, build: Steps[Fields], is_partial: bool, is_pretty: bool) -> Steps[RawResponse]:
+def _write(index: int, build: Steps[Fields], is_partial: bool, is_pretty: bool) -> Steps[Response]:
     fields = {"index": index, **(yield from build)}
     if is_partial:
         fields["partial"] = True

@@ -4,16 +4,15 @@ import time
 
 import msgspec
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope, TokenView
 from shoal.api.http.auth import Access
 from shoal.api.http.body import json_response, read_body, secret_response
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.responses import Problem, RawResponse, encode_json
-from shoal.api.http.timestamps import format_moment
+from shoal.api.http.encoding import encode_json, format_moment
+from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import NewTokenAnswer, RevokedTokenAnswer, TokenAnswer, TokensAnswer
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
@@ -21,15 +20,15 @@ from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 
 
-def add_token_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_token_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add the routes under /v1/cluster/tokens."""
     tokens = TokenRoutes(view, access)
     routes = (
-        ("/v1/cluster/tokens", "GET", tokens.list),
-        ("/v1/cluster/tokens", "POST", tokens.create),
-        ("/v1/cluster/tokens/<token_id>", "DELETE", tokens.revoke),
+        ("/v1/cluster/tokens", GET_HEAD, tokens.list),
+        ("/v1/cluster/tokens", POST, tokens.create),
+        ("/v1/cluster/tokens/<token_id>", DELETE, tokens.revoke),
     )
-    fast_path.add_routes(app, "tokens", routes)
+    app.add_routes(routes)
 
 
 class TokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -48,18 +47,18 @@ class TokenRoutes:
         self._access = access
 
     @operation(Scope.ADMIN, PRETTY, answer=TokensAnswer)
-    def list(self, request: RawRequest) -> RawResponse:
+    def list(self, request: Request) -> Response:
         """List all tokens, including expired ones, oldest first. Secrets are not included."""
         self._access.require(Scope.ADMIN, request)
         now = time.time()
         tokens = [token_answer(token, now) for token in self._view.tokens.list()]
-        return RawResponse(encode_json({"tokens": tokens}, request.query().is_pretty))
+        return Response(encode_json({"tokens": tokens}, request.query().is_pretty))
 
     @operation(Scope.ADMIN, PRETTY, body=TokenRequest, answer=NewTokenAnswer, status=201)
-    async def create(self) -> Response:
+    async def create(self, request: Request) -> Response:
         """Create a token."""
-        self._access.require(Scope.ADMIN)
-        body = await read_body(TokenRequest)
+        self._access.require(Scope.ADMIN, request)
+        body = read_body(request, TokenRequest)
         try:
             expires_in_s = None if body.expires_in is None else parse_duration(body.expires_in) / SECOND
         except ValueError as error:
@@ -75,18 +74,18 @@ class TokenRoutes:
             "created_at": format_moment(token.created_at),
             "expires_at": _moment_or_none(token.expires_at),
         }
-        return secret_response(answer)
+        return secret_response(request, answer)
 
     @operation(Scope.ADMIN, PRETTY, answer=RevokedTokenAnswer)
-    async def revoke(self, token_id: str) -> Response:
+    async def revoke(self, request: Request, token_id: str) -> Response:
         """Revoke a token."""
-        self._access.require(Scope.ADMIN)
+        self._access.require(Scope.ADMIN, request)
         with trio.CancelScope(shield=True):
             is_revoked = await self._view.tokens.revoke(token_id)
         if not is_revoked:
             # the id is not quoted: by mistake it may be a secret
             raise Problem(404, "NOT_FOUND", "there is no token of this id: GET /v1/cluster/tokens lists them")
-        return json_response({"revoked": token_id})
+        return json_response(request, {"revoked": token_id})
 
 
 def token_answer(token: TokenView, now: float) -> TokenAnswer:

@@ -8,28 +8,17 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.facade.node import Health, NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, require_join
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.cache import AnswerCache
-from shoal.api.http.detached import JOIN_S, complete, join
-from shoal.api.http.fast_path import GET, FastPath, RawRequest, Read
-from shoal.api.http.middleware import RequestCounter
-from shoal.api.http.query import Query, current_query, parse_bool
-from shoal.api.http.responses import (
-    RawResponse,
-    ReadyJson,
-    RecentAnswer,
-    empty_answer,
-    encode_json,
-    json_answer,
-    write_response,
-)
-from shoal.api.http.steps import Steps
+from shoal.api.http.encoding import encode_json
+from shoal.api.http.join import JOIN_S, join
+from shoal.api.http.pipeline import GET, HttpApp, Read, RequestCounter
+from shoal.api.http.request import Query, Request, parse_bool
+from shoal.api.http.responses import ReadyJson, RecentAnswer, Response, empty_answer, write_response
 from shoal.api.metrics.telemetry import GoMetrics, Telemetry
 from shoal.api.nomad.answers import NomadHealth, NomadJoin, NomadMembers, NomadSelf, Texts
 from shoal.api.nomad.config import config_answer
@@ -42,19 +31,15 @@ from shoal.api.nomad.stats import stats_answer
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import ADDRESS, FORMAT, HALF, NODE, NOMAD_READ, OF_REGION, PRETTY, PRUNE, REGION
 from shoal.protocol.error import InvalidRequest
+from shoal.scheduler import Steps
 
 ADDRESS_COUNT_MAX: Final = 64
 """A cluster is joined through a few; each costs a connection at once."""
 
-ENDPOINT_PREFIX: Final = "nomad "
-"""Of the names of the dialect's handlers in Quart."""
-
 _HALVES: Final = ("client", "server")
 
 
-def add_nomad_routes(
-    app: QuartTrio, view: NodeView, access: Access, counter: RequestCounter, fast_path: FastPath
-) -> None:
+def add_nomad_routes(app: HttpApp, view: NodeView, access: Access, counter: RequestCounter) -> None:
     """Add the dialect to an app."""
     nomad = NomadAgent(view, access, counter)
     reads: tuple[tuple[str, Read], ...] = (
@@ -77,20 +62,8 @@ def add_nomad_routes(
         ("/v1/event/stream", NomadEventStreams(view, access, counter).open),
         ("/v1/agent/monitor", NomadMonitor(view, access).open),
     )
-    for rule, handler in streams:
-        app.add_url_rule(rule, f"{ENDPOINT_PREFIX}{rule}", handler, methods=GET)
-    for rule, read in reads:
-        app.add_url_rule(rule, f"{ENDPOINT_PREFIX}{rule}", fast_path.route(rule, read, GET), methods=GET)
-    for rule, handler in changes:
-        app.add_url_rule(rule, f"{ENDPOINT_PREFIX}{handler.__name__}", handler, methods=("PUT", "POST"))
-    _refuse_head(app)
-
-
-def _refuse_head(app: QuartTrio) -> None:
-    """Remove HEAD, which werkzeug adds to GET, from the dialect's routes: it is a wrong method there."""
-    for rule in app.url_map.iter_rules():
-        if rule.endpoint.startswith(ENDPOINT_PREFIX) and rule.methods is not None:
-            rule.methods.discard("HEAD")
+    app.add_routes((rule, GET, handler) for rule, handler in (*reads, *streams))
+    app.add_routes((rule, ("PUT", "POST"), handler) for rule, handler in changes)
 
 
 class NomadAgent:
@@ -102,10 +75,10 @@ class NomadAgent:
         self._telemetry = Telemetry(view, counter)
         self._self = {is_pretty: self._recent_self(is_pretty) for is_pretty in (False, True)}
         self._members = ReadyJson(lambda: view.generation, lambda: members_answer(view))
-        self._peers: AnswerCache[RawResponse] = AnswerCache()
+        self._peers: AnswerCache[Response] = AnswerCache()
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=NomadSelf)
-    def self(self, request: RawRequest) -> RawResponse:
+    def self(self, request: Request) -> Response:
         """Show the node's configuration, member record and statistics."""
         self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
@@ -114,18 +87,18 @@ class NomadAgent:
     def _recent_self(self, is_pretty: bool) -> RecentAnswer:
         view = self._view
 
-        def build() -> RawResponse:
+        def build() -> Response:
             answer = {
                 "config": config_answer(view.config_view(), view.version, view.servers()),
                 "member": local_answer(view),
                 "stats": stats_answer(view),
             }
-            return RawResponse(encode_json(answer, is_pretty))
+            return Response(encode_json(answer, is_pretty))
 
         return RecentAnswer(lambda: (view.generation, view.servers(), view.config_view()), build)
 
     @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers)
-    def members(self, request: RawRequest) -> RawResponse | Steps[RawResponse]:
+    def members(self, request: Request) -> Response | Steps[Response]:
         """List the members. The encoded response is cached, because clients poll this route."""
         self._access.require(Scope.NODE_READ, request)
         query = request.query()
@@ -134,32 +107,33 @@ class NomadAgent:
         return self._members.response(query.is_pretty)
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=Texts)
-    def servers(self, request: RawRequest) -> RawResponse:
+    def servers(self, request: Request) -> Response:
         """List the addresses that this node uses to join the cluster and to recover from partitions."""
         self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
-        return RawResponse(encode_json(sorted(self._view.servers()), query.is_pretty))
+        return Response(encode_json(sorted(self._view.servers()), query.is_pretty))
 
     @operation(Scope.AGENT_WRITE, ADDRESS, REGION)
-    async def replace_servers(self) -> Response:
+    async def replace_servers(self, request: Request) -> Response:
         """Replace the list of addresses that this node joins through."""
-        addresses = _addresses("missing server address")
-        self._access.require(Scope.AGENT_WRITE)
-        check_region(self._view, current_query())
-        await complete(self._view.replace_servers(addresses, JOIN_S))
+        addresses = _addresses(request, "missing server address")
+        self._access.require(Scope.AGENT_WRITE, request)
+        check_region(self._view, request.query())
+        with request.waiting_for_nodes():
+            await self._view.replace_servers(addresses, JOIN_S)
         return empty_answer()
 
     @operation(None, ADDRESS, *NOMAD_READ, answer=NomadJoin)
-    async def join(self) -> Response:
+    async def join(self, request: Request) -> Response:
         """Join through the given addresses. Failures are reported in the body of a 200 response.
 
         This node's own address counts in `num_joined`, as in Nomad; `num_self` counts this node alone. With
         both --acl and --join-requires-token, the route requires `agent:write`.
         """
-        require_join(self._access, self._view)
-        addresses = _addresses("missing address to join")
-        check_region(self._view, current_query())
-        report = await join(self._view, addresses)
+        require_join(request, self._access, self._view)
+        addresses = _addresses(request, "missing address to join")
+        check_region(self._view, request.query())
+        report = await join(request, self._view, addresses)
         answer = {
             "num_joined": report.answered,
             "error": "" if report.answered else _joined_errors(report.errors),
@@ -169,13 +143,13 @@ class NomadAgent:
             if not report.joined:
                 itself = f"{', '.join(report.own)} is this node itself, and nobody else was joined"
                 answer["warning"] = "; ".join((itself, *report.errors))
-        return json_answer(encode_json(answer, current_query().is_pretty))
+        return Response(encode_json(answer, request.query().is_pretty))
 
     @operation(Scope.AGENT_WRITE, NODE, PRUNE, REGION)
-    async def force_leave(self) -> Response:
+    async def force_leave(self, request: Request) -> Response:
         """Mark a member as left. Returns 200 even if the member is unknown, or is alive and refutes this."""
-        self._access.require(Scope.AGENT_WRITE)
-        query = current_query()
+        self._access.require(Scope.AGENT_WRITE, request)
+        query = request.query()
         node = query.first("node")
         if not node:
             raise InvalidRequest("missing node to force leave")
@@ -190,7 +164,7 @@ class NomadAgent:
         return empty_answer()
 
     @operation(None, HALF, *NOMAD_READ, answer=NomadHealth, also=(500,))
-    def health(self, request: RawRequest) -> RawResponse:
+    def health(self, request: Request) -> Response:
         """Report the node's liveness as `client` and its readiness as `server`."""
         query = request.query()
         query.check_options()
@@ -203,18 +177,18 @@ class NomadAgent:
                 health = found[half]()
                 halves[half] = {"ok": health.ok, "message": _health_message(health)}
         is_well = all(half["ok"] for half in halves.values())
-        return RawResponse(encode_json(halves, query.is_pretty), 200 if is_well else 500)
+        return Response(encode_json(halves, query.is_pretty), 200 if is_well else 500)
 
     @operation(None, OF_REGION, PRETTY, answer=str)
-    def leader(self, request: RawRequest) -> RawResponse:
+    def leader(self, request: Request) -> Response:
         """Return the gossip address of the oldest alive member; empty if the node has not synced."""
         require_sync(request, self._view.catalog)
         query = self._read_query(request)
         leader = "" if self._view.catalog.sync.is_partial else leader_address(self._view, query.text("region"))
-        return RawResponse(encode_json(leader, query.is_pretty))
+        return Response(encode_json(leader, query.is_pretty))
 
     @operation(None, OF_REGION, PRETTY, answer=Texts)
-    def peers(self, request: RawRequest) -> Steps[RawResponse]:
+    def peers(self, request: Request) -> Steps[Response]:
         """List the gossip addresses of the alive members."""
         require_sync(request, self._view.catalog)
         query = self._read_query(request)
@@ -226,21 +200,21 @@ class NomadAgent:
         return response
 
     @operation(None, *NOMAD_READ, answer=Texts)
-    def regions(self, request: RawRequest) -> RawResponse:
+    def regions(self, request: Request) -> Response:
         """List the regions of the members."""
         require_sync(request, self._view.catalog)
         query = self._read_query(request)
         regions = sorted(self._view.overview().leaders)
-        return RawResponse(encode_json(regions, query.is_pretty))
+        return Response(encode_json(regions, query.is_pretty))
 
     @operation(Scope.AGENT_READ, FORMAT, *NOMAD_READ, answer=GoMetrics)
-    def metrics(self, request: RawRequest) -> RawResponse:
+    def metrics(self, request: Request) -> Response:
         """Return all metrics, as JSON or in Prometheus text format."""
         self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
         return self._telemetry.response(query.first("format"), query.is_pretty)
 
-    def _read_query(self, request: RawRequest) -> Query:
+    def _read_query(self, request: Request) -> Query:
         """Return the parameters, if the request is for a region of a member.
 
         Raises:
@@ -257,8 +231,8 @@ def _health_message(health: Health) -> str:
     return "; ".join(health.warnings) or "ok"
 
 
-def _addresses(missing: str) -> Sequence[str]:
-    addresses = current_query().every("address")
+def _addresses(request: Request, missing: str) -> Sequence[str]:
+    addresses = request.query().every("address")
     if not addresses:
         raise InvalidRequest(missing)
     if len(addresses) > ADDRESS_COUNT_MAX:

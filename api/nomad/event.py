@@ -13,17 +13,15 @@ from functools import partial
 from typing import Final
 
 import trio
-from quart import Response
 
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import await_sync
-from shoal.api.http.fast_path import current_request
-from shoal.api.http.middleware import RequestCounter
-from shoal.api.http.query import Query, parse_index
-from shoal.api.http.responses import JSON_TYPE, encode_json, quote_input
-from shoal.api.http.streams import OpenStreams, current_closing, wait_unless_closing
+from shoal.api.http.blocking import require_sync
+from shoal.api.http.encoding import encode_json
+from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
+from shoal.api.http.request import Query, Request, parse_index
+from shoal.api.http.responses import JSON_TYPE, OpenStreams, Response, quote_input
 from shoal.api.nomad.answers import NomadEvents
 from shoal.api.nomad.event_buffer import NODE, SERVICE, Batch, Entry, EventBuffer
 from shoal.api.nomad.region import check_region
@@ -31,7 +29,7 @@ from shoal.api.nomad.service import NAMESPACE, NAMESPACE_ANY
 from shoal.api.openapi.operation import Parameter, operation
 from shoal.api.openapi.parameters import OF_REGION, ONE_NAMESPACE, Index
 from shoal.protocol.error import InvalidRequest
-from shoal.turns import take_turn
+from shoal.scheduler import yield_if_busy
 
 STREAMS_MAX: Final = 256
 """Open streams. Each holds a connection and a task that wakes at every change."""
@@ -107,21 +105,20 @@ class NomadEventStreams:
         self._streams = OpenStreams("event")
 
     @operation(Scope.SERVICE_READ, TOPIC, START_INDEX, ONE_NAMESPACE, OF_REGION, answer=NomadEvents)
-    async def open(self) -> Response:
+    async def open(self, request: Request) -> Response:
         """Stream the changes of services and nodes, one JSON object per line."""
-        request = current_request()
         query = request.query()
         subscription = Subscription.read(query)
         for scope in subscription.scopes:
-            self._access.require(scope)
+            self._access.require(scope, request)
         try:
             index = parse_index(query.first("index") or "0")
         except ValueError as error:
             raise InvalidRequest(f"Unable to parse index: {error}") from None
         query.check_options()
-        await await_sync(request, self._view.catalog)
+        require_sync(request, self._view.catalog)
         check_region(self._view, query)
-        closing, checks = current_closing(), [self._access.follow(scope) for scope in subscription.scopes]
+        closing, checks = request.closing, [self._access.follow(scope, request) for scope in subscription.scopes]
 
         def may_continue() -> bool:
             return not (closing.is_set() or self._view.catalog.sync.unreadable_reason) and all(c() for c in checks)
@@ -147,7 +144,7 @@ class NomadEventStreams:
             elif (batch := buffer.get(number)) is not None:
                 number += 1
                 for start in range(0, len(batch.entries), BATCH_MAX):
-                    await take_turn()
+                    await yield_if_busy()
                     if line := _line(subscription, batch, start):
                         yield line
             else:

@@ -22,7 +22,7 @@ from shoal.api.http.blocking import index_of, wait_for_any
 from shoal.api.nomad.answers import NomadEvent, NomadNode, NomadRegistration
 from shoal.api.nomad.service import NAMESPACE, available, registration
 from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID
-from shoal.turns import take_turn
+from shoal.scheduler import yield_if_busy
 
 SERVICE: Final = "Service"
 NODE: Final = "Node"
@@ -105,10 +105,10 @@ class EventBuffer:
                 before = self._reported.get(node.member_id, _NOTHING)
                 now = current[node.member_id] = self._read(node, before)
                 entries += _compare(before, now, index)
-                await take_turn()
+                await yield_if_busy()
             for id in sorted(self._reported.keys() - current.keys()):
                 entries += _compare(self._reported[id], _NOTHING, index)
-                await take_turn()
+                await yield_if_busy()
             if catalog.sync.unreadable_reason:  # a leave empties the catalog, but deregisters nothing
                 return
             self._reported, self._index = current, index

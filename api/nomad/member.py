@@ -3,10 +3,11 @@
 from typing import Final
 
 from shoal.api.facade.node import OWN_VERSION_KEY, MemberView, NodeView
-from shoal.api.http.steps import JsonList, JsonObject, Steps, gather
+from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.nomad.answers import NomadMember
 from shoal.api.nomad.config import API_VERSION
 from shoal.protocol.status import Status
+from shoal.scheduler import Steps, gather
 
 RESERVED_TAGS: Final = frozenset(
     {

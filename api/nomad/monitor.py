@@ -13,15 +13,15 @@ from typing import Final
 from uuid import UUID
 
 import trio
-from quart import Response
 
 from shoal.api.facade.log import LOG_LEVELS, LOG_STREAMS_MAX, LogFollower
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.query import Query, current_query
-from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, encode_json, quote_input
-from shoal.api.http.streams import OpenStreams, current_closing, wait_unless_closing
+from shoal.api.http.encoding import encode_json
+from shoal.api.http.pipeline import wait_unless_closing
+from shoal.api.http.request import Query, Request
+from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, OpenStreams, Response, quote_input
 from shoal.api.nomad.answers import NomadLogFrame
 from shoal.api.nomad.member import leader_address
 from shoal.api.nomad.region import check_region
@@ -55,10 +55,10 @@ class NomadMonitor:
         self._streams = OpenStreams("log")
 
     @operation(Scope.AGENT_READ, *PARAMETERS, REGION, answer=NomadLogFrame)
-    async def open(self) -> Response:
+    async def open(self, request: Request) -> Response:
         """Stream the agent's log until the connection is closed."""
-        self._access.require(Scope.AGENT_READ)
-        query = current_query()
+        self._access.require(Scope.AGENT_READ, request)
+        query = request.query()
         wanted = query.first("log_level") or "info"
         level = LEVELS.get(wanted.strip().lower())
         if level is None:
@@ -69,7 +69,7 @@ class NomadMonitor:
         check_region(self._view, query)
         self._check_target(query)
         lines = LogFollower(level, is_json=is_json)
-        body = _follow(lines, current_closing(), self._access.follow(Scope.AGENT_READ), is_plain=is_plain)
+        body = _follow(lines, request.closing, self._access.follow(Scope.AGENT_READ, request), is_plain=is_plain)
         response = self._streams.respond(body, TEXT_TYPE if is_plain else JSON_TYPE, LOG_STREAMS_MAX, lines.detach)
         lines.attach()
         return response

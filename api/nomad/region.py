@@ -3,7 +3,7 @@
 from typing import Final
 
 from shoal.api.facade.node import NodeView
-from shoal.api.http.query import Query
+from shoal.api.http.request import Query
 from shoal.api.http.responses import Problem
 
 NO_PATH: Final = "No path to region"

@@ -13,10 +13,10 @@ from shoal.api.filter.expression import BadFilter
 from shoal.api.filter.filter import bind_filter, keep_all, read_expression
 from shoal.api.filter.regexp import SlowRegexp
 from shoal.api.filter.schema import schema_of
-from shoal.api.http.query import Query
-from shoal.api.http.steps import Steps, gather, sort
+from shoal.api.http.request import Query
 from shoal.api.nomad.answers import NomadRegistration
 from shoal.protocol.error import InvalidRequest
+from shoal.scheduler import Steps, gather, sort
 
 PER_PAGE_MAX: Final = (1 << 31) - 1
 """Go's int32."""

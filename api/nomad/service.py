@@ -15,13 +15,12 @@ from shoal.api.facade.node import NodeView
 from shoal.api.facade.service_health import TagsByService
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import index_of, require_change, require_sync
-from shoal.api.http.build_pace import BuildPace
+from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_sync
 from shoal.api.http.cache import AnswerCache
-from shoal.api.http.fast_path import RawRequest, Read
-from shoal.api.http.query import Query, parse_index
-from shoal.api.http.responses import RawResponse
-from shoal.api.http.steps import JsonList, JsonObject, Steps, gather, write_json
+from shoal.api.http.encoding import JsonList, JsonObject, write_json
+from shoal.api.http.pipeline import Read
+from shoal.api.http.request import Query, Request, parse_index
+from shoal.api.http.responses import Response
 from shoal.api.nomad.answers import NomadRegistration, NomadRegistrations, NomadServicesList
 from shoal.api.nomad.region import check_region
 from shoal.api.nomad.selection import Selection
@@ -31,6 +30,7 @@ from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
+from shoal.scheduler import Backoff, Steps, gather
 
 NAMESPACE: Final = "default"
 NAMESPACE_ANY: Final = "*"
@@ -63,11 +63,11 @@ class NomadServices:
     def __init__(self, view: NodeView, access: Access) -> None:
         self._view = view
         self._access = access
-        self._kept: AnswerCache[RawResponse] = AnswerCache()
-        self._pace = BuildPace()
+        self._kept: AnswerCache[Response] = AnswerCache()
+        self._backoff = Backoff()
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadServicesList)
-    def list(self, request: RawRequest) -> Steps[RawResponse]:
+    def list(self, request: Request) -> Steps[Response]:
         """List the names of the services, each with the tags of all its instances."""
         query = self._begin(request)
 
@@ -82,7 +82,7 @@ class NomadServices:
         return self._answer(request, NAMES_WATCHES, build())
 
     @operation(Scope.SERVICE_READ, *SELECTION, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadRegistrations)
-    def show(self, request: RawRequest, name: str) -> Steps[RawResponse]:
+    def show(self, request: Request, name: str) -> Steps[Response]:
         """List a service's instances, sorted by ID. The list is empty for an unknown service."""
         query = self._begin(request)
         selection = Selection.read(query)
@@ -95,7 +95,7 @@ class NomadServices:
         return self._answer(request, (TopicWatch("service", name),), build())
 
     @operation(Scope.SERVICE_READ, REGION, status=400)
-    def refuse_unnamed(self, request: RawRequest) -> RawResponse:
+    def refuse_unnamed(self, request: Request) -> Response:
         """Reject the request, because the service name is missing.
 
         Raises:
@@ -133,7 +133,7 @@ class NomadServices:
         ids = (member.id if member.region != region else "" for member in self._view.members())
         return frozenset((yield from gather(ids, bool)))
 
-    def _begin(self, request: RawRequest) -> Query:
+    def _begin(self, request: Request) -> Query:
         self._access.require(Scope.SERVICE_READ, request)
         query = request.query()
         query.check_options()
@@ -141,7 +141,7 @@ class NomadServices:
         check_region(self._view, query)
         return query
 
-    def _answer(self, request: RawRequest, watches: tuple[TopicWatch, ...], build: Steps[Built]) -> Steps[RawResponse]:
+    def _answer(self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built]) -> Steps[Response]:
         """Return the answer that was built for the same request since the last change, or build it."""
         query, catalog = request.query(), self._view.catalog
         wait_s = parse_duration(query.first("wait") or "0") / SECOND
@@ -152,14 +152,16 @@ class NomadServices:
         response = self._kept.find(key, version)
         if response is None:
             steps = _write(build, query.is_pretty)
-            body, next_token = yield from self._pace.build(request, watches, version, wait_s if index else 0.0, steps)
+            body, next_token = yield from build_with_backoff(
+                request, self._backoff, watches, version, wait_s if index else 0.0, steps
+            )
             headers = [
                 ("X-Nomad-Index", str(version[0])),
                 ("X-Nomad-LastContact", "0"),
                 ("X-Nomad-KnownLeader", "true" if catalog.has_leader() else "false"),
                 *(((NEXT_TOKEN_HEADER, next_token),) if next_token else ()),
             ]
-            response = RawResponse(body, extra=headers)
+            response = Response(body, extra=headers)
             self._kept.keep(key, version, response, len(response.body) + len(request.raw_query))
         return response
 

@@ -5,10 +5,9 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple, TypedDict
 
-from quart_trio import QuartTrio
-
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import ALWAYS_ASKED
+from shoal.api.http.pipeline import HttpApp
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, is_native
 from shoal.api.openapi.operation import ATTRIBUTE, Operation, Parameter
 from shoal.api.openapi.parameters import PATH_PARAMETERS
@@ -50,7 +49,7 @@ class Route(NamedTuple):
     operation: Operation
 
 
-def read_routes(app: QuartTrio) -> Iterator[Route]:
+def read_routes(app: HttpApp) -> Iterator[Route]:
     """Return all routes of an app with their methods but HEAD and OPTIONS, by path.
 
     Raises:
@@ -65,7 +64,7 @@ def read_routes(app: QuartTrio) -> Iterator[Route]:
             yield Route(rule.rule, method, handler, stated)
 
 
-def build_document(app: QuartTrio, title: str, version: str) -> dict[str, Any]:
+def build_document(app: HttpApp, title: str, version: str) -> dict[str, Any]:
     """Return the document of an app that has all its routes."""
     routes = list(read_routes(app))
     types = [RefusalAnswer, *(type_ for route in routes for type_ in _types(route.operation))]

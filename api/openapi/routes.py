@@ -5,10 +5,11 @@ from importlib.resources import files
 from typing import Any
 
 from jinja2 import Environment
-from quart_trio import QuartTrio
 
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.responses import HTML_TYPE, RawResponse, encode_json, prettify
+from shoal.api.http.encoding import encode_json, prettify
+from shoal.api.http.pipeline import GET_HEAD, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import HTML_TYPE, Response
 from shoal.api.openapi.document import build_document
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
@@ -17,28 +18,29 @@ from shoal.api.ui.bundle import load_bundle
 from shoal.api.ui.routes import PAGE_HEADERS
 
 
-def add_documentation_routes(app: QuartTrio, fast_path: FastPath, title: str, version: str) -> None:
+def add_documentation_routes(app: HttpApp, title: str, version: str) -> None:
     """Add /openapi.json and /docs, which describe all routes that the app has once it is served."""
     documentation = Documentation(app, title, version)
-    for path, read in (("/openapi.json", documentation.show_document), ("/docs", documentation.show_page)):
-        app.add_url_rule(path, f"documentation {path}", fast_path.route(path, read), methods=("GET",))
+    app.add_routes(
+        (("/openapi.json", GET_HEAD, documentation.show_document), ("/docs", GET_HEAD, documentation.show_page))
+    )
 
 
 class Documentation:
     """The documentation of one app."""
 
-    def __init__(self, app: QuartTrio, title: str, version: str) -> None:
+    def __init__(self, app: HttpApp, title: str, version: str) -> None:
         self._app = app
         self._title = title
         self._version = version
 
     @operation(None, PRETTY, answer=dict[str, Any])
-    def show_document(self, request: RawRequest) -> RawResponse:
+    def show_document(self, request: Request) -> Response:
         """Describe all routes of this listener, as OpenAPI 3.1."""
-        return RawResponse(prettify(self._json) if request.query().is_pretty else self._json)
+        return Response(prettify(self._json) if request.query().is_pretty else self._json)
 
     @operation(answer=str, content_type=HTML_TYPE)
-    def show_page(self, request: RawRequest) -> RawResponse:
+    def show_page(self, request: Request) -> Response:
         """Show this listener's API reference as a web page."""
         del request
         return self._page
@@ -52,7 +54,7 @@ class Documentation:
         return build_document(self._app, self._title, self._version)
 
     @cached_property
-    def _page(self) -> RawResponse:
+    def _page(self) -> Response:
         template = files(__package__).joinpath("docs.html").read_text()
         page = Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True).from_string(template)
         shown = page.render(
@@ -60,4 +62,4 @@ class Documentation:
             describe_type=describe_type,
             assets=f"/ui/{load_bundle().version}",
         )
-        return RawResponse(shown.encode(), 200, HTML_TYPE, PAGE_HEADERS)
+        return Response(shown.encode(), 200, HTML_TYPE, PAGE_HEADERS)

@@ -8,37 +8,34 @@ from typing import TypedDict
 
 import msgspec
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.peers import PeerView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
-from shoal.api.http.detached import complete
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.query import parse_bool
-from shoal.api.http.responses import Problem, RawResponse, ReadyJson, encode_json
-from shoal.api.http.steps import JsonList, Keep, Steps
-from shoal.api.http.timestamps import Moment, format_second
+from shoal.api.http.encoding import JsonList, Keep, Moment, encode_json, format_second
+from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, HttpApp
+from shoal.api.http.request import Request, parse_bool
+from shoal.api.http.responses import Problem, ReadyJson, Response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import IS_LOCAL, PRETTY
 from shoal.protocol.error import InvalidRequest
+from shoal.scheduler import Steps
 
 
-def add_peer_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_peer_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add the routes; `access` reads the token from the bearer header alone."""
     peers = PeerRoutes(view, access)
     routes = (
-        ("/v1/peers", "GET", peers.list),
-        ("/v1/peers", "POST", peers.add),
-        ("/v1/peers/self", "DELETE", peers.leave),
-        ("/v1/peers/<path:peer_id>", "GET", peers.get),
-        ("/v1/peers/<path:peer_id>", "PUT", peers.rename),
-        ("/v1/peers/<path:peer_id>", "DELETE", peers.delete),
+        ("/v1/peers", GET_HEAD, peers.list),
+        ("/v1/peers", POST, peers.add),
+        ("/v1/peers/self", DELETE, peers.leave),
+        ("/v1/peers/<path:peer_id>", GET_HEAD, peers.get),
+        ("/v1/peers/<path:peer_id>", PUT, peers.rename),
+        ("/v1/peers/<path:peer_id>", DELETE, peers.delete),
     )
-    fast_path.add_routes(app, "peers", routes)
+    app.add_routes(routes)
 
 
 class PeerAnswer(TypedDict):
@@ -100,7 +97,7 @@ class PeerRoutes:
         return ReadyJson(lambda: peers.version, lambda: JsonList(map(peer_answer, peers.list()), shows))
 
     @operation(Scope.PEERS_READ, IS_LOCAL, PRETTY, answer=PeerListAnswer)
-    def list(self, request: RawRequest) -> RawResponse | Steps[RawResponse]:
+    def list(self, request: Request) -> Response | Steps[Response]:
         """List the peers, sorted by ID. Use `is_local` to select only this node or only the others."""
         self._access.require(Scope.PEERS_READ, request)
         query = request.query()
@@ -114,30 +111,31 @@ class PeerRoutes:
         return listing.response(query.is_pretty)
 
     @operation(Scope.PEERS_READ, PRETTY, answer=PeerAnswer)
-    def get(self, request: RawRequest, peer_id: str) -> RawResponse:
+    def get(self, request: Request, peer_id: str) -> Response:
         """Show one peer."""
         self._access.require(Scope.PEERS_READ, request)
         peer = self._view.peers.get(peer_id)
         if peer is None:
             raise _not_found(peer_id)
-        return RawResponse(encode_json(peer_answer(peer), request.query().is_pretty))
+        return Response(encode_json(peer_answer(peer), request.query().is_pretty))
 
     @operation(Scope.PEERS_WRITE, PRETTY, body=PeerRequest, answer=PeerAnswer, status=201)
-    async def add(self) -> Response:
+    async def add(self, request: Request) -> Response:
         """Invite the node at an address into the cluster."""
-        self._access.require(Scope.PEERS_WRITE)
-        body = await read_body(PeerRequest)
-        peer = await complete(self._view.peers.add(body.address))
-        return json_response(peer_answer(peer), 201)
+        self._access.require(Scope.PEERS_WRITE, request)
+        body = read_body(request, PeerRequest)
+        with request.waiting_for_nodes():
+            peer = await self._view.peers.add(body.address)
+        return json_response(request, peer_answer(peer), 201)
 
     @operation(Scope.PEERS_WRITE, PRETTY, body=PeerChange, is_body_optional=True, answer=PeerAnswer)
-    async def rename(self, peer_id: str) -> Response:
+    async def rename(self, request: Request, peer_id: str) -> Response:
         """Set a peer's display name. A name set for a remote peer is visible only on this node."""
-        self._access.require(Scope.PEERS_WRITE)
+        self._access.require(Scope.PEERS_WRITE, request)
         peers = self._view.peers
         if peers.get(peer_id) is None:
             raise _not_found(peer_id)
-        change = await read_body(PeerChange, PeerChange())
+        change = read_body(request, PeerChange, PeerChange())
         if change.name is None:
             peer = peers.get(peer_id)
         else:
@@ -145,30 +143,31 @@ class PeerRoutes:
                 peer = await peers.rename(peer_id, change.name)
         if peer is None:
             raise _not_found(peer_id)
-        return json_response(peer_answer(peer))
+        return json_response(request, peer_answer(peer))
 
     @operation(Scope.PEERS_WRITE, PRETTY, answer=DeletedAnswer)
-    async def delete(self, peer_id: str) -> Response:
+    async def delete(self, request: Request, peer_id: str) -> Response:
         """Revoke a peer throughout the cluster. It cannot rejoin until it is reinstated."""
-        self._access.require(Scope.PEERS_WRITE)
+        self._access.require(Scope.PEERS_WRITE, request)
         with trio.CancelScope(shield=True):
             is_deleted = await self._view.peers.delete(peer_id)
         if not is_deleted:
             raise _not_found(peer_id)
-        return json_response({"deleted": True})
+        return json_response(request, {"deleted": True})
 
     @operation(Scope.ADMIN, PRETTY, answer=DepartureAnswer)
-    async def leave(self) -> Response:
+    async def leave(self, request: Request) -> Response:
         """Leave the cluster but keep running. A join or POST /v1/peers brings the node back."""
-        by = describe_caller(self._access.require(Scope.ADMIN))
-        departure = await complete(self._view.peers.leave(by))
+        by = describe_caller(request, self._access.require(Scope.ADMIN, request))
+        with request.waiting_for_nodes():
+            departure = await self._view.peers.leave(by)
         answer: DepartureAnswer = {
             "peer_id": departure.peer_id,
             "version": departure.version,
             "is_active": False,
             "deactivated_at": format_second(departure.deactivated_at),
         }
-        return json_response(answer)
+        return json_response(request, answer)
 
 
 def peer_answer(peer: PeerView) -> PeerAnswer:

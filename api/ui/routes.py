@@ -2,10 +2,9 @@
 
 from typing import Final
 
-from quart_trio import QuartTrio
-
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.responses import HTML_TYPE, TEXT_TYPE, Problem, RawResponse
+from shoal.api.http.pipeline import GET_HEAD, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import HTML_TYPE, TEXT_TYPE, Problem, Response
 from shoal.api.openapi.operation import operation
 from shoal.api.ui.bundle import PAGE, File, load_bundle
 
@@ -22,32 +21,30 @@ PAGE_HEADERS: Final = (
     ("Cross-Origin-Opener-Policy", "same-origin"),
     ("Vary", "Accept-Encoding"),
 )
-TO_PAGE: Final = RawResponse(b"", 302, TEXT_TYPE, (("Location", "/ui/"), ("Vary", "Accept")))
+TO_PAGE: Final = Response(b"", 302, TEXT_TYPE, (("Location", "/ui/"), ("Vary", "Accept")))
 ONE_YEAR: Final = "public, max-age=31536000, immutable"
 
 
-def add_ui_routes(app: QuartTrio, fast_path: FastPath) -> None:
+def add_ui_routes(app: HttpApp) -> None:
     """Add /ui/ and the files behind it."""
-    app.add_url_rule("/ui", "ui", fast_path.route("/ui", lead_to_page), methods=("GET",))
-    app.add_url_rule("/ui/", "ui page", fast_path.route("/ui/", show_page), methods=("GET",))
-    app.add_url_rule(ASSET_RULE, "ui file", fast_path.route(ASSET_RULE, show_file), methods=("GET",))
+    app.add_routes((("/ui", GET_HEAD, lead_to_page), ("/ui/", GET_HEAD, show_page), (ASSET_RULE, GET_HEAD, show_file)))
 
 
 @operation(status=302)
-def lead_to_page(request: RawRequest) -> RawResponse:
+def lead_to_page(request: Request) -> Response:
     """Redirect to the dashboard."""
     del request
     return TO_PAGE
 
 
 @operation(answer=str, content_type=HTML_TYPE)
-def show_page(request: RawRequest) -> RawResponse:
+def show_page(request: Request) -> Response:
     """Serve the dashboard's HTML. Browsers must refetch it, because it links to the current assets."""
     return _answer(request, load_bundle().files[PAGE], "no-cache")
 
 
 @operation(answer=bytes, content_type="text/javascript; charset=utf-8")
-def show_file(request: RawRequest, name: str) -> RawResponse:
+def show_file(request: Request, name: str) -> Response:
     """Serve a dashboard asset. Its path includes a hash of all assets, so it can be cached."""
     version, _, name = name.partition("/")
     bundle = load_bundle()
@@ -56,18 +53,18 @@ def show_file(request: RawRequest, name: str) -> RawResponse:
     return _answer(request, bundle.files[name], ONE_YEAR)
 
 
-def add_root_route(app: QuartTrio, fast_path: FastPath) -> None:
+def add_root_route(app: HttpApp) -> None:
     """Add a root that leads to the page, as Nomad's does."""
-    app.add_url_rule("/", "root", fast_path.route("/", lead_to_page), methods=("GET",))
+    app.add_routes([("/", GET_HEAD, lead_to_page)])
 
 
-def is_browser(request: RawRequest) -> bool:
+def is_browser(request: Request) -> bool:
     """Return whether a page is wanted, and not the name of the agent that programs ask for."""
     return "text/html" in request.headers().get("Accept", "")
 
 
-def _answer(request: RawRequest, file: File, cached: str) -> RawResponse:
+def _answer(request: Request, file: File, cached: str) -> Response:
     extra = (*PAGE_HEADERS, ("Cache-Control", cached))
     if "gzip" in request.headers().get("Accept-Encoding", ""):
-        return RawResponse(file.packed, 200, file.content_type, (*extra, ("Content-Encoding", "gzip")))
-    return RawResponse(file.plain, 200, file.content_type, extra)
+        return Response(file.packed, 200, file.content_type, (*extra, ("Content-Encoding", "gzip")))
+    return Response(file.plain, 200, file.content_type, extra)

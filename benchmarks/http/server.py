@@ -20,9 +20,8 @@ from hypercorn.typing import ASGIFramework
 
 from shoal import Config, Node, open_node
 from shoal.api.app import build_http_app
-from shoal.api.http.middleware import App
 from shoal.api.http.responses import JSON_TYPE
-from shoal.api.http.server import ListenConfig, serve
+from shoal.api.http.server import App, ListenConfig, serve
 from shoal.benchmarks.micro.material import make_authors
 from shoal.node.agent.view import AgentView
 from shoal.node.process import parent_death

@@ -10,8 +10,8 @@ from typing import cast
 import trio
 
 from shoal.api.app import HttpSettings, build_consul_app, build_http_app
-from shoal.api.http.middleware import App, RequestCounter
-from shoal.api.http.server import WAITING_CONNECTIONS_MAX, ListenConfig, ListenFailed, TlsSlot, serve
+from shoal.api.http.pipeline import RequestCounter
+from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, ListenFailed, TlsSlot, serve
 from shoal.node.agent.offering import offer_metrics
 from shoal.node.agent.reload import PrepareTls, Reloaded
 from shoal.node.agent.tls import certificate_expiry, open_tls

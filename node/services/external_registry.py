@@ -25,7 +25,7 @@ from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
 from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import MemberId
-from shoal.turns import take_turn
+from shoal.scheduler import yield_if_busy
 
 ENTRIES_MAX = 1_000
 """Held by one node. With deregistrations, services, checks and its coordinate it stays below the facts that a node may
@@ -102,7 +102,7 @@ class ExternalRegistry:
         with trio.CancelScope(shield=True):  # else it would be on the disk, and not published
             await self._store.save(edit)
             for key, entry in edit.items():
-                await take_turn()  # each is signed
+                await yield_if_busy()  # each is signed
                 if entry is None:
                     self._own.pop(key, None)
                 else:
@@ -114,7 +114,7 @@ class ExternalRegistry:
         """Publish again the services whose checks have changed."""
         for key, published in tuple(self._manifests.items()):
             if self._entries.compute_manifest(key) != published:
-                await take_turn()
+                await yield_if_busy()
                 self._publish_entry(key, self._own[key])
 
     def _check_room(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:

@@ -7,7 +7,6 @@ import trio
 from trio.testing import MockClock
 
 from shoal.api.facade.catalog import CatalogNode, Offer
-from shoal.api.http.build_pace import REST_FACTOR, REST_MAX_S
 from tests.api.http_client import fetch_app
 from tests.node.agent.catalog_harness import CatalogHarness
 

@@ -12,9 +12,9 @@ from quart_trio import QuartTrio
 from shoal.api.app import HttpSettings, build_http_app
 from shoal.api.facade.node import Health
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.middleware import SERVICE_MAX, RequestCounter
-from shoal.api.http.responses import RawResponse
+from shoal.api.http.pipeline import CONCURRENCY_MAX, RequestCounter
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response
 from shoal.protocol.status import Status
 from tests.api.fake_tokens import ADMIN_TOKEN, WEAK_TOKEN, token_of, token_without
 from tests.api.fake_view import FakeView
@@ -61,7 +61,7 @@ def watch(monkeypatch: pytest.MonkeyPatch) -> Watch:
     """Return the switch of every fast path."""
     watch, answer = Watch(), FastPath.answer
 
-    def watched(fast_path: FastPath, request: RawRequest) -> RawResponse | None:
+    def watched(fast_path: FastPath, request: Request) -> Response | None:
         found = answer(fast_path, request) if watch.is_on else None
         watch.answered += found is not None
         return found
@@ -240,14 +240,14 @@ async def test_fast_answer_waits_its_turn(monkeypatch: pytest.MonkeyPatch) -> No
         answers.append(await fetch_app(app, "GET", "/livez"))
 
     async with trio.open_nursery() as nursery:
-        for _ in range(SERVICE_MAX):
+        for _ in range(CONCURRENCY_MAX):
             nursery.start_soon(fetch_app, app, "POST", "/v1/agent/force-leave?node=n1")
         await trio.testing.wait_all_tasks_blocked()
         nursery.start_soon(ask_once)
         await trio.testing.wait_all_tasks_blocked()
         assert answers == []
         release.set()
-    for _ in range(2 * SERVICE_MAX):
+    for _ in range(2 * CONCURRENCY_MAX):
         assert (await fetch_app(app, "GET", "/livez")).status == 200
 
 

@@ -5,9 +5,8 @@ import trio
 import trio.testing
 
 from shoal.api.facade.node import JoinReport
-from shoal.api.http.middleware import ASIDE_MAX, SERVICE_MAX, ConcurrencySlot, Middleware, RequestCounter
-from shoal.api.http.target import QUERY_SIZE_MAX
-from shoal.api.http.validation import BODY_SIZE_MAX, DRAIN_SIZE_MAX, RequestValidator
+from shoal.api.http.pipeline import CONCURRENCY_MAX, REMOTE_MAX, RequestCounter
+from shoal.api.http.validation import BODY_SIZE_MAX, DRAIN_SIZE_MAX, QUERY_SIZE_MAX, RequestValidator
 from tests.api.fake_view import FakeView
 from tests.api.http_client import HttpResponse, RawClient, fetch, fetch_app, make_app, serving
 
@@ -198,15 +197,15 @@ async def test_guard_serves_in_turn(monkeypatch: pytest.MonkeyPatch) -> None:
         answers.append(await fetch_app(app, "POST", "/v1/agent/force-leave?node=n1"))
 
     async with trio.open_nursery() as nursery:
-        for _ in range(SERVICE_MAX + 20):
+        for _ in range(CONCURRENCY_MAX + 20):
             nursery.start_soon(occupy)
         await trio.testing.wait_all_tasks_blocked()
         nursery.start_soon(ask_once)
         await trio.testing.wait_all_tasks_blocked()
         assert answers == []
         release.set()
-    assert most_in_service == SERVICE_MAX
-    assert len(answers) == SERVICE_MAX + 21
+    assert most_in_service == CONCURRENCY_MAX
+    assert len(answers) == CONCURRENCY_MAX + 21
 
 
 async def test_guard_lets_others_in_while_some_wait_for_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -220,12 +219,12 @@ async def test_guard_lets_others_in_while_some_wait_for_other_nodes(monkeypatch:
 
     monkeypatch.setattr(view, "join", no_answer)
     async with trio.open_nursery() as nursery:
-        for _ in range(ASIDE_MAX):
+        for _ in range(REMOTE_MAX):
             nursery.start_soon(fetch_app, app, "POST", "/v1/agent/join?address=x")
         await trio.testing.wait_all_tasks_blocked()
         one_more = await fetch_app(app, "POST", "/v1/agent/join?address=x")
         assert (one_more.status, one_more.headers["retry-after"]) == (429, "1")
-        for _ in range(2 * SERVICE_MAX):
+        for _ in range(2 * CONCURRENCY_MAX):
             assert (await fetch_app(app, "GET", "/livez")).status == 200
         nursery.cancel_scope.cancel()
     assert (await fetch_app(app, "POST", "/v1/agent/force-leave?node=n1")).status == 200

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.http.query import INDEX_MAX, PARAMETER_COUNT_MAX, Query, parse_bool, parse_index
+from shoal.api.http.request import INDEX_MAX, PARAMETER_COUNT_MAX, Query, parse_bool, parse_index
 from shoal.protocol.error import InvalidRequest
 
 

@@ -16,13 +16,12 @@ from shoal import turns
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade.catalog import Offer, TopicWatch
 from shoal.api.http import fast_path
-from shoal.api.http.middleware import SERVICE_MAX, RequestCounter
-from shoal.api.http.read_pace import BURST_S, REST_MAX_S, ReadPace
+from shoal.api.http.pipeline import CONCURRENCY_MAX, RequestCounter
 from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, HttpResponse, fetch_app
 from tests.node.agent.catalog_harness import CatalogHarness
 
-CLIENTS = SERVICE_MAX + 16
+CLIENTS = CONCURRENCY_MAX + 16
 """More than are served at once."""
 TICK_S = 0.005
 ROUTES = ((True, "health/service"), (False, "service"), (True, "catalog/service"), (False, "cluster/services"))

@@ -20,9 +20,7 @@ from shoal import Config, open_node
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade import service_health
 from shoal.api.http import fast_path, steps
-from shoal.api.http.fast_path import FastPath
-from shoal.api.http.responses import encode_json
-from shoal.api.http.steps import JsonList, JsonObject, Steps, sort, write_json
+from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
 from shoal.api.native import service
 from shoal.benchmarks.http.server import ANY_PORT, fill
 from shoal.node.agent.view import AgentView
@@ -30,6 +28,7 @@ from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import Part
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.wire.fact import Fact
+from shoal.scheduler import Steps, sort
 from tests.api.http_client import HttpResponse, RawClient, fetch_app, serving
 from tests.api.read_routes import READS, target_of
 from tests.node.agent.catalog_harness import CatalogHarness
@@ -194,7 +193,7 @@ async def _fetch_amid(harness: CatalogHarness, app: int, path: str, act: Callabl
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(fast_path, "PORTION_S", 0.0)
-        patch.setattr(fast_path, "take_next_turn", between)
+        patch.setattr(fast_path, "yield_now", between)
         return await fetch_app(harness.apps()[app], "GET", f"/v1/{path}")
 
 
@@ -311,7 +310,7 @@ async def test_list_of_services_is_built_once_for_each_change(monkeypatch: pytes
     left = iter((2, 1, 0))
     harness.put_service(0, "early", "early")
     monkeypatch.setattr(fast_path, "PORTION_S", 0.0)
-    monkeypatch.setattr(fast_path, "take_next_turn", register_behind_the_first_node)
+    monkeypatch.setattr(fast_path, "yield_now", register_behind_the_first_node)
     names = [[one["name"] for one in (await read()).json["services"]] for _ in range(3)]
     assert names == [["early", "web"], ["early", "late", "web"], ["early", "late", "web"]]
     assert built.call_count == 3

@@ -2,7 +2,7 @@
 
 import pytest
 
-from shoal.api.http.target import PathCleaner, TargetRefused, read_path
+from shoal.api.http.validation import PathCleaner
 from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch, fetch_consul
 

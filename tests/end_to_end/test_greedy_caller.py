@@ -20,7 +20,7 @@ from tests.end_to_end.agent_process import AgentProcess
 
 pytestmark = pytest.mark.end_to_end
 
-SERVICE_MAX = 64
+CONCURRENCY_MAX = 64
 SOON_S = 1.5
 """An answer takes some milliseconds on an idle machine."""
 DONE_WITHIN_S = 15.0
@@ -49,9 +49,9 @@ def test_slow_handshakes_hold_up_no_other_request(agent: AgentProcess) -> None:
 
     A supervisor that gets no answer from /livez kills the node.
     """
-    with silent_server() as silent, ThreadPoolExecutor(SERVICE_MAX) as pool:
+    with silent_server() as silent, ThreadPoolExecutor(CONCURRENCY_MAX) as pool:
         body = {"address": silent}
-        asked = [pool.submit(agent.ask, "POST", "/v1/peers", None, body) for _ in range(SERVICE_MAX)]
+        asked = [pool.submit(agent.ask, "POST", "/v1/peers", None, body) for _ in range(CONCURRENCY_MAX)]
         time.sleep(0.5)
         begun = time.monotonic()
         answer = agent.client("").exchange("GET", "/livez", {}, None, timeout_s=DONE_WITHIN_S)

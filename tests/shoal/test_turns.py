@@ -4,7 +4,7 @@ import pytest
 import trio
 from trio.testing import MockClock, assert_no_checkpoints
 
-from shoal.turns import FRONT_MAX, ROUND_S, take_turn
+from shoal.scheduler import yield_if_busy
 from tests.rounds import counting_rounds
 
 TASKS = 4 * FRONT_MAX
@@ -15,7 +15,7 @@ async def test_round_takes_its_time_and_two_turns_at_most(mock_clock: MockClock,
     """Small turns still share a round."""
 
     async def work() -> None:
-        await take_turn()
+        await yield_if_busy()
         rounds.note()
         mock_clock.jump(turn_s)
 
@@ -29,10 +29,10 @@ async def test_round_takes_its_time_and_two_turns_at_most(mock_clock: MockClock,
 
 async def test_turn_in_a_short_round_costs_no_checkpoint(mock_clock: MockClock) -> None:
     """A node without load answers as if there were no turns."""
-    await take_turn()
+    await yield_if_busy()
     mock_clock.jump(ROUND_S / 2)
     with assert_no_checkpoints():
-        await take_turn()
+        await yield_if_busy()
 
 
 async def test_nobody_starves_where_every_round_is_spent() -> None:
@@ -44,7 +44,7 @@ async def test_nobody_starves_where_every_round_is_spent() -> None:
             if number % 2:
                 scope.cancel()
             for _ in range(3):
-                await take_turn()
+                await yield_if_busy()
                 rounds.note()
                 passed.append(number)
 

@@ -3,8 +3,6 @@
 from typing import Final
 
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.consul.agent.config import config_answer, debug_config_answer
 from shoal.api.consul.agent.member import find_by_wan_name, local_answer, members_answer
@@ -13,28 +11,18 @@ from shoal.api.consul.answers import ConsulSelf, Members
 from shoal.api.consul.filters import MEMBER, read_filter
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
-from shoal.api.consul.routes import ANY, GET, GET_PUT, PUT, add_routes, check_readable
+from shoal.api.consul.routes import ANY, GET_PUT, check_readable
 from shoal.api.consul.serialize import coordinate_shape
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.node import OWN_VERSION_KEY, NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.filter import keep_all
 from shoal.api.http.auth import CONSUL_WORDING, Access, describe_caller
-from shoal.api.http.detached import complete, join
-from shoal.api.http.fast_path import FastPath, RawRequest, current_request
-from shoal.api.http.middleware import RequestCounter
-from shoal.api.http.query import Query, current_query, parse_bool
-from shoal.api.http.responses import (
-    TEXT_TYPE,
-    Problem,
-    RawResponse,
-    ReadyJson,
-    RecentAnswer,
-    empty_answer,
-    encode_json,
-    write_response,
-)
-from shoal.api.http.steps import JsonList, Steps
+from shoal.api.http.encoding import JsonList, encode_json
+from shoal.api.http.join import join
+from shoal.api.http.pipeline import GET, PUT, HttpApp, RequestCounter
+from shoal.api.http.request import Query, Request, parse_bool
+from shoal.api.http.responses import TEXT_TYPE, Problem, ReadyJson, RecentAnswer, Response, empty_answer, write_response
 from shoal.api.metrics.runtime import runtime_metrics
 from shoal.api.metrics.telemetry import PROMETHEUS, GoMetrics, Telemetry
 from shoal.api.openapi.operation import operation
@@ -44,6 +32,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
+from shoal.scheduler import Steps
 
 REASON_LENGTH_MAX: Final = 300
 """Characters of the reasons why a join failed."""
@@ -51,7 +40,7 @@ REASON_LENGTH_MAX: Final = 300
 SELVES_MAX: Final = 64
 """Answers of /v1/agent/self that are kept: by address of this machine, plain and pretty."""
 
-ROOT: Final = RawResponse(b"Consul Agent", 200, TEXT_TYPE)
+ROOT: Final = Response(b"Consul Agent", 200, TEXT_TYPE)
 
 LEAVE_REFUSED: Final = (
     "Permission denied: what ends the agent takes a token with admin, without access control lists too; "
@@ -65,24 +54,21 @@ NO_OWN_TOKEN: Final = (
 )
 
 
-def add_agent_routes(
-    app: QuartTrio, view: NodeView, access: Access, counter: RequestCounter, fast_path: FastPath
-) -> None:
+def add_agent_routes(app: HttpApp, view: NodeView, access: Access, counter: RequestCounter) -> None:
     """Add the root, and the routes under /v1/agent that concern neither services nor checks."""
     agent = AgentRoutes(view, access, counter)
-    add_routes(
-        app,
+    app.add_routes(
         (
-            ("/", ANY, fast_path.route("/", agent.root)),
-            ("/v1/agent/self", GET, fast_path.route("/v1/agent/self", agent.self, GET)),
-            ("/v1/agent/members", GET, fast_path.route("/v1/agent/members", agent.members, GET)),
+            ("/", ANY, agent.root),
+            ("/v1/agent/self", GET, agent.self),
+            ("/v1/agent/members", GET, agent.members),
             ("/v1/agent/join/<rest:address>", GET_PUT, agent.join),
             ("/v1/agent/force-leave/<rest:node>", GET_PUT, agent.force_leave),
             ("/v1/agent/leave", PUT, agent.leave),
-            ("/v1/agent/metrics", GET, fast_path.route("/v1/agent/metrics", agent.metrics, GET)),
+            ("/v1/agent/metrics", GET, agent.metrics),
             ("/v1/agent/reload", PUT, agent.reload),
             ("/v1/agent/token/<rest:kind>", PUT, agent.set_token),
-        ),
+        )
     )
 
 
@@ -98,12 +84,12 @@ class AgentRoutes:
         self._telemetry = Telemetry(view, counter, runtime_metrics)
 
     @operation(None, answer=str, content_type=TEXT_TYPE)
-    def root(self, request: RawRequest) -> RawResponse:
+    def root(self, request: Request) -> Response:
         """Identify the agent, or redirect a browser to the dashboard."""
         return TO_PAGE if is_browser(request) else ROOT
 
     @operation(Scope.AGENT_READ, PRETTY, answer=ConsulSelf)
-    def self(self, request: RawRequest) -> RawResponse:
+    def self(self, request: Request) -> Response:
         """Show the node's configuration, network coordinate, member record and statistics."""
         self._access.require(Scope.AGENT_READ, request)
         key = (_own_address(request), is_pretty(request.query()))
@@ -117,7 +103,7 @@ class AgentRoutes:
     def _recent_self(self, own_address: Address | None, pretty: bool) -> RecentAnswer:
         view, catalog = self._view, self._view.catalog
 
-        def build() -> RawResponse:
+        def build() -> Response:
             local = view.local()
             place = catalog.node(local.name)
             node_id = "" if place is None or place.member_id != local.id else place.id
@@ -129,7 +115,7 @@ class AgentRoutes:
                 "Stats": stats_answer(view),
                 "Meta": {**local.tags, OWN_VERSION_KEY: view.version},
             }
-            return RawResponse(encode_json(answer, pretty))
+            return Response(encode_json(answer, pretty))
 
         def version() -> object:
             indexes = (catalog.index(TopicWatch("services")), catalog.index(TopicWatch("checks")))
@@ -138,7 +124,7 @@ class AgentRoutes:
         return RecentAnswer(version, build)
 
     @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members)
-    def members(self, request: RawRequest) -> RawResponse | Steps[RawResponse]:
+    def members(self, request: Request) -> Response | Steps[Response]:
         """List the members, including those that have left. The result is empty if the token lacks the scope."""
         query = request.query()
         if query.first("segment") not in (None, "", SEGMENT_ALL):
@@ -146,51 +132,52 @@ class AgentRoutes:
         keep = read_filter(query.first("filter") or "", MEMBER)
         is_wan = bool(query.first("wan"))
         if not self._access.shows(Scope.NODE_READ, request):
-            return RawResponse(encode_json([], is_pretty(query)))
+            return Response(encode_json([], is_pretty(query)))
         if keep is not keep_all:
             return write_response(JsonList(members_answer(self._view, is_wan), keep), is_pretty(query))
         ready = self._wan if is_wan else self._lan
         return ready.response(is_pretty(query))
 
     @operation(Scope.AGENT_WRITE)
-    async def join(self, address: str) -> Response:
+    async def join(self, request: Request, address: str) -> Response:
         """Join through an address, or return 500 with the reasons. `wan` is ignored, as there is one gossip pool."""
-        self._access.require(Scope.AGENT_WRITE)
-        check_readable(address)
-        report = await join(self._view, [address])
+        self._access.require(Scope.AGENT_WRITE, request)
+        check_readable(address, request)
+        report = await join(request, self._view, [address])
         if report.answered:
             return empty_answer()
         reasons = escape("; ".join(report.errors) or "no answer")[:REASON_LENGTH_MAX]
         raise failed(f"1 error occurred: * Failed to join {escape(address[:80])}: {reasons}")
 
     @operation(Scope.AGENT_WRITE, PRUNE, WAN)
-    async def force_leave(self, node: str) -> Response:
+    async def force_leave(self, request: Request, node: str) -> Response:
         """Mark a member as left. Returns 200 even if the member is unknown, or is alive and refutes this."""
-        self._access.require(Scope.AGENT_WRITE)
-        query = current_query()
-        name = check_readable(node)
+        self._access.require(Scope.AGENT_WRITE, request)
+        query = request.query()
+        name = check_readable(node, request)
         if query.first("wan") is not None or self._view.member(node) is None:
             found = find_by_wan_name(self._view, node)
             name = node if found is None else found.name
         with trio.CancelScope(shield=True):
-            await self._view.force_leave(name, _is_pruned(query))
+            await self._view.force_leave(name, _is_pruned(request, query))
         return empty_answer()
 
     @operation(Scope.ADMIN)
-    async def leave(self) -> Response:
+    async def leave(self, request: Request) -> Response:
         """Leave the cluster and exit after responding. Like the native route, this always needs an admin token."""
         try:
-            token_id = self._access.require(Scope.ADMIN)
+            token_id = self._access.require(Scope.ADMIN, request)
         except Problem as refusal:
             if self._access.enforces or str(refusal) != CONSUL_WORDING.missing.sentence:
                 raise
             raise Problem(refusal.status, refusal.code, LEAVE_REFUSED) from None
-        by = describe_caller(token_id)
-        await complete(self._view.leave(False, by))
+        by = describe_caller(request, token_id)
+        with request.waiting_for_nodes():
+            await self._view.leave(False, by)
         return empty_answer()
 
     @operation(Scope.AGENT_READ, FORMAT, PRETTY, answer=GoMetrics)
-    def metrics(self, request: RawRequest) -> RawResponse:
+    def metrics(self, request: Request) -> Response:
         """Return all metrics, as JSON or in Prometheus text format."""
         self._access.require(Scope.AGENT_READ, request)
         query = request.query()
@@ -198,9 +185,9 @@ class AgentRoutes:
         return self._telemetry.response(PROMETHEUS if _accepts_prometheus(request) else wanted, is_pretty(query))
 
     @operation(Scope.AGENT_WRITE)
-    async def reload(self) -> Response:
+    async def reload(self, request: Request) -> Response:
         """Reload the configuration."""
-        self._access.require(Scope.AGENT_WRITE)
+        self._access.require(Scope.AGENT_WRITE, request)
         try:
             with trio.CancelScope(shield=True):
                 await self._view.reload()
@@ -209,35 +196,35 @@ class AgentRoutes:
         return empty_answer()
 
     @operation(Scope.AGENT_WRITE, status=404, also=(401,))
-    async def set_token(self, kind: str) -> Response:
+    async def set_token(self, request: Request, kind: str) -> Response:
         """Not supported: Shoal agents do not call servers, so they need no token of their own."""
         if not self._access.enforces:
             raise Problem(401, "UNAUTHORIZED", "ACL support disabled")
-        self._access.require(Scope.AGENT_WRITE)
-        raise Problem(404, "NOT_FOUND", f"Token {quote(check_readable(kind))} is unknown{NO_OWN_TOKEN}")
+        self._access.require(Scope.AGENT_WRITE, request)
+        raise Problem(404, "NOT_FOUND", f"Token {quote(check_readable(kind, request))} is unknown{NO_OWN_TOKEN}")
 
 
-def _accepts_prometheus(request: RawRequest) -> bool:
+def _accepts_prometheus(request: Request) -> bool:
     """Return whether the Accept header asks for Prometheus' text format, as a scraper's does."""
     accepted = request.headers().get("Accept", "").lower().replace(" ", "").split(",")
     return any(media_type.startswith(PROMETHEUS_TYPES) for media_type in accepted)
 
 
-def _is_pruned(query: Query) -> bool:
+def _is_pruned(request: Request, query: Query) -> bool:
     """Return whether `prune` is given: without a value, or with any but a false one. `prune=` is not given.
 
     A Consul prunes then too, and with `prune=false`: an empty variable of a script should cost no member its place.
     """
     text = query.first("prune")
     if not text:
-        return text is not None and b"prune" in current_request().raw_query.split(b"&")
+        return text is not None and b"prune" in request.raw_query.split(b"&")
     try:
         return parse_bool(text)
     except ValueError:
         return True
 
 
-def _own_address(request: RawRequest) -> Address | None:
+def _own_address(request: Request) -> Address | None:
     """Return the address at which a request was received."""
     server = request.scope.get("server")
     return Address(server[0], server[1] or 0) if server else None

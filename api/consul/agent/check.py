@@ -1,8 +1,6 @@
 """The checks that this node owns: listed, registered, deregistered, and the reports of TTL checks."""
 
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.consul.answers import LocalChecks
 from shoal.api.consul.bodies import ConsulCheckBody, ConsulReportBody
@@ -10,15 +8,15 @@ from shoal.api.consul.body import body_fields
 from shoal.api.consul.filters import CHECK, read_filter
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
-from shoal.api.consul.routes import GET_PUT, PUT, add_reads, add_routes, check_readable
+from shoal.api.consul.routes import GET_PUT, check_readable
 from shoal.api.consul.serialize import agent_check_shape
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.query import current_query
-from shoal.api.http.responses import RawResponse, empty_answer, write_response
-from shoal.api.http.steps import JsonObject, Steps
+from shoal.api.http.encoding import JsonObject
+from shoal.api.http.pipeline import GET, PUT, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response, empty_answer, write_response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EXPRESSION, NOTE, PRETTY
 from shoal.protocol.catalog.check import CheckStatus
@@ -28,14 +26,14 @@ from shoal.protocol.catalog.service import NoSuchService
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
+from shoal.scheduler import Steps
 
 
-def add_check_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_check_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add /v1/agent/checks and what changes them."""
     checks = CheckRoutes(view, access)
-    add_reads(app, fast_path, (("/v1/agent/checks", checks.list),))
-    add_routes(
-        app,
+    app.add_routes((("/v1/agent/checks", GET, checks.list),))
+    app.add_routes(
         (
             ("/v1/agent/check/register", PUT, checks.register),
             ("/v1/agent/check/deregister/<rest:check_id>", GET_PUT, checks.deregister),
@@ -43,7 +41,7 @@ def add_check_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: 
             ("/v1/agent/check/warn/<rest:check_id>", GET_PUT, checks.set_warning),
             ("/v1/agent/check/fail/<rest:check_id>", GET_PUT, checks.set_critical),
             ("/v1/agent/check/update/<rest:check_id>", PUT, checks.update),
-        ),
+        )
     )
 
 
@@ -55,7 +53,7 @@ class CheckRoutes:
         self._access = access
 
     @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalChecks)
-    def list(self, request: RawRequest) -> Steps[RawResponse]:
+    def list(self, request: Request) -> Steps[Response]:
         """List this node's checks by ID. The result is empty if the token lacks the scope."""
         query = request.query()
         keep = read_filter(query.first("filter") or "", CHECK, is_lazy=True)
@@ -64,10 +62,10 @@ class CheckRoutes:
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 
     @operation(Scope.SERVICE_WRITE, body=ConsulCheckBody)
-    async def register(self) -> Response:
+    async def register(self, request: Request) -> Response:
         """Register a check, or replace it."""
-        token_id = self._access.require(Scope.SERVICE_WRITE)
-        async with body_fields() as fields:
+        token_id = self._access.require(Scope.SERVICE_WRITE, request)
+        with body_fields(request) as fields:
             check = read_check(fields)
         with trio.CancelScope(shield=True):
             try:
@@ -77,48 +75,48 @@ class CheckRoutes:
         return empty_answer()
 
     @operation(Scope.SERVICE_WRITE)
-    async def deregister(self, check_id: str) -> Response:
+    async def deregister(self, request: Request, check_id: str) -> Response:
         """Deregister a check. Returns 200 even if it does not exist."""
-        self._access.require(Scope.SERVICE_WRITE)
-        if not check_readable(check_id):
+        self._access.require(Scope.SERVICE_WRITE, request)
+        if not check_readable(check_id, request):
             raise failed("CheckID missing")
         with trio.CancelScope(shield=True):
             await self._view.services.deregister_check(check_id)
         return empty_answer()
 
     @operation(Scope.SERVICE_WRITE, NOTE)
-    async def set_passing(self, check_id: str) -> Response:
+    async def set_passing(self, request: Request, check_id: str) -> Response:
         """Set a TTL check to passing."""
-        return await self._set_by_note(check_id, CheckStatus.PASSING)
+        return await self._set_by_note(request, check_id, CheckStatus.PASSING)
 
     @operation(Scope.SERVICE_WRITE, NOTE)
-    async def set_warning(self, check_id: str) -> Response:
+    async def set_warning(self, request: Request, check_id: str) -> Response:
         """Set a TTL check to warning."""
-        return await self._set_by_note(check_id, CheckStatus.WARNING)
+        return await self._set_by_note(request, check_id, CheckStatus.WARNING)
 
     @operation(Scope.SERVICE_WRITE, NOTE)
-    async def set_critical(self, check_id: str) -> Response:
+    async def set_critical(self, request: Request, check_id: str) -> Response:
         """Set a TTL check to critical."""
-        return await self._set_by_note(check_id, CheckStatus.CRITICAL)
+        return await self._set_by_note(request, check_id, CheckStatus.CRITICAL)
 
     @operation(Scope.SERVICE_WRITE, body=ConsulReportBody)
-    async def update(self, check_id: str) -> Response:
+    async def update(self, request: Request, check_id: str) -> Response:
         """Set a TTL check to the status in the body."""
-        self._access.require(Scope.SERVICE_WRITE)
-        async with body_fields() as fields:
+        self._access.require(Scope.SERVICE_WRITE, request)
+        with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
             wanted, output = fields.text("status"), fields.text("output")
         status = read_status(wanted)
         if status is None:
             raise InvalidRequest(f"Invalid check status: '{escape(wanted[:80])}'")
-        return await self._set(check_id, status, output)
+        return await self._set(request, check_id, status, output)
 
-    async def _set_by_note(self, check_id: str, status: CheckStatus) -> Response:
-        self._access.require(Scope.SERVICE_WRITE)
-        return await self._set(check_id, status, current_query().text("note"))
+    async def _set_by_note(self, request: Request, check_id: str, status: CheckStatus) -> Response:
+        self._access.require(Scope.SERVICE_WRITE, request)
+        return await self._set(request, check_id, status, request.query().text("note"))
 
-    async def _set(self, check_id: str, status: CheckStatus, output: str) -> Response:
-        check_readable(check_id)
+    async def _set(self, request: Request, check_id: str, status: CheckStatus, output: str) -> Response:
+        check_readable(check_id, request)
         with trio.CancelScope(shield=True):
             try:
                 await self._view.services.update_ttl(check_id, status, output)

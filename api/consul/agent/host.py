@@ -12,16 +12,15 @@ from pathlib import Path
 from typing import Any, Final
 
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.consul.answers import ConsulHost
 from shoal.api.consul.query_options import is_pretty
-from shoal.api.consul.routes import GET, add_routes
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.query import current_query
-from shoal.api.http.responses import encode_json, json_answer
+from shoal.api.http.encoding import encode_json
+from shoal.api.http.pipeline import GET, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 
@@ -70,10 +69,10 @@ FAMILIES: Final = {"debian": "debian", "ubuntu": "debian", "raspbian": "debian",
                    "alpine": "alpine", "arch": "arch"}  # fmt: skip
 
 
-def add_host_route(app: QuartTrio, access: Access) -> None:
+def add_host_route(app: HttpApp, access: Access) -> None:
     """Add GET /v1/agent/host."""
     host = HostRoute(access)
-    add_routes(app, (("/v1/agent/host", GET, host.show),))
+    app.add_routes((("/v1/agent/host", GET, host.show),))
 
 
 class HostRoute:
@@ -83,10 +82,10 @@ class HostRoute:
         self._access = access
 
     @operation(Scope.AGENT_READ, PRETTY, answer=ConsulHost)
-    async def show(self) -> Response:
+    async def show(self, request: Request) -> Response:
         """Show information about the host."""
-        self._access.require(Scope.AGENT_READ)
-        return json_answer(encode_json(await trio.to_thread.run_sync(read_host), is_pretty(current_query())))
+        self._access.require(Scope.AGENT_READ, request)
+        return Response(encode_json(await trio.to_thread.run_sync(read_host), is_pretty(request.query())))
 
 
 def read_host() -> ConsulHost:

@@ -9,26 +9,26 @@ from enum import IntEnum
 from http import HTTPStatus
 from typing import Any, Final
 
-from quart_trio import QuartTrio
-
 from shoal.api.consul.answers import ConsulLocalHealth, LocalHealthList
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
-from shoal.api.consul.routes import add_reads, check_readable
+from shoal.api.consul.routes import check_readable
 from shoal.api.consul.serialize import local_check_shape, service_shape
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.service_health import NodeChecks, limit_repeats
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.responses import JSON_TYPE, RawResponse
-from shoal.api.http.steps import JsonList, JsonObject, Steps, write_json
+from shoal.api.http.encoding import JsonList, JsonObject, write_json
+from shoal.api.http.pipeline import GET, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import JSON_TYPE, Response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import HEALTH_FORMAT, PRETTY
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import ListedCheck
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.escape import escape
+from shoal.scheduler import Steps
 
 REASON_HEADER: Final = "X-Consul-Reason"
 PLAIN_TYPE: Final = "text/plain"
@@ -67,16 +67,14 @@ _VERDICTS: Final = {
 }
 
 
-def add_local_health_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_local_health_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add what is under /v1/agent/health."""
     health = LocalHealthRoutes(view, access)
-    add_reads(
-        app,
-        fast_path,
+    app.add_routes(
         (
-            ("/v1/agent/health/service/id/<rest:service_id>", health.by_id),
-            ("/v1/agent/health/service/name/<rest:name>", health.by_name),
-        ),
+            ("/v1/agent/health/service/id/<rest:service_id>", GET, health.by_id),
+            ("/v1/agent/health/service/name/<rest:name>", GET, health.by_name),
+        )
     )
 
 
@@ -96,7 +94,7 @@ class LocalHealthRoutes:
         self._access = access
 
     @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=ConsulLocalHealth, also=(404, 429, 503))
-    def by_id(self, request: RawRequest, service_id: str) -> Steps[RawResponse]:
+    def by_id(self, request: Request, service_id: str) -> Steps[Response]:
         """Show a local service and its health. Returns 404 if no service has this exact ID."""
         self._access.require(Scope.SERVICE_READ, request)
         if not check_readable(service_id, request):
@@ -114,7 +112,7 @@ class LocalHealthRoutes:
         )
 
     @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=LocalHealthList, also=(404, 429, 503))
-    def by_name(self, request: RawRequest, name: str) -> Steps[RawResponse]:
+    def by_name(self, request: Request, name: str) -> Steps[Response]:
         """List the local services with this name and their health. The HTTP status reflects the least healthy one."""
         self._access.require(Scope.SERVICE_READ, request)
         if not check_readable(name, request):
@@ -155,19 +153,19 @@ class _Health:
         return JsonObject(fields.items())
 
 
-def _wants_text(request: RawRequest) -> bool:
+def _wants_text(request: Request) -> bool:
     """Return whether only the word is wanted: the Accept header counts before `format`."""
     return request.headers().get("Accept", "").startswith(PLAIN_TYPE) or request.query().first("format") == "text"
 
 
-def _answer(request: RawRequest, status: HTTPStatus, reason: str, value: Any) -> Steps[RawResponse]:
+def _answer(request: Request, status: HTTPStatus, reason: str, value: Any) -> Steps[Response]:
     """Answer with a value as JSON, or with None the reason as text."""
     if value is None:
         body, content_type = reason.encode(), PLAIN_TYPE
     else:
         body, content_type = (yield from write_json(value, is_pretty(request.query()))), JSON_TYPE
     header = reason.encode("ascii", "replace").decode()
-    return RawResponse(body, status, content_type, ((REASON_HEADER, header),))
+    return Response(body, status, content_type, ((REASON_HEADER, header),))
 
 
 def _cut(text: str) -> str:

@@ -1,16 +1,15 @@
 """Maintenance of the node and of its services. Order of checks: method, arguments, right, existence."""
 
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
 from shoal.api.consul.messages import ENABLE_MISSING, SERVICE_ID_MISSING
-from shoal.api.consul.routes import PUT, add_routes, check_readable
+from shoal.api.consul.routes import check_readable
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.query import Query, current_query, parse_bool
-from shoal.api.http.responses import Problem, empty_answer
+from shoal.api.http.pipeline import PUT, HttpApp
+from shoal.api.http.request import Query, Request, parse_bool
+from shoal.api.http.responses import Problem, Response, empty_answer
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import ENABLE, REASON
 from shoal.protocol.catalog.service import NoSuchService
@@ -18,15 +17,14 @@ from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 
 
-def add_maintenance_routes(app: QuartTrio, view: NodeView, access: Access) -> None:
+def add_maintenance_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add both."""
     maintenance = MaintenanceRoutes(view, access)
-    add_routes(
-        app,
+    app.add_routes(
         (
             ("/v1/agent/maintenance", PUT, maintenance.set_node),
             ("/v1/agent/service/maintenance/<rest:service_id>", PUT, maintenance.set_service),
-        ),
+        )
     )
 
 
@@ -38,21 +36,21 @@ class MaintenanceRoutes:
         self._access = access
 
     @operation(Scope.AGENT_WRITE, ENABLE, REASON)
-    async def set_node(self) -> Response:
+    async def set_node(self, request: Request) -> Response:
         """Turn maintenance mode on or off for this node."""
-        query = current_query()
+        query = request.query()
         is_enabled = _read_enable(query)
-        token_id = self._access.require(Scope.AGENT_WRITE)
+        token_id = self._access.require(Scope.AGENT_WRITE, request)
         return await self._set(None, is_enabled, query, token_id)
 
     @operation(Scope.SERVICE_WRITE, ENABLE, REASON)
-    async def set_service(self, service_id: str) -> Response:
+    async def set_service(self, request: Request, service_id: str) -> Response:
         """Turn maintenance mode on or off for a service. Returns 404 if it does not exist."""
-        if not check_readable(service_id):
+        if not check_readable(service_id, request):
             raise InvalidRequest(SERVICE_ID_MISSING)
-        query = current_query()
+        query = request.query()
         is_enabled = _read_enable(query)
-        token_id = self._access.require(Scope.SERVICE_WRITE)
+        token_id = self._access.require(Scope.SERVICE_WRITE, request)
         try:
             return await self._set(service_id, is_enabled, query, token_id)
         except NoSuchService:

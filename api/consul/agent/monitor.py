@@ -10,16 +10,13 @@ from math import inf
 from typing import Final
 
 import trio
-from quart import Response
-from quart_trio import QuartTrio
 
-from shoal.api.consul.routes import GET, add_routes
 from shoal.api.facade.log import LOG_LEVELS, LOG_STREAMS_MAX, LogFollower, stream_record
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.query import current_query
-from shoal.api.http.responses import TEXT_TYPE
-from shoal.api.http.streams import OpenStreams, current_closing, wait_unless_closing
+from shoal.api.http.pipeline import GET, HttpApp, wait_unless_closing
+from shoal.api.http.request import Request
+from shoal.api.http.responses import TEXT_TYPE, OpenStreams, Response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import LOG_JSON, LOG_LEVEL
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
@@ -31,10 +28,10 @@ BEGIN: Final = "streaming the log"
 LEVELS: Final = LOG_LEVELS | {"err": logging.ERROR}
 
 
-def add_monitor_route(app: QuartTrio, access: Access) -> None:
+def add_monitor_route(app: HttpApp, access: Access) -> None:
     """Add GET /v1/agent/monitor."""
     monitor = MonitorRoute(access)
-    add_routes(app, (("/v1/agent/monitor", GET, monitor.open),))
+    app.add_routes((("/v1/agent/monitor", GET, monitor.open),))
 
 
 class MonitorRoute:
@@ -45,17 +42,17 @@ class MonitorRoute:
         self._streams = OpenStreams("log")
 
     @operation(Scope.AGENT_READ, LOG_LEVEL, LOG_JSON, answer=str, content_type=TEXT_TYPE)
-    async def open(self) -> Response:
+    async def open(self, request: Request) -> Response:
         """Stream the agent's log until the connection is closed."""
-        self._access.require(Scope.AGENT_READ)
-        query = current_query()
+        self._access.require(Scope.AGENT_READ, request)
+        query = request.query()
         wanted = query.first("loglevel") or "info"
         level = LEVELS.get(wanted.lower())
         if level is None:
             raise InvalidRequest(f"Bad request: Unknown log level: {escape(wanted[:QUOTED_LENGTH_MAX])}")
         lines = LogFollower(level, is_json=query.first("logjson") is not None)
         begin = lines.format(stream_record(logging.INFO, BEGIN, loglevel=wanted.lower()))
-        body = follow(f"{begin}\n", lines, current_closing())
+        body = follow(f"{begin}\n", lines, request.closing)
         response = self._streams.respond(body, TEXT_TYPE, LOG_STREAMS_MAX, lines.detach)
         lines.attach()
         return response

@@ -1,11 +1,9 @@
 """The services that this node owns: listed, shown, registered, deregistered."""
 
-from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 import trio
-from quart import Response, request
-from quart_trio import QuartTrio
 
 from shoal.api.consul.answers import ConsulHashedService, LocalServices
 from shoal.api.consul.bodies import ConsulServiceBody
@@ -13,61 +11,41 @@ from shoal.api.consul.body import body_fields
 from shoal.api.consul.filters import NODE_SERVICE, read_filter
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty, read_wait_s
-from shoal.api.consul.routes import GET, GET_PUT, PUT, add_reads, add_routes, check_readable
+from shoal.api.consul.routes import GET_PUT, check_readable
 from shoal.api.consul.serialize import hashed_service_shape, service_shape
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import index_of, require_change
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.query import current_query, parse_bool
-from shoal.api.http.responses import Problem, RawResponse, empty_answer, encode_json, write_response
-from shoal.api.http.steps import JsonObject, Steps
+from shoal.api.http.encoding import JsonObject, encode_json
+from shoal.api.http.pipeline import GET, PUT, HttpApp, Read
+from shoal.api.http.request import Request, parse_bool
+from shoal.api.http.responses import Problem, Response, empty_answer, write_response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
 from shoal.protocol.catalog.registration import OWN_SERVICE, read_service, reject_connect
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
+from shoal.scheduler import Steps
 
 PREFIX: Final = "/v1/agent/service/"
 SHOW_RULE: Final = f"{PREFIX}<rest_of_service:service_id>"
 
 
-def add_service_routes(app: QuartTrio, view: NodeView, access: Access, fast_path: FastPath) -> None:
+def add_service_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add /v1/agent/services and what changes them, but for maintenance."""
     services = ServiceRoutes(view, access)
-    add_reads(
-        app,
-        fast_path,
+    app.add_routes(
         (
-            ("/v1/agent/services", services.list),
-            (SHOW_RULE, services.show),
-        ),
-    )
-    add_routes(
-        app,
-        (
+            ("/v1/agent/services", GET, services.list),
+            (SHOW_RULE, GET, services.show),
             ("/v1/agent/service/register", PUT, services.register),
             ("/v1/agent/service/deregister/<rest:service_id>", GET_PUT, services.deregister),
         ),
     )
-    _show_shadowed(app, view, fast_path.route(SHOW_RULE, services.show, GET))
-
-
-def _show_shadowed(app: QuartTrio, view: NodeView, show: Callable[..., Awaitable[Response]]) -> None:
-    """Show a service whose ID reads like another route, such as "maintenance". Its slashes must be escaped."""
-
-    async def intercept() -> Response | None:
-        service_id = request.path.removeprefix(PREFIX)
-        is_shadowed = service_id.partition("/")[0] in ("register", "deregister", "maintenance")
-        is_one_segment = request.scope["raw_path"].count(b"/") == PREFIX.count("/")
-        if request.method == "GET" and is_shadowed and is_one_segment and view.services.service(service_id):
-            return await show(service_id=service_id)
-        return None
-
-    app.before_request(intercept)
+    app.override_route = services.find_shadowed
 
 
 class ServiceRoutes:
@@ -77,8 +55,20 @@ class ServiceRoutes:
         self._view = view
         self._access = access
 
+    def find_shadowed(self, request: Request) -> Read | None:
+        """Return a handler for a service whose ID reads like another route, such as "maintenance".
+
+        The slashes in such an ID must be escaped.
+        """
+        service_id = request.path.removeprefix(PREFIX)
+        if request.method != "GET" or service_id.partition("/")[0] not in ("register", "deregister", "maintenance"):
+            return None
+        if request.scope["raw_path"].count(b"/") == PREFIX.count("/") and self._view.services.service(service_id):
+            return partial(self.show, service_id=service_id)
+        return None
+
     @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalServices)
-    def list(self, request: RawRequest) -> Steps[RawResponse]:
+    def list(self, request: Request) -> Steps[Response]:
         """List this node's services by ID. The result is empty if the token lacks the scope."""
         query = request.query()
         keep = read_filter(query.first("filter") or "", NODE_SERVICE)
@@ -88,7 +78,7 @@ class ServiceRoutes:
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 
     @operation(Scope.SERVICE_READ, HASH, WAIT, PRETTY, answer=ConsulHashedService)
-    def show(self, request: RawRequest, service_id: str) -> RawResponse:
+    def show(self, request: Request, service_id: str) -> Response:
         """Show a local service. With the `hash` of an earlier response, block until it changes or `wait` elapses."""
         check_readable(service_id, request)
         query = request.query()
@@ -103,7 +93,7 @@ class ServiceRoutes:
             watches = (TopicWatch("service", service.name),)  # its checks too, which leave the hash as it is
             require_change(request, catalog, watches, index_of(catalog, watches), wait_s)
         headers = (("X-Consul-ContentHash", shape["ContentHash"]),)
-        return RawResponse(encode_json(shape, is_pretty(query)), extra=headers)
+        return Response(encode_json(shape, is_pretty(query)), extra=headers)
 
     def _unknown(self, service_id: str) -> Problem:
         index = str(index_of(self._view.catalog, (TopicWatch("services"),)))
@@ -111,13 +101,13 @@ class ServiceRoutes:
         return Problem(404, "NOT_FOUND", sentence, {"X-Consul-Index": index})
 
     @operation(Scope.SERVICE_WRITE, REPLACE_CHECKS, body=ConsulServiceBody)
-    async def register(self) -> Response:
+    async def register(self, request: Request) -> Response:
         """Register a service with its checks, or replace it."""
-        token_id = self._access.require(Scope.SERVICE_WRITE)
-        async with body_fields() as fields:
+        token_id = self._access.require(Scope.SERVICE_WRITE, request)
+        with body_fields(request) as fields:
             reject_connect(fields)
             service, checks = read_service(fields, single_first=True)
-        replaces = current_query().first("replace-existing-checks")
+        replaces = request.query().first("replace-existing-checks")
         try:
             replace_checks = replaces is not None and (not replaces or parse_bool(replaces))
         except ValueError as error:
@@ -129,10 +119,10 @@ class ServiceRoutes:
         return empty_answer()
 
     @operation(Scope.SERVICE_WRITE)
-    async def deregister(self, service_id: str) -> Response:
+    async def deregister(self, request: Request, service_id: str) -> Response:
         """Deregister a service and its checks. Returns 200 even if it does not exist."""
-        self._access.require(Scope.SERVICE_WRITE)
-        if not check_readable(service_id):
+        self._access.require(Scope.SERVICE_WRITE, request)
+        if not check_readable(service_id, request):
             raise failed("ServiceID missing")
         if service_id == OWN_SERVICE:
             raise failed("Deregistering the consul service is not allowed")

@@ -5,48 +5,46 @@
 
 from typing import Any, Final
 
-from quart_trio import QuartTrio
-
 from shoal.api.consul.answers import ConsulNodeServiceList, Instances, Nodes, NodeServices, ServiceTags, Texts
 from shoal.api.consul.catalog.listing import Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, choice_watches, node_watches, service_watches
 from shoal.api.consul.filters import INSTANCE, NODE, NODE_SERVICE
 from shoal.api.consul.messages import NODE_NAME_MISSING
 from shoal.api.consul.query_options import is_pretty, read_options
-from shoal.api.consul.routes import add_reads, check_readable
+from shoal.api.consul.routes import check_readable
 from shoal.api.consul.serialize import indexed_service_shape, instance_shape, node_shape
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.responses import RawResponse, encode_json
-from shoal.api.http.steps import JsonList, JsonObject, Steps
+from shoal.api.http.encoding import JsonList, JsonObject, encode_json
+from shoal.api.http.pipeline import GET, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import CACHED, LISTING, PRETTY, SERVICE_TAG
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
+from shoal.scheduler import Steps
 
 NO_NODE: Final[dict[str, Any]] = {"Node": None, "Services": None}
 """What a Consul answers for a node that it does not know, or does not show."""
 
 
-def add_catalog_routes(app: QuartTrio, view: NodeView, lister: Lister, fast_path: FastPath) -> None:
+def add_catalog_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
     """Add what is under /v1/catalog, but for the service mesh."""
     catalog = CatalogRoutes(view)
-    add_reads(
-        app,
-        fast_path,
+    app.add_routes(
         (
-            ("/v1/catalog/datacenters", catalog.datacenters),
-            ("/v1/catalog/nodes", lister.read(catalog.nodes)),
-            ("/v1/catalog/services", lister.read(catalog.services)),
-            ("/v1/catalog/service/<rest:name>", lister.read(catalog.service)),
-            ("/v1/catalog/node/<rest:name>", lister.read(catalog.node)),
-            ("/v1/catalog/node-services/<rest:name>", lister.read(catalog.node_services)),
-        ),
+            ("/v1/catalog/datacenters", GET, catalog.datacenters),
+            ("/v1/catalog/nodes", GET, lister.read(catalog.nodes)),
+            ("/v1/catalog/services", GET, lister.read(catalog.services)),
+            ("/v1/catalog/service/<rest:name>", GET, lister.read(catalog.service)),
+            ("/v1/catalog/node/<rest:name>", GET, lister.read(catalog.node)),
+            ("/v1/catalog/node-services/<rest:name>", GET, lister.read(catalog.node_services)),
+        )
     )
 
 
@@ -57,13 +55,13 @@ class CatalogRoutes:
         self._view = view
 
     @operation(None, PRETTY, answer=Texts)
-    def datacenters(self, request: RawRequest) -> RawResponse:
+    def datacenters(self, request: Request) -> Response:
         """List the datacenters, starting with this node's."""
         require_sync(request, self._view.catalog)
-        return RawResponse(encode_json(self._view.catalog.datacenters(), is_pretty(request.query())))
+        return Response(encode_json(self._view.catalog.datacenters(), is_pretty(request.query())))
 
     @operation(Scope.NODE_READ, *LISTING, answer=Nodes)
-    def nodes(self, request: RawRequest) -> Plan:
+    def nodes(self, request: Request) -> Plan:
         """List the members that have not left."""
         options = read_options(self._view.catalog, NODE, request.query())
 
@@ -74,7 +72,7 @@ class CatalogRoutes:
         return listing, options
 
     @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=ServiceTags)
-    def services(self, request: RawRequest) -> Plan:
+    def services(self, request: Request) -> Plan:
         """List the names of the services, each with the tags of all its instances."""
         options = read_options(self._view.catalog, INSTANCE, request.query())
         # the nodes of a service matter only where nodes are selected
@@ -91,7 +89,7 @@ class CatalogRoutes:
         return listing, options
 
     @operation(Scope.SERVICE_READ, SERVICE_TAG, CACHED, *LISTING, answer=Instances)
-    def service(self, request: RawRequest, name: str) -> Plan:
+    def service(self, request: Request, name: str) -> Plan:
         """List a service's instances."""
         options = read_options(self._view.catalog, INSTANCE, request.query())
         if not check_readable(name, request):
@@ -106,7 +104,7 @@ class CatalogRoutes:
         return listing, options
 
     @operation(Scope.NODE_READ, *LISTING, answer=NodeServices)
-    def node(self, request: RawRequest, name: str) -> Plan:
+    def node(self, request: Request, name: str) -> Plan:
         """Show a node and its services, or null for an unknown node."""
         options = read_options(self._view.catalog, NODE_SERVICE, request.query())
         if not check_readable(name, request):
@@ -123,7 +121,7 @@ class CatalogRoutes:
         return listing, options
 
     @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList)
-    def node_services(self, request: RawRequest, name: str) -> Plan:
+    def node_services(self, request: Request, name: str) -> Plan:
         """Show a node and a list of its services. Both are null for an unknown node."""
         options = read_options(self._view.catalog, NODE_SERVICE, request.query())
         if not check_readable(name, request):

@@ -6,40 +6,38 @@ All data centres share one coordinate space, so each lists its nodes with their 
 from collections.abc import Iterable
 from typing import Any, Final
 
-from quart_trio import QuartTrio
-
 from shoal.api.consul.answers import DatacenterPlaces, Places
 from shoal.api.consul.catalog.listing import PLACES, Absent, Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, node_watches
 from shoal.api.consul.query_options import is_pretty, read_block_options
-from shoal.api.consul.routes import add_reads, check_readable
+from shoal.api.consul.routes import check_readable
 from shoal.api.consul.serialize import place_shape
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import require_sync
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.responses import RawResponse, write_response
-from shoal.api.http.steps import JsonList, JsonObject, Steps, gather
+from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.pipeline import GET, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response, write_response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import BLOCKING, PRETTY, SEGMENT
+from shoal.scheduler import Steps, gather
 
 AREA: Final = "wan"
 """Consul's name of the pool that joins data centres."""
 
 
-def add_coordinate_routes(app: QuartTrio, view: NodeView, access: Access, lister: Lister, fast_path: FastPath) -> None:
+def add_coordinate_routes(app: HttpApp, view: NodeView, access: Access, lister: Lister) -> None:
     """Add what is read under /v1/coordinate."""
     coordinates = CoordinateRoutes(view, access)
-    add_reads(
-        app,
-        fast_path,
+    app.add_routes(
         (
-            ("/v1/coordinate/datacenters", coordinates.datacenters),
-            ("/v1/coordinate/nodes", lister.read(coordinates.nodes)),
-            ("/v1/coordinate/node/<rest:name>", lister.read(coordinates.node)),
-        ),
+            ("/v1/coordinate/datacenters", GET, coordinates.datacenters),
+            ("/v1/coordinate/nodes", GET, lister.read(coordinates.nodes)),
+            ("/v1/coordinate/node/<rest:name>", GET, lister.read(coordinates.node)),
+        )
     )
 
 
@@ -51,7 +49,7 @@ class CoordinateRoutes:
         self._access = access
 
     @operation(Scope.NODE_READ, PRETTY, answer=DatacenterPlaces)
-    def datacenters(self, request: RawRequest) -> Steps[RawResponse]:
+    def datacenters(self, request: Request) -> Steps[Response]:
         """List the datacenters and their nodes' coordinates, starting with this node's datacenter."""
         is_shown = self._access.shows(Scope.NODE_READ, request)
         catalog = self._view.catalog
@@ -68,7 +66,7 @@ class CoordinateRoutes:
         return (yield from write_response(JsonList(shapes), is_pretty(request.query())))
 
     @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Places)
-    def nodes(self, request: RawRequest) -> Plan:
+    def nodes(self, request: Request) -> Plan:
         """List the nodes' coordinates by name."""
         options = read_block_options(self._view.catalog, request.query())
         is_elsewhere = bool(options.query.first("segment"))
@@ -81,7 +79,7 @@ class CoordinateRoutes:
         return Listing(Scope.NODE_READ, watches, key, build, [], shows_places=True), options
 
     @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Places)
-    def node(self, request: RawRequest, name: str) -> Plan:
+    def node(self, request: Request, name: str) -> Plan:
         """Return a node's network coordinate, as a list of one entry."""
         options = read_block_options(self._view.catalog, request.query())
         check_readable(name, request)

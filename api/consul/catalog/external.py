@@ -10,23 +10,20 @@ from dataclasses import replace
 from typing import Final
 from uuid import UUID
 
-from quart import Response
-from quart_trio import QuartTrio
-
 from shoal.api.consul.bodies import ConsulDeregistrationBody, ConsulPlaceBody, ConsulRegistrationBody
 from shoal.api.consul.body import body_fields
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import check_datacenter, is_pretty, named_datacenter
-from shoal.api.consul.routes import PUT, add_routes
 from shoal.api.facade.catalog import Coordinate
 from shoal.api.facade.external import MemberNamed
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import await_sync
-from shoal.api.http.fast_path import current_request
-from shoal.api.http.query import current_query
-from shoal.api.http.responses import encode_json, json_answer
+from shoal.api.http.blocking import require_sync
+from shoal.api.http.encoding import encode_json
+from shoal.api.http.pipeline import PUT, HttpApp
+from shoal.api.http.request import Request
+from shoal.api.http.responses import HTML_TYPE, Response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import DC, PRETTY
 from shoal.protocol.catalog.check import Check, CheckStatus
@@ -66,16 +63,15 @@ DEREGISTER_ELSEWHERE: Final = (
 )
 
 
-def add_external_routes(app: QuartTrio, view: NodeView, access: Access) -> None:
+def add_external_routes(app: HttpApp, view: NodeView, access: Access) -> None:
     """Add the writes under /v1/catalog and /v1/coordinate."""
     routes = ExternalRoutes(view, access)
-    add_routes(
-        app,
+    app.add_routes(
         (
             ("/v1/catalog/register", PUT, routes.register),
             ("/v1/catalog/deregister", PUT, routes.deregister),
             ("/v1/coordinate/update", PUT, routes.place),
-        ),
+        )
     )
 
 
@@ -87,17 +83,17 @@ class ExternalRoutes:
         self._access = access
 
     @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulRegistrationBody, answer=bool)
-    async def register(self) -> Response:
+    async def register(self, request: Request) -> Response:
         """Register an external node, with a service and checks if they are given."""
-        self._access.require(Scope.SERVICE_WRITE)
-        async with body_fields() as fields:
+        self._access.require(Scope.SERVICE_WRITE, request)
+        with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
-            datacenter = self._read_datacenter(fields)
+            datacenter = self._read_datacenter(request, fields)
             node, replace_node = _read_external_node(fields, datacenter or self._view.catalog.datacenter)
             service, checks = _read_service_and_checks(fields, node.name)
         named_services = {check.service_id for check in checks} - {"", service.id or service.name if service else ""}
         if named_services or not replace_node:
-            await await_sync(current_request(), self._view.catalog)
+            require_sync(request, self._view.catalog)
         if self._is_elsewhere(node.name, datacenter):
             raise InvalidRequest(NAME_TAKEN.format(quote(node.name)))
         try:
@@ -109,51 +105,51 @@ class ExternalRoutes:
                 f"failed inserting check: Missing service registration on node {quote(node.name)}: "
                 f"it has no service {quote(str(missing))}"
             ) from None
-        return _done()
+        return _done(request)
 
     @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulDeregistrationBody, answer=bool)
-    async def deregister(self) -> Response:
+    async def deregister(self, request: Request) -> Response:
         """Deregister an external node, or one of its services or checks. A failed member is marked as left."""
-        self._access.require(Scope.SERVICE_WRITE)
-        async with body_fields() as fields:
+        self._access.require(Scope.SERVICE_WRITE, request)
+        with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
-            node, datacenter = _read_node(fields), self._read_datacenter(fields)
+            node, datacenter = _read_node(fields), self._read_datacenter(request, fields)
             service_id, check_id = fields.name("serviceid"), fields.name("checkid")
-        await await_sync(current_request(), self._view.catalog)
+        require_sync(request, self._view.catalog)
         if self._is_elsewhere(node, datacenter):
-            return _done()
+            return _done(request)
         try:
             await self._view.external.deregister(node, service_id=service_id, check_id=check_id)
         except MemberNamed:
             if service_id or check_id or not self._has_failed(node):
                 raise InvalidRequest(DEREGISTER_ELSEWHERE) from None
-            self._access.require(Scope.AGENT_WRITE)
+            self._access.require(Scope.AGENT_WRITE, request)
             await self._view.force_leave(node, False)
-        return _done()
+        return _done(request)
 
     @operation(Scope.SERVICE_WRITE, DC, body=ConsulPlaceBody)
-    async def place(self) -> Response:
+    async def place(self, request: Request) -> Response:
         """Set the coordinate of an external node.
 
         A member measures its own and would overwrite it at once, so nothing happens then, as for an unknown node.
         """
-        self._access.require(Scope.SERVICE_WRITE)
-        async with body_fields() as fields:
+        self._access.require(Scope.SERVICE_WRITE, request)
+        with body_fields(request) as fields:
             reject_unsupported(fields, OF_COORDINATE)
-            datacenter, node = self._read_datacenter(fields), _read_node(fields)
+            datacenter, node = self._read_datacenter(request, fields), _read_node(fields)
             coordinate = _read_coordinate(fields.part("coord"))
-        await await_sync(current_request(), self._view.catalog)
+        require_sync(request, self._view.catalog)
         if not self._is_elsewhere(node, datacenter):
             await self._view.external.place(node, coordinate)
-        return Response(b"", 200)
+        return Response(b"", 200, HTML_TYPE)
 
     def _has_failed(self, node: str) -> bool:
         member = self._view.member(node)
         return member is not None and member.status is Status.FAILED
 
-    def _read_datacenter(self, fields: Fields) -> str:
+    def _read_datacenter(self, request: Request, fields: Fields) -> str:
         """Return the datacenter that the body or else the query names; empty: neither does."""
-        in_query = named_datacenter(current_query())
+        in_query = named_datacenter(request.query())
         named = fields.text("datacenter") or in_query
         return named and check_datacenter(self._view.catalog, named)
 
@@ -163,8 +159,8 @@ class ExternalRoutes:
         return found is not None and found.datacenter != datacenter
 
 
-def _done() -> Response:
-    return json_answer(encode_json(True, is_pretty(current_query())))
+def _done(request: Request) -> Response:
+    return Response(encode_json(True, is_pretty(request.query())))
 
 
 def _read_node(fields: Fields) -> str:

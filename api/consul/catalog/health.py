@@ -2,43 +2,40 @@
 
 from typing import Final
 
-from quart_trio import QuartTrio
-
 from shoal.api.consul.answers import Checks, HealthEntries
 from shoal.api.consul.catalog.listing import Lister, Listing, Plan
 from shoal.api.consul.catalog.query import Directory, choice_watches, node_watches, service_watches
 from shoal.api.consul.filters import CHECK, ENTRY
 from shoal.api.consul.messages import NODE_NAME_MISSING, STATE_MISSING
 from shoal.api.consul.query_options import read_options
-from shoal.api.consul.routes import add_reads, check_readable
+from shoal.api.consul.routes import check_readable
 from shoal.api.consul.serialize import check_shape, entry_shape
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.query import Query, parse_bool
-from shoal.api.http.steps import JsonList, Steps, gather
+from shoal.api.http.encoding import JsonList
+from shoal.api.http.pipeline import GET, HttpApp
+from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import CACHED, LISTING, PASSING, PEER, SERVICE_TAG
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.registration import OWN_SERVICE, SERVICE_NAME_MISSING
 from shoal.protocol.error import InvalidRequest
+from shoal.scheduler import Steps, gather
 
 ANY_STATE: Final = "any"
 
 
-def add_health_routes(app: QuartTrio, view: NodeView, lister: Lister, fast_path: FastPath) -> None:
+def add_health_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
     """Add what is under /v1/health."""
     health = HealthRoutes(view)
-    add_reads(
-        app,
-        fast_path,
+    app.add_routes(
         (
-            ("/v1/health/node/<rest:name>", lister.read(health.node)),
-            ("/v1/health/checks/<rest:name>", lister.read(health.checks)),
-            ("/v1/health/service/<rest:name>", lister.read(health.service)),
-            ("/v1/health/state/<rest:state>", lister.read(health.state)),
-        ),
+            ("/v1/health/node/<rest:name>", GET, lister.read(health.node)),
+            ("/v1/health/checks/<rest:name>", GET, lister.read(health.checks)),
+            ("/v1/health/service/<rest:name>", GET, lister.read(health.service)),
+            ("/v1/health/state/<rest:state>", GET, lister.read(health.state)),
+        )
     )
 
 
@@ -49,7 +46,7 @@ class HealthRoutes:
         self._view = view
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
-    def node(self, request: RawRequest, name: str) -> Plan:
+    def node(self, request: Request, name: str) -> Plan:
         """List a node's checks."""
         options = read_options(self._view.catalog, CHECK, request.query())
         if not check_readable(name, request):
@@ -64,7 +61,7 @@ class HealthRoutes:
         return listing, options
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
-    def checks(self, request: RawRequest, name: str) -> Plan:
+    def checks(self, request: Request, name: str) -> Plan:
         """List a service's checks."""
         options = read_options(self._view.catalog, CHECK, request.query())
         if not check_readable(name, request):
@@ -78,7 +75,7 @@ class HealthRoutes:
         return listing, options
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
-    def state(self, request: RawRequest, state: str) -> Plan:
+    def state(self, request: Request, state: str) -> Plan:
         """List the checks that have a given status, or all checks for `any`."""
         options = read_options(self._view.catalog, CHECK, request.query())
         if not check_readable(state, request):
@@ -93,7 +90,7 @@ class HealthRoutes:
         return listing, options
 
     @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, PEER, CACHED, *LISTING, answer=HealthEntries)
-    def service(self, request: RawRequest, name: str) -> Plan:
+    def service(self, request: Request, name: str) -> Plan:
         """List a service's instances, each with its node, service checks and node checks."""
         options = read_options(self._view.catalog, ENTRY, request.query())
         is_passing = _read_passing(options.query)

@@ -23,12 +23,13 @@ from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import index_of, require_change, require_rest, require_sync
-from shoal.api.http.build_pace import BuildPace
+from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_delay, require_sync
 from shoal.api.http.cache import AnswerCache
-from shoal.api.http.fast_path import RawRequest, Read
-from shoal.api.http.responses import JSON_TYPE, RECENT_S, TEXT_TYPE, Problem, RawResponse
-from shoal.api.http.steps import Steps, write_json
+from shoal.api.http.encoding import write_json
+from shoal.api.http.pipeline import Read
+from shoal.api.http.request import Request
+from shoal.api.http.responses import JSON_TYPE, RECENT_S, TEXT_TYPE, Problem, Response
+from shoal.scheduler import Backoff, Steps
 
 PLACES: Final = TopicWatch("coordinates")
 
@@ -89,7 +90,7 @@ class Content:
         self.content_type = content_type
         self.body = body
         self._made_of: tuple[int, str, bool] = (0, "", False)
-        self._response: RawResponse | None = None
+        self._response: Response | None = None
 
     @classmethod
     def of(cls, built: Any, is_pretty: bool) -> Steps["Content"]:
@@ -100,7 +101,7 @@ class Content:
             return cls(404, TEXT_TYPE, built.sentence.encode())
         return cls(200, JSON_TYPE, (yield from write_json(built, is_pretty)))
 
-    def response(self, index: int, known_leader: str, is_cached: bool) -> RawResponse:
+    def response(self, index: int, known_leader: str, is_cached: bool) -> Response:
         """Return the answer with all headers."""
         if self._response is None or self._made_of != (index, known_leader, is_cached):
             self._made_of = (index, known_leader, is_cached)
@@ -111,7 +112,7 @@ class Content:
                 ("X-Consul-Effective-Consistency", "stale"),  # this node has no other mode, whatever was asked for
                 *(CACHED.items() if is_cached else ()),
             )
-            self._response = RawResponse(self.body, self.status, self.content_type, headers)
+            self._response = Response(self.body, self.status, self.content_type, headers)
         return self._response
 
 
@@ -132,14 +133,14 @@ class Lister:
         self._access = access
         self._kept: AnswerCache[Content] = AnswerCache()
         self._large: OrderedDict[Hashable, _Large] = OrderedDict()
-        self._pace = BuildPace()
+        self._backoff = Backoff()
         self._leading: tuple[int, str] = (-1, "")
 
     def read(self, plan: Callable[..., Plan]) -> Read:
         """Return the handler of a route; `plan` reads the request, and the parameter of the rule where there is one."""
 
         @wraps(plan)
-        def answer(request: RawRequest, *parameters: str) -> Steps[RawResponse]:
+        def answer(request: Request, *parameters: str) -> Steps[Response]:
             try:
                 listing, options = plan(request, *parameters)
             except Problem:  # a datacenter is not unknown until the node has synced
@@ -152,7 +153,7 @@ class Lister:
 
         return answer
 
-    def _respond(self, request: RawRequest, listing: Listing, options: Options, is_shown: bool) -> Steps[RawResponse]:
+    def _respond(self, request: Request, listing: Listing, options: Options, is_shown: bool) -> Steps[Response]:
         index = index_of(self._view.catalog, listing.watches)
         if is_shown:
             index, content = yield from self._content(request, listing, options, index)
@@ -161,9 +162,7 @@ class Lister:
         is_cached = listing.may_be_cached and options.query.first("cached") is not None
         return content.response(index, self._known_leader(), is_cached)
 
-    def _content(
-        self, request: RawRequest, listing: Listing, options: Options, index: int
-    ) -> Steps[tuple[int, Content]]:
+    def _content(self, request: Request, listing: Listing, options: Options, index: int) -> Steps[tuple[int, Content]]:
         """Return an answer with its index, which may be an earlier one that is recent enough."""
         if not listing.key:
             return index, (yield from self._build(listing, options))
@@ -190,9 +189,11 @@ class Lister:
             content = self._kept.find(key, large.version)
             if content is not None and stands_s > 0 and large.index > options.index:
                 return large.index, content
-            require_rest(request, stands_s)
+            require_delay(request, stands_s)
         wait_s = options.wait_s if options.index else 0.0
-        content = yield from self._pace.build(request, key, version, wait_s, self._build(listing, options))
+        content = yield from build_with_backoff(
+            request, self._backoff, key, version, wait_s, self._build(listing, options)
+        )
         self._kept.keep(key, version, content, len(content.body) + len(options.filter_text))
         self._note_large(key, index, version, len(content.body))
         return index, content

@@ -13,10 +13,10 @@ from shoal.api.consul.query_options import NEAR_ONESELF, Options
 from shoal.api.facade.catalog import CatalogNode, CatalogView, Offer, TopicWatch
 from shoal.api.facade.distance import distance_from
 from shoal.api.facade.service_health import Instance, TagsByService, limit_repeats, read_instances
-from shoal.api.http.steps import Steps, gather, sort
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
+from shoal.scheduler import Steps, gather, sort
 
 Listed = TypeVar("Listed")
 

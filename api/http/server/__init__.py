@@ -12,6 +12,7 @@ are too many cannot be chosen; it notices a disconnect only where the app asks; 
 parser. Shoal once overrode its private names for all of that, in as many lines as this server has.
 """
 
+from shoal.api.http.server.connection import App
 from shoal.api.http.server.listener import ListenConfig, ListenFailed, TlsSlot, check_exposure, load_tls
 from shoal.api.http.server.places import CONNECTIONS_MAX, WAITING_CONNECTIONS_MAX
 from shoal.api.http.server.serve import serve
@@ -19,6 +20,7 @@ from shoal.api.http.server.serve import serve
 __all__ = [
     "CONNECTIONS_MAX",
     "WAITING_CONNECTIONS_MAX",
+    "App",
     "ListenConfig",
     "ListenFailed",
     "TlsSlot",

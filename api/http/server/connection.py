@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import trio
 
-from shoal.api.http.middleware import REPLAY, App
-from shoal.api.http.responses import NOSNIFF, TEXT_TYPE
+from shoal.api.http.pipeline import REPLAY, Replay
+from shoal.api.http.responses import TEXT_TYPE, Response
 from shoal.api.http.server.exchange import JOINED_SIZE_MAX, RequestExchange
 from shoal.api.http.server.malformed import VERSION, describe
 from shoal.api.http.server.places import Places
@@ -20,7 +20,7 @@ from shoal.api.http.server.replay import Replays
 from shoal.api.http.server.transport import Gone, Transport
 from shoal.api.http.server.wire import answer_bytes, escape_target, make_scope
 from shoal.http_parser import h11, make_server_parser
-from shoal.turns import take_next_turn, take_turn
+from shoal.scheduler import yield_if_busy, yield_now
 
 HEAD_SIZE_MAX: Final = 64 << 10
 """The request line and headers. A query that the middleware refuses as too long still fits."""
@@ -42,6 +42,8 @@ CROWDED: Final = (
     "try again later"
 )
 FAILED: Final = "this node failed to answer: its log has the reason"
+
+App = Callable[[Any, Any, Any], Awaitable[None]]
 
 _log: Final = logging.getLogger("shoal.http")
 
@@ -107,12 +109,12 @@ class Connection:
 
     async def _replay(self, head: bytes) -> bool:
         """Answer a head as the last time; return False if it takes the long way. No answer outlives this call."""
-        answer = self._replays.answer(head)
-        if answer is None:
+        known = self._replays.find(head)
+        if known is None:
             return False
-        for piece in answer:
+        self._places.begin(self)
+        for piece in await known.answer():
             if (sent := self._transport.send_now(piece)) < len(piece):
-                self._places.begin(self)
                 await self._send_rest(piece, sent)
         self._places.end(self)
         return True
@@ -124,7 +126,7 @@ class Connection:
             Gone: the client does not read it; the connection is closed.
         """
         if len(data) > JOINED_SIZE_MAX:  # one change may wake thousands that all get a large answer
-            await take_turn()
+            await yield_if_busy()
         sent = self._transport.send_now(data)
         if sent < len(data):
             await self._send_rest(data, sent)
@@ -166,7 +168,7 @@ class Connection:
                     return False
                 head, begin, line_count = b"", parser.trailing_data[0][:SHOWN_SIZE_MAX], 0
                 if begin:
-                    await take_next_turn()  # other tasks run between pipelined requests
+                    await yield_now()  # other tasks run between pipelined requests
             if event is not h11.NEED_DATA:  # the client has closed
                 return False
             if not parser.trailing_data[0]:
@@ -197,8 +199,8 @@ class Connection:
         listener, parser = self._listener, self._parser
         self._places.begin(self)
         scope = make_scope(request, listener.scheme, self._client, self._server, listener.state)
-        offer: dict[str, Any] = {}
-        scope["extensions"][REPLAY] = offer
+        offer: list[Replay] = []
+        scope["extensions"][REPLAY] = offer.append
         is_alone = bool(head) and not parser.trailing_data[0] and not _has_body(request)
         exchange = RequestExchange(parser, request.method, self._transport.receive, self._send, self._is_reserved)
         exchange.is_last |= _is_framed_twice(request)
@@ -230,7 +232,7 @@ class Connection:
         parser.start_next_cycle()
         self._places.end(self)
         if is_alone and offer and request.method == b"GET":
-            self._replays.keep(head, offer[REPLAY])
+            self._replays.keep(head, offer[0])
         return not self._is_ending
 
     def _notice_end(self, exchange: RequestExchange) -> Callable[[dict[str, Any]], Awaitable[None]]:
@@ -284,5 +286,5 @@ def _has_body(request: h11.Request) -> bool:
     return any(name in (b"content-length", b"transfer-encoding") for name, _ in request.headers)
 
 
-def _plain_headers(body: bytes) -> tuple[tuple[bytes, bytes], ...]:
-    return (b"content-type", TEXT_TYPE.encode()), (b"content-length", b"%d" % len(body)), NOSNIFF
+def _plain_headers(body: bytes) -> list[tuple[bytes, bytes]]:
+    return Response(body, 200, TEXT_TYPE).header_list()

@@ -12,7 +12,7 @@ import trio
 from shoal.api.http.server.transport import Gone
 from shoal.api.http.server.wire import header_list, reason_of
 from shoal.http_parser import h11
-from shoal.turns import take_next_turn
+from shoal.scheduler import yield_now
 
 JOINED_SIZE_MAX: Final = 128 << 10
 """A larger body is not copied behind the head of its answer: that would cost more than a second send."""
@@ -72,7 +72,7 @@ class RequestExchange:
         while True:
             self._piece_count += 1
             if self._piece_count % PIECES_AT_ONCE == 0:
-                await take_next_turn()
+                await yield_now()
             event = self._parser.next_event()
             if isinstance(event, h11.Data):
                 return {"type": "http.request", "body": bytes(event.data), "more_body": True}

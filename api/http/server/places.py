@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 import trio
 
-from shoal.turns import wait_for_line
+from shoal.scheduler import wait_for_backlog
 
 CONNECTIONS_MAX: Final = 512
 """Open at once. Stays below the usual 1,024 open files."""
@@ -179,7 +179,7 @@ class Places:
         """Close each connection whose time is up; sleeps until the next one is due. Runs until cancelled."""
         while True:
             now = trio.current_time()
-            await wait_for_line()  # a request that came in time may wait there, unread
+            await wait_for_backlog()  # a request that came in time may wait there, unread
             self._look_sooner = trio.Event()
             self._look_at = self._close_due(now)
             with trio.move_on_at(self._look_at):

@@ -9,10 +9,11 @@ The app offers that function in the scope's extension `REPLAY`, an empty diction
 key; without it, and under any other server, every request takes the long way.
 """
 
-from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final
 
-from shoal.api.http.server.wire import Headers, answer_bytes, date
+from shoal.api.http.pipeline import Replay
+from shoal.api.http.responses import Response
+from shoal.api.http.server.wire import answer_bytes, date
 
 HEAD_SIZE_MAX: Final = 2 << 10
 """Longer heads are not kept: a usual client sends some 300 bytes."""
@@ -21,32 +22,11 @@ HEADS_MAX: Final = 512
 service, the same ones every time."""
 
 
-class Replayed(Protocol):
-    """A whole answer that does not change any more."""
-
-    @property
-    def status(self) -> int:
-        """The HTTP status."""
-        ...
-
-    @property
-    def body(self) -> bytes:
-        """Neither compressed nor chunked."""
-        ...
-
-    def header_list(self) -> Headers:
-        """Return the headers."""
-        ...
-
-
 KEPT_SIZE_MAX: Final = 32 << 10
 """The body of a larger answer is sent behind its head, and not copied: thousands may ask for the same one at once."""
 
 Pieces = tuple[bytes, ...]
 """An answer's bytes, to be sent one after the other."""
-
-Replay = Callable[[], Replayed | None]
-"""Answers one request again with the current state. None: it has to take the long way (it waits, or is refused)."""
 
 
 class _Known:
@@ -56,15 +36,14 @@ class _Known:
 
     def __init__(self, replay: Replay) -> None:
         self._replay = replay
-        self._answer: Replayed | None = None
+        self._answer: Response | None = None
         self._date = b""
         self._wire: Pieces = ()
 
-    def answer(self) -> Pieces | None:
+    async def answer(self) -> Pieces:
         """Return the bytes of the answer, the same object as last time where nothing has changed."""
-        answer = self._replay()
-        if answer is None:
-            return None
+        answer = await self._replay()
+        assert answer is not None
         now = date()
         if len(answer.body) > KEPT_SIZE_MAX:
             return answer_bytes(answer.status, answer.header_list(), b""), answer.body
@@ -80,10 +59,9 @@ class Replays:
     def __init__(self) -> None:
         self._known: dict[bytes, _Known] = {}
 
-    def answer(self, head: bytes) -> Pieces | None:
-        """Return the answer to a head; None: it is unknown, or has to take the long way this time."""
-        known = self._known.get(head)
-        return None if known is None else known.answer()
+    def find(self, head: bytes) -> _Known | None:
+        """Return a head that was answered before."""
+        return self._known.get(head)
 
     def keep(self, head: bytes, replay: Replay) -> None:
         """Store what answers a head: one whole request without a body, after which the connection stays open."""

@@ -9,9 +9,8 @@ from typing import Any, Final
 
 import trio
 
-from shoal.api.http.fast_path import CLOSING
-from shoal.api.http.middleware import WAITING, App
-from shoal.api.http.server.connection import Connection, ServerListener
+from shoal.api.http.request import CLOSING
+from shoal.api.http.server.connection import App, Connection, ServerListener
 from shoal.api.http.server.listener import ListenConfig, listen
 from shoal.api.http.server.open_files import connection_room
 from shoal.api.http.server.places import CONNECTIONS_MAX, Places
@@ -77,8 +76,7 @@ class _Server:
         self._app = app
         self._tls = config.tls
         self._closing = trio.Event()
-        self._waiting: set[trio.CancelScope] = set()
-        self._state: dict[str, Any] = {CLOSING: self._closing, WAITING: self._waiting}
+        self._state: dict[str, Any] = {CLOSING: self._closing}
         self.places = Places(connection_room(config.connections_max, CONNECTIONS_MAX))
         self._listeners: dict[tuple[str, int], ServerListener] = {}
 
@@ -133,8 +131,6 @@ class _Server:
     async def finish(self) -> None:
         """Close idle connections at once, answer those that wait for a change, and wait GRACE_S for the others."""
         self._closing.set()
-        for scope in tuple(self._waiting):
-            scope.cancel()
         for connection in self.places.occupants:
             connection.end_when_idle()
         with trio.move_on_after(GRACE_S):

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 import trio
 
-from shoal.turns import TurnTakingStream, hand_over, take_turn
+from shoal.scheduler import ScheduledStream, yield_if_busy
 
 RECEIVE_SIZE_MAX: Final = 64 << 10
 SEND_S: Final = 20.0
@@ -80,7 +80,7 @@ class PlainTransport:
                     self._is_new = False
                 else:
                     await trio.lowlevel.wait_readable(self._socket)
-                await take_turn()
+                await yield_if_busy()
                 return self._socket.recv(RECEIVE_SIZE_MAX)
             except BlockingIOError:
                 continue
@@ -102,7 +102,7 @@ class PlainTransport:
             try:
                 with trio.fail_after(SEND_S):
                     await trio.lowlevel.wait_writable(self._socket)
-                await take_turn()
+                await yield_if_busy()
                 data = data[self._socket.send(data) :]
                 note_progress()
             except BlockingIOError:
@@ -131,8 +131,9 @@ class TlsTransport:
     def __init__(self, connection: socket, context: ssl.SSLContext) -> None:
         connection.setblocking(False)
         self._socket = trio.socket.from_stdlib_socket(connection)
-        below = TurnTakingStream(trio.SocketStream(self._socket))
+        below = ScheduledStream(trio.SocketStream(self._socket))
         self._stream = trio.SSLStream(below, context, server_side=True, https_compatible=True)
+        self._plaintext = ScheduledStream(self._stream)
 
     async def begin(self) -> None:
         """Do the handshake, within HANDSHAKE_S; a client that is refused gets the reason."""
@@ -160,7 +161,7 @@ class TlsTransport:
     async def receive(self) -> bytes:
         """Return the content of the next records."""
         try:
-            return await hand_over(bytes(await self._stream.receive_some(RECEIVE_SIZE_MAX)))
+            return await self._plaintext.receive_some(RECEIVE_SIZE_MAX)
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError) as error:
             raise Gone from error
 
@@ -173,7 +174,7 @@ class TlsTransport:
         """Send piece by piece; each piece has SEND_S."""
         try:
             for begin in range(0, len(data), RECORDS_SIZE_MAX):
-                await take_turn()
+                await yield_if_busy()
                 with trio.fail_after(SEND_S):
                     await self._stream.send_all(data[begin : begin + RECORDS_SIZE_MAX])
                 note_progress()

@@ -13,7 +13,7 @@ import trio
 from shoal.http_parser import h11, make_client_parser
 from shoal.node.services.checks.response_head import NoHttp, ResponseHead
 from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, Pace
-from shoal.turns import take_turn
+from shoal.scheduler import yield_if_busy
 
 HEAD_READ_SIZE = 64 << 10
 """At the throttled rate, the largest head takes about three seconds to read."""
@@ -101,7 +101,7 @@ class HttpExchange:
         parser.receive_data(b"HTTP/1.1 200 OK\r\n%b\r\n%b" % (framing, rest))
         with suppress(h11.RemoteProtocolError, trio.BrokenResourceError):  # the status counts even if the body breaks
             while True:
-                await take_turn()  # one read may hold thousands of events, and 128 checks may read at once
+                await yield_if_busy()  # one read may hold thousands of events, and 128 checks may read at once
                 event = parser.next_event()
                 if event is h11.NEED_DATA:
                     data = await stream.receive_some(READ_SIZE)
@@ -125,7 +125,7 @@ async def _read_head(stream: trio.abc.Stream, pace: Pace) -> tuple[ResponseHead,
             if not data:
                 data = bytes(await stream.receive_some(HEAD_READ_SIZE))
                 await pace.throttle()
-            await take_turn()
+            await yield_if_busy()
             data = head.feed(data[:HEAD_SLICE_SIZE]) + data[HEAD_SLICE_SIZE:]
         if not 100 <= head.status < 200 or head.status == 101:
             return head, data

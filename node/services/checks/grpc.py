@@ -26,7 +26,7 @@ from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, Pace
 from shoal.node.services.checks.tls import wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.turns import take_turn
+from shoal.scheduler import yield_if_busy
 
 SLICE_SIZE: Final = 256
 """Bytes that h2 reads in one turn: a frame of nine may cost it a millisecond, after many settings."""
@@ -170,7 +170,7 @@ class _Call:
     async def _take(self, data: bytes) -> bool:
         """Pass received bytes to h2, a slice a turn; return whether the answer is complete."""
         for begin in range(0, len(data), SLICE_SIZE):
-            await take_turn()
+            await yield_if_busy()
             for frame in self._split_frames(data[begin : begin + SLICE_SIZE]):
                 if frame[3] == GOAWAY:
                     self._handle_goaway(frame[FRAME_HEAD_SIZE:])

@@ -21,7 +21,7 @@ from shoal.node.services.checks.tls import wrap_tls
 from shoal.node.services.checks.url import BadUrl, Url, hide_password, quote_go
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.turns import take_turn
+from shoal.scheduler import yield_if_busy
 
 USER_AGENT = "Consul Health Check"
 """Services recognize checks by it, and leave them out of their logs."""
@@ -155,7 +155,7 @@ class _Visit:
         _check_headers(self._definition)
         first: _Place | None = None
         for _ in range(REDIRECTS_MAX):
-            await take_turn()
+            await yield_if_busy()
             place = _Place.find(self.url)
             first = first or place
             proxy = find_proxy(place.url.scheme, place.address)
@@ -172,7 +172,7 @@ class _Visit:
                 await trio.aclose_forcefully(stream)
             if not self.is_redirected:
                 return
-            await take_turn()
+            await yield_if_busy()
             self._follow(self.reply)
         raise ValueError(f"stopped after {REDIRECTS_MAX} redirects")
 

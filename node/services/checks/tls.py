@@ -7,8 +7,8 @@ import trio
 
 from shoal.node.services.checks.dial import NAME_LENGTH_MAX, encode_host
 from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.scheduler import ScheduledStream, yield_if_busy
 from shoal.sockets import tls_context
-from shoal.turns import TurnTakingStream, take_turn
 
 _contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
 """By whether certificates are verified, and the ALPN protocols: loading the machine's authorities takes some ten ms."""
@@ -16,7 +16,7 @@ _contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
 
 async def wrap_tls(
     tcp: trio.abc.Stream, host: str, definition: CheckDefinition, protocols: tuple[str, ...] = ()
-) -> trio.SSLStream[TurnTakingStream]:
+) -> trio.SSLStream[ScheduledStream]:
     """Complete a TLS handshake with a host, offering protocols (ALPN); the connection is closed if it fails.
 
     The host's certificate has to name it, or the `tls_server_name` of the check. Each step of the handshake takes
@@ -30,7 +30,7 @@ async def wrap_tls(
         key = not definition.tls_skip_verify, protocols
         if key not in _contexts:
             _contexts[key] = await trio.to_thread.run_sync(_make_context, *key)
-        await take_turn()
+        await yield_if_busy()
         tls = _open(tcp, _contexts[key], definition.tls_server_name or host.partition("%")[0] or "localhost")
         await tls.do_handshake()
     except BaseException:
@@ -39,12 +39,12 @@ async def wrap_tls(
     return tls
 
 
-def _open(tcp: trio.abc.Stream, context: ssl.SSLContext, name: str) -> trio.SSLStream[TurnTakingStream]:
+def _open(tcp: trio.abc.Stream, context: ssl.SSLContext, name: str) -> trio.SSLStream[ScheduledStream]:
     """Return the stream before its handshake; OSError if no server can have that name."""
     encoded = encode_host(name)  # ssl would encode a name of any length, in quadratic time
     if encoded.isascii() and len(encoded.removesuffix(".")) <= NAME_LENGTH_MAX:
         with suppress(ValueError, TypeError):  # an empty or a long label; a NUL
-            return trio.SSLStream(TurnTakingStream(tcp), context, server_hostname=encoded, https_compatible=True)
+            return trio.SSLStream(ScheduledStream(tcp), context, server_hostname=encoded, https_compatible=True)
     raise OSError(f"tls: invalid server name {name[:NAME_LENGTH_MAX]!a}")
 
 

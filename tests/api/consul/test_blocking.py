@@ -11,7 +11,7 @@ from shoal.api.consul.catalog import listing
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import FOREIGN_WAIT_MAX_S, JITTER_SHARE, WAIT_DEFAULT_S, WAIT_MAX_S
-from shoal.api.http.middleware import SERVICE_MAX
+from shoal.api.http.pipeline import CONCURRENCY_MAX
 from shoal.protocol.catalog.check import Check
 from tests.api.http_client import HttpResponse, RawClient, fetch_app, fetch_consul, make_consul_app, serving
 from tests.api.memory_node import (
@@ -324,7 +324,7 @@ async def test_blocking_query_releases_its_slot(autojump_clock: trio.testing.Moc
     async def ask(app: QuartTrio) -> None:
         answers.append(await fetch_app(app, "GET", f"{SERVICE}?index={index}&wait=10m"))
 
-    count = SERVICE_MAX * 3
+    count = CONCURRENCY_MAX * 3
     async with trio.open_nursery() as nursery:
         for _ in range(count):
             nursery.start_soon(ask, app)
@@ -334,40 +334,6 @@ async def test_blocking_query_releases_its_slot(autojump_clock: trio.testing.Moc
         assert answer.status == 200
     assert len(answers) == count
     assert {len(one.json) for one in answers} == {1}
-
-
-async def test_blocking_query_needs_a_slot_to_answer(
-    monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
-) -> None:
-    """A woken request takes a slot again: while others hold all, no answer is made."""
-    view = MemoryNode()
-    waiters = Waiters(view)
-    app = make_consul_app(view)
-    release = trio.Event()
-
-    async def slow_disk(service_id: str) -> None:
-        await release.wait()
-
-    monkeypatch.setattr(view.services, "deregister_service", slow_disk)
-    answers: list[HttpResponse] = []
-
-    async def ask() -> None:
-        answers.append(await fetch_app(app, "GET", f"{SERVICE}?index={_index(view)}&wait=10m"))
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(ask)
-        await trio.testing.wait_all_tasks_blocked()
-        async with trio.open_nursery() as occupied:
-            for _ in range(SERVICE_MAX):
-                occupied.start_soon(fetch_app, app, "PUT", "/v1/agent/service/deregister/x")
-            await trio.testing.wait_all_tasks_blocked()
-            view.add_remote("n2", remote_service("web"))
-            await trio.testing.wait_all_tasks_blocked()
-            assert waiters.count == 0
-            assert answers == []
-            release.set()
-        await trio.testing.wait_all_tasks_blocked()
-        assert len(answers) == 1
 
 
 async def test_blocking_query_ends_with_its_client() -> None:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from shoal.api.http.steps import write_json
+from shoal.api.http.encoding import write_json
 from shoal.api.nomad.member import RESERVED_TAGS, leader_address, local_answer, members_answer
 from shoal.node.version import VERSION
 from shoal.protocol.status import Status

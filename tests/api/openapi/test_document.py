@@ -6,7 +6,7 @@ from typing import Any, get_args, get_type_hints
 import msgspec
 import pytest
 
-from shoal.api.http.query import Query
+from shoal.api.http.request import Query
 from shoal.api.http.responses import JSON_TYPE
 from shoal.api.openapi.document import build_document, read_routes
 from shoal.api.openapi.operation import Operation

@@ -13,7 +13,7 @@ from pathlib import Path
 import trio
 
 from shoal.api.facade.node import Metric
-from shoal.api.http.middleware import RequestCounter
+from shoal.api.http.pipeline import RequestCounter
 from shoal.api.metrics.prometheus import http_metrics
 from shoal.node.agent.metrics import measure, measure_certificate
 from shoal.node.cluster.license import ClusterLicense

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.api.http.server.places import FIRST_HEAD_S, KEEP_ALIVE_S, RESERVED_MAX, STUCK_S, Places
-from shoal.turns import take_turn
+from shoal.scheduler import yield_if_busy
 
 
 @dataclass(eq=False)
@@ -158,7 +158,7 @@ async def test_places_close_no_connection_that_waits_for_its_turn(autojump_clock
     silent, *asking = enter_many(places, 100)
 
     async def serve(connection: FakeConnection) -> None:
-        await take_turn()
+        await yield_if_busy()
         places.begin(connection)
         autojump_clock.jump(FIRST_HEAD_S / 20)
 

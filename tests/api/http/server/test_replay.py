@@ -11,8 +11,7 @@ import trio.testing
 
 from shoal.api.facade.node import Health
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.fast_path import FastPath
-from shoal.api.http.responses import RawResponse
+from shoal.api.http.responses import Response
 from shoal.api.http.server.replay import HEAD_SIZE_MAX, HEADS_MAX, KEPT_SIZE_MAX, Pieces, Replays
 from shoal.api.http.server.wire import answer_bytes
 from shoal.protocol.address import Address
@@ -174,7 +173,7 @@ def test_replay_bounds() -> None:
 
 async def test_replay_copies_no_large_body() -> None:
     """400 clients that read a list of 3 MB at once cost the node 1.2 GB. They get the same bytes as before."""
-    large, replays = RawResponse(b"x" * (KEPT_SIZE_MAX + 1)), Replays()
+    large, replays = Response(b"x" * (KEPT_SIZE_MAX + 1)), Replays()
     replays.keep(b"head", lambda: large)
     pieces = replays.answer(b"head")
     assert pieces is not None

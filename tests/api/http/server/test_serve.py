@@ -9,7 +9,7 @@ import trio
 import trio.testing
 
 from shoal.api.facade.node import JoinReport
-from shoal.api.http.middleware import SERVICE_MAX
+from shoal.api.http.pipeline import CONCURRENCY_MAX
 from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, load_tls, places, serve, transport
 from shoal.protocol.address import Address
 from tests.api.fake_view import FakeView
@@ -218,7 +218,7 @@ async def test_serve_pipelining_reader_that_never_reads_holds_no_slot() -> None:
     """Twice as many clients as slots request long lists and read nothing: others are served at once."""
     async with serving(make_app(FakeView(3_000)), connections_max=200) as address:
         request = b"GET /v1/agent/members?filter=x HTTP/1.1\r\nHost: localhost\r\nX-%d: 1\r\n\r\n"
-        crowd = [await trio.open_tcp_stream(address.host, address.port) for _ in range(2 * SERVICE_MAX)]
+        crowd = [await trio.open_tcp_stream(address.host, address.port) for _ in range(2 * CONCURRENCY_MAX)]
         for stream in crowd:
             await stream.send_all(b"".join(request % number for number in range(10)))
         client = await RawClient.connect(address)

@@ -11,8 +11,8 @@ import pytest
 import trio
 
 from shoal.api.consul import body
-from shoal.api.http.fast_path import FastPath, RawRequest
-from shoal.api.http.responses import RawResponse
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response
 from shoal.api.http.server import ListenConfig, TlsSlot, load_tls, serve
 from shoal.api.http.server.exchange import PIECES_AT_ONCE, RequestExchange
 from shoal.protocol.address import Address
@@ -65,7 +65,7 @@ async def test_requests_take_turns(monkeypatch: pytest.MonkeyPatch, round_s: flo
             await client.read_answer()
         with counting_rounds(round_s) as rounds:
 
-            def counted(fast_path: FastPath, request: RawRequest) -> RawResponse | None:
+            def counted(fast_path: FastPath, request: Request) -> Response | None:
                 rounds.note()
                 return answer(fast_path, request)
 

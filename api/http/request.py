@@ -1,20 +1,29 @@
-"""Query parameters, read as Go's servers read them; and the bytes of a body.
-
-Text for people (a note, a reason) may have any bytes; all else must be UTF-8 and well escaped where it is read.
-"""
+"""What a handler receives: the request, and its query parameters, parsed as Go parses them."""
 
 import re
-from collections.abc import Mapping
-from typing import Final, cast
+from collections.abc import Awaitable, Callable, Iterator, Mapping, MutableMapping
+from contextlib import contextmanager
+from time import perf_counter
+from typing import Any, Final
 from urllib.parse import unquote_to_bytes
 
-from quart import request
+import trio
+from werkzeug.datastructures import Headers
 
-from shoal.api.http.responses import quote_input
+from shoal.api.http.responses import Problem, quote_input
 from shoal.protocol.catalog.duration import parse_duration
 from shoal.protocol.catalog.fields import is_unicode, replace_surrogates
 from shoal.protocol.error import InvalidRequest
-from shoal.turns import take_turn
+
+Scope = MutableMapping[str, Any]
+Receive = Callable[[], Awaitable[Any]]
+Send = Callable[[Any], Awaitable[None]]
+
+TokenReader = Callable[[Headers, bytes], str]
+"""Returns the token in a request's headers or raw query; empty if there is none."""
+
+CLOSING: Final = "shoal.closing"
+"""An optional key in the ASGI scope's `state`: a `trio.Event` that the server sets when it begins to shut down."""
 
 PARAMETER_COUNT_MAX: Final = 256
 """More than a join through 64 addresses with every option needs."""
@@ -171,17 +180,108 @@ def _unescape(data: bytes) -> str:
 _EMPTY: Final = Query({})
 
 
-def current_query() -> Query:
-    """Return the parameters of the current request.
+class Request:
+    """An HTTP request, as handlers see it. Its query, headers and token are parsed at most once."""
 
-    Raises:
-        InvalidRequest: as `Query.parse`.
-    """
-    return Query.parse(request.scope["query_string"])
+    __slots__ = (
+        *("_parsed", "body", "called_at", "has_backed_off", "parameters", "remote_slots", "rule", "scope", "waited_s"),
+    )
 
+    remote_slots: trio.Semaphore
+    """Set for async handlers; see `waiting_for_nodes`."""
 
-async def current_body() -> bytes:
-    """Return the body of Quart's current request, when it is its turn to be decoded."""
-    body = cast(bytes, await request.get_data(as_text=False))
-    await take_turn()
-    return body
+    def __init__(self, scope: Scope) -> None:
+        self.scope = scope
+        self.body = b""
+        self.rule = ""
+        """The pattern of the matching route."""
+        self.parameters: tuple[str, ...] = ()
+        """The values of the rule's parameters, in order."""
+        self.waited_s = 0.0
+        """How long a blocking query has waited; infinite once its time is up."""
+        self.has_backed_off = False
+        self.called_at = 0.0
+        """The `perf_counter` when the handler was called."""
+        self._parsed: dict[object, Any] = {}
+
+    def repeat(self) -> "Request":
+        """Return a new request with the same head, sharing what has been parsed."""
+        again = Request(self.scope)
+        again.rule, again.parameters, again._parsed = self.rule, self.parameters, self._parsed
+        return again
+
+    def call(self, handler: Callable[..., Any]) -> Any:
+        """Call a handler with this request and its path parameters."""
+        self.called_at = perf_counter()
+        return handler(self, *self.parameters)
+
+    @property
+    def method(self) -> str:
+        """The method, as the client spelled it."""
+        method: str = self.scope["method"]
+        return method
+
+    @property
+    def path(self) -> str:
+        """The percent-decoded path."""
+        path: str = self.scope["path"]
+        return path
+
+    @property
+    def raw_query(self) -> bytes:
+        """The query string, not decoded."""
+        raw: bytes = self.scope["query_string"]
+        return raw
+
+    @property
+    def closing(self) -> trio.Event:
+        """Set when the server begins to shut down."""
+        closing: trio.Event = self.scope.get("state", {}).get(CLOSING, trio.Event())
+        return closing
+
+    def with_query(self, path: str) -> str:
+        """Return a redirect target that keeps this request's query."""
+        return f"{path}?{self.raw_query.decode('latin-1')}" if self.raw_query else path
+
+    def query(self) -> Query:
+        """Return the query parameters.
+
+        Raises:
+            InvalidRequest: there are too many.
+        """
+        query: Query | None = self._parsed.get(Query)
+        if query is None:
+            query = self._parsed[Query] = Query.parse(self.raw_query)
+        return query
+
+    def headers(self) -> Headers:
+        """Return the headers."""
+        headers: Headers | None = self._parsed.get(Headers)
+        if headers is None:
+            pairs = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in self.scope["headers"]]
+            headers = self._parsed[Headers] = Headers(pairs)
+        return headers
+
+    def token(self, read: TokenReader) -> str:
+        """Return the token that `read` finds."""
+        token: str | None = self._parsed.get(read)
+        if token is None:
+            token = self._parsed[read] = read(self.headers(), self.raw_query)
+        return token
+
+    @contextmanager
+    def waiting_for_nodes(self) -> Iterator[None]:
+        """Mark a block that waits for other nodes, so that such requests cannot take all concurrency slots.
+
+        Raises:
+            Problem: 429, too many requests are waiting for other nodes.
+        """
+        try:
+            self.remote_slots.acquire_nowait()
+        except trio.WouldBlock:
+            message = "too many requests are waiting for other nodes: try again later"
+            raise Problem(429, "TOO_MANY_REQUESTS", message, {"Retry-After": "1"}) from None
+        try:
+            yield
+        finally:
+            self.remote_slots.release()

@@ -1,27 +1,23 @@
-"""Build large responses incrementally, so that the engine keeps running (see docs/design/event-loop.md).
+"""JSON encoding: whole values, large lists in steps (see `shoal.scheduler`), and RFC 3339 timestamps."""
 
-A function that lists members, instances or checks is a generator: it yields behind each entry, and returns its result.
-`fast_path` runs the steps, and lets the loop go round when they have taken a portion of time. The lists may change
-at each yield: take an answer's index before the first step, and read what belongs together within one step.
-"""
-
-import heapq
-from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from io import BytesIO
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Annotated, Any, Final, Literal, TypeAlias
 
 import msgspec
+from msgspec import Meta
 
-T = TypeVar("T")
+from shoal.scheduler import Steps
 
-Steps: TypeAlias = Generator[None, None, T]
-"""Work with a result. A step handles one entry, or one node's entries, or takes a brief look at each member."""
-
-SORTED_AT_ONCE: Final = 1_024
-"""Entries that one step sorts: some milliseconds where the key is a hash or a distance."""
 PRETTY_INDENT: Final = 4
 """As Nomad and Consul indent."""
+
+Moment = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
+
+LAST_MOMENT: Final = 253_402_300_799.0
+"""The end of the year 9999, the last that has a date: an id can contain a later time, and is shown with this."""
 
 Keep: TypeAlias = Callable[[Mapping[str, Any]], bool]
 
@@ -42,28 +38,19 @@ class JsonObject:
     keep: Keep | None = None
 
 
-def gather(items: Iterable[T], keep: Callable[[T], object] | None = None) -> Steps[list[T]]:
-    """Read an item a step; return those that `keep` selects."""
-    kept: list[T] = []
-    for item in items:
-        if keep is None or keep(item):
-            kept.append(item)
-        yield
-    return kept
+def encode_json(value: object, pretty: bool = False) -> bytes:
+    """Encode a value. Its strings must be valid Unicode."""
+    plain = msgspec.json.encode(value)
+    return prettify(plain) if pretty else plain
 
 
-def sort(items: Sequence[T], key: Callable[[T], Any] | None = None) -> Steps[list[T]]:
-    """Return what `sorted` returns."""
-    runs: list[list[Any]] = []
-    for begin in range(0, len(items), SORTED_AT_ONCE):
-        runs.append(list(items[begin : begin + SORTED_AT_ONCE]))
-        runs[-1].sort(key=key)
-        yield
-    return runs[0] if len(runs) == 1 else (yield from gather(heapq.merge(*runs, key=key)))
+def prettify(plain: bytes) -> bytes:
+    """Indent JSON and end it with a newline, as Nomad and Consul do."""
+    return msgspec.json.format(plain, indent=PRETTY_INDENT) + b"\n"
 
 
 def write_json(value: object, is_pretty: bool = False) -> Steps[bytes]:
-    """Return the bytes that `api.http.responses.encode_json` returns for the plain lists and objects.
+    """Return the bytes that `encode_json` returns for the plain lists and objects.
 
     A `JsonList` or `JsonObject` may stand at the top, or directly inside another.
     """
@@ -104,3 +91,18 @@ def _encode(value: object, margin: bytes) -> bytes:
     if not margin:
         return plain
     return msgspec.json.format(plain, indent=PRETTY_INDENT).replace(b"\n", margin)  # a text has no bare line break
+
+
+def format_moment(at: float) -> str:
+    """Format unix seconds with milliseconds: 2026-11-21T02:28:23.369Z."""
+    return _format(at, "milliseconds")
+
+
+def format_second(at: float) -> str:
+    """Format unix seconds in whole seconds, as the Peers API does: 2026-11-21T02:28:23Z."""
+    return _format(at, "seconds")
+
+
+def _format(at: float, timespec: Literal["milliseconds", "seconds"]) -> str:
+    moment = datetime.fromtimestamp(min(max(0.0, at), LAST_MOMENT), UTC)
+    return moment.isoformat(timespec=timespec).replace("+00:00", "Z")

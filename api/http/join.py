@@ -1,0 +1,24 @@
+"""Joining a cluster on behalf of an HTTP client."""
+
+from collections.abc import Sequence
+from typing import Final
+
+import trio
+
+from shoal.api.facade.node import JoinReport, NodeView
+from shoal.api.http.request import Request
+
+JOIN_S: Final = 4.5
+"""python-nomad disconnects after 5 s."""
+
+
+async def join(request: Request, view: NodeView, addresses: Sequence[str]) -> JoinReport:
+    """Join through some addresses before clients hang up.
+
+    Raises:
+        Problem: 429, too many such operations are under way.
+    """
+    with request.waiting_for_nodes():
+        with trio.move_on_after(JOIN_S):
+            return await view.join(addresses, JOIN_S)
+    return JoinReport(0, (f"no answer within {JOIN_S} s",))

@@ -1,0 +1,291 @@
+"""The request pipeline: validate, match, limit, call the handler, map errors, send.
+
+`HttpApp` is a Quart-Trio app that replaces Quart's request handling, which costs more than all the rest of a request.
+Routes live in Quart's URL map. A handler takes a `Request` and the path parameters, and is one of two kinds:
+
+* A **read** is a plain function that returns a `Response`, or the `Steps` that build one. It runs as a job of
+  `shoal.scheduler`, except for the health probes, which never queue.
+* An **async** handler writes or opens a stream. At most `CONCURRENCY_MAX` run at once.
+
+A blocking query raises `MustWait`. The pipeline waits, holding neither a slot nor a place in the scheduler's queue, and
+then evaluates the request afresh, because its token may have expired in the meantime.
+
+A client's disconnect ends a wait or a stream, but never interrupts a handler: a write completes, and a large response
+reaches the cache in time for the client's retry.
+
+Any ASGI server can run the app. Two features of Shoal's own server are optional: `CLOSING` ends waits and streams at
+shutdown, and `REPLAY` lets the server skip parsing for a repeated request.
+"""
+
+import logging
+from collections import Counter
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager
+from http import HTTPStatus
+from inspect import iscoroutinefunction
+from math import inf
+from time import perf_counter
+from typing import Any, Final
+
+import trio
+from quart_trio import QuartTrio
+from werkzeug.exceptions import MethodNotAllowed, NotFound
+from werkzeug.routing import RequestRedirect
+
+from shoal.api.http.request import Receive, Request, Send
+from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Problem, Response, StreamingResponse, quote_input
+from shoal.api.http.validation import RequestValidator, discard_body, read_body
+from shoal.protocol.distribution import Distribution
+from shoal.protocol.error import InvalidRequest
+from shoal.scheduler import Steps, run_job, yield_if_busy
+
+GET: Final = ("GET",)
+GET_HEAD: Final = ("GET", "HEAD")
+PUT: Final = ("PUT",)
+POST: Final = ("POST",)
+DELETE: Final = ("DELETE",)
+
+CONCURRENCY_MAX: Final = 64
+"""Async handlers that run at once. Each may hold a decoded body while it waits for the disk."""
+REMOTE_MAX: Final = 16
+"""How many of them may wait for other nodes, which can take seconds."""
+
+HEALTH_PROBES: Final = ("/livez", "/readyz", "/v1/agent/health")
+"""They are cheap, and a supervisor restarts a node that answers them late."""
+
+DURATION_BUCKETS_S: Final = (0.001, 0.01, 0.1, 1.0)
+"""From memory, with a disk write, with another node, and long enough to delay the failure detector."""
+
+REPLAY: Final = "shoal.replay"
+"""An ASGI extension: a function that the app calls with a `Replay` for a request that can safely be repeated."""
+
+Handler = Callable[..., Any]
+Read = Callable[..., Response | Steps[Response]]
+Route = tuple[str, Sequence[str], Handler]
+"""A werkzeug rule, its methods (HEAD is not implied), and the handler."""
+Replay = Callable[[], Awaitable[Response]]
+"""Runs an already validated and matched request through the rest of the pipeline."""
+
+_log: Final = logging.getLogger("shoal.http")
+
+
+class MustWait(Exception):
+    """Raised by a handler, before it has changed anything, if the response is not due yet."""
+
+    def __init__(self, wait: Callable[[], Awaitable[None]], timeout_s: float) -> None:
+        """`wait` returns when the response may be due. If the timeout expires first, the request may not wait again."""
+        super().__init__()
+        self.wait = wait
+        self.timeout_s = timeout_s
+
+
+class RequestCounter:
+    """HTTP metrics, shared by a node's listeners."""
+
+    def __init__(self) -> None:
+        self.times: dict[tuple[str, int], Distribution] = {}
+        """Seconds spent in the handler, by rule and status. The rule is empty if no route matched."""
+        self.waiting = 0
+        """Blocking queries that are waiting."""
+        self.streams = 0
+        """Open event streams."""
+
+    def by_status(self) -> Counter[int]:
+        """Return the number of responses for each status."""
+        counts: Counter[int] = Counter()
+        for (_, status), times in self.times.items():
+            counts[status] += sum(times.counts)
+        return counts
+
+    def record(self, rule: str, status: int, duration_s: float) -> None:
+        """Count a response."""
+        found = self.times.get((rule, status))
+        if found is None:
+            found = self.times[rule, status] = Distribution(DURATION_BUCKETS_S)
+        found.add(duration_s)
+
+
+class HttpApp(QuartTrio):
+    """The routes of one listener, and the pipeline that serves them."""
+
+    validator: RequestValidator
+    unmatched: Callable[[Request, Sequence[str]], Response]
+    """Responds if no route matches. It is given the methods that the path allows, if any."""
+
+    def __init__(self, counter: RequestCounter) -> None:
+        super().__init__("shoal", static_folder=None, template_folder=None)
+        self.url_map.merge_slashes = False  # an unknown path is a 404, not a redirect
+        self.check_request: Callable[[Request], None] = lambda _: None
+        """A dialect's own validation. It runs if the path has a route, whatever the method."""
+        self.override_route: Callable[[Request], Read | None] = lambda _: None
+        """Returns a handler that overrides the URL map, for paths whose meaning depends on the node's state."""
+        self._counter = counter
+        self._urls = self.url_map.bind("")
+        self._slots = trio.Semaphore(CONCURRENCY_MAX)
+        self._remote_slots = trio.Semaphore(REMOTE_MAX)
+
+    def add_routes(self, routes: Iterable[Route]) -> None:
+        """Add routes to the URL map."""
+        for path, methods, handler in routes:
+            rule = self.url_rule_class(path, methods=methods, endpoint=f"{','.join(methods)} {path}")
+            rule.methods = set(methods)  # werkzeug adds HEAD to GET, but Consul and Nomad reject it
+            self.url_map.add(rule)
+            self.view_functions[rule.endpoint] = handler
+
+    async def asgi_app(self, scope: Any, receive: Any, send: Any) -> None:
+        """Serve an HTTP request. Reject a WebSocket, and leave lifespan events to Quart."""
+        if scope["type"] == "http":
+            await self._serve(Request(scope), receive, send)
+        elif scope["type"] == "websocket":
+            await receive()
+            await send({"type": "websocket.close", "code": 1008})
+        else:
+            await super().asgi_app(scope, receive, send)
+
+    async def _serve(self, request: Request, receive: Receive, send: Send) -> None:
+        try:
+            request.body = await read_body(request.scope, receive)
+            handler = self._match(request)
+        except EOFError:
+            return
+        except Exception as error:
+            handler = error_response(request, error)
+        if isinstance(handler, Response):
+            response: Response | None = handler
+            self._counter.record("", handler.status, 0.0)
+        else:
+            response = await self._respond(request, handler, iscoroutinefunction(handler), receive)
+        if isinstance(response, StreamingResponse):
+            await _stream(response, receive, send)
+        elif response is not None and response.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and not request.rule:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(discard_body, receive)  # starts after the response, so no 100 Continue is sent
+                await _send(response, send)
+        elif response is not None:
+            await _send(response, send)
+
+    def _match(self, request: Request) -> Handler | Response:
+        """Validate a request and return its handler, or the response if it has none."""
+        is_repeatable = self.validator.validate(request.scope)
+        if (override := self.override_route(request)) is not None:
+            self.check_request(request)
+            return override
+        method = request.method if request.method.isupper() else "UNKNOWN"  # werkzeug would ignore the case
+        try:
+            rule, parameters = self._urls.match(request.path, method, return_rule=True)
+        except RequestRedirect:  # the route ends with a slash
+            return Response(b"", 308, TEXT_TYPE, (("Location", request.with_query(f"{request.path}/")),))
+        except NotFound:
+            return self.unmatched(request, ())
+        except MethodNotAllowed as error:
+            self.check_request(request)
+            return self.unmatched(request, sorted(error.valid_methods or ()))
+        self.check_request(request)
+        request.rule, request.parameters = rule.rule, tuple(parameters.values())
+        handler: Handler = self.view_functions[rule.endpoint]
+        offer = request.scope.get("extensions", {}).get(REPLAY)
+        if offer is not None and is_repeatable and not iscoroutinefunction(handler):
+            offer(lambda: self._respond(request.repeat(), handler, False, trio.sleep_forever))
+        return handler
+
+    async def _respond(self, request: Request, handler: Handler, is_async: bool, receive: Receive) -> Response | None:
+        """Run the handler within its limit. Return None if the client disconnects during a wait."""
+        response: Response | None = None
+        while response is None:
+            try:
+                if is_async:
+                    response = await self._call_async(request, handler)
+                elif request.rule in HEALTH_PROBES:
+                    response = request.call(handler)
+                else:
+                    response = await run_job(request.call, handler)
+            except MustWait as pending:
+                if not await self._wait(request, pending, receive):
+                    return None
+            except Exception as error:
+                response = error_response(request, error)
+        self._counter.record(request.rule, response.status, perf_counter() - request.called_at)
+        return response
+
+    async def _call_async(self, request: Request, handler: Handler) -> Response:
+        async with self._slots:
+            await yield_if_busy()  # decoding the largest body takes a tenth of a second
+            request.remote_slots = self._remote_slots
+            response: Response = await request.call(handler)
+            return response
+
+    async def _wait(self, request: Request, pending: MustWait, receive: Receive) -> bool:
+        """Wait for a blocking query, and return whether its client is still connected."""
+        began, is_woken = trio.current_time(), None
+        self._counter.waiting += 1
+        try:
+            async with _cancel_on_disconnect(receive):
+                is_woken = await wait_unless_closing(pending.wait, request.closing, pending.timeout_s)
+                request.waited_s += trio.current_time() - began if is_woken else inf
+        finally:
+            self._counter.waiting -= 1
+        await yield_if_busy()  # one change may wake thousands
+        return is_woken is not None
+
+
+def error_response(request: Request, error: BaseException) -> Response:
+    """Map an exception to a response in the format of the request's API. An unexpected one is logged."""
+    while isinstance(error, ExceptionGroup) and len(error.exceptions) == 1:
+        error = error.exceptions[0]
+    if isinstance(error, Problem):
+        return error.response(request.path)
+    if isinstance(error, InvalidRequest):
+        return Problem(400, "INVALID_REQUEST", str(error)).response(request.path)
+    _log.error("HTTP failed to answer %s %s", request.method, quote_input(request.path), exc_info=error)
+    return Problem(500, "INTERNAL", INTERNAL_ERROR).response(request.path)
+
+
+async def _send(response: Response, send: Send) -> None:
+    await send({"type": "http.response.start", "status": response.status, "headers": response.header_list()})
+    await send({"type": "http.response.body", "body": response.body, "more_body": False})
+
+
+async def _stream(response: StreamingResponse, receive: Receive, send: Send) -> None:
+    is_complete = False
+    try:
+        await send({"type": "http.response.start", "status": response.status, "headers": response.header_list()})
+        async with _cancel_on_disconnect(receive):
+            async for chunk in response.chunks:
+                await send({"type": "http.response.body", "body": chunk, "more_body": True})
+            is_complete = True
+    finally:
+        response.on_end()
+        if isinstance(response.chunks, AsyncGenerator):
+            await response.chunks.aclose()
+    if is_complete:
+        await send({"type": "http.response.body", "body": b"", "more_body": False})
+
+
+@asynccontextmanager
+async def _cancel_on_disconnect(receive: Receive) -> AsyncIterator[None]:
+    async def watch() -> None:
+        while (await receive())["type"] != "http.disconnect":
+            pass
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(watch)
+        yield
+        nursery.cancel_scope.cancel()
+
+
+async def wait_unless_closing(wait: Callable[[], Awaitable[None]], closing: trio.Event, timeout_s: float) -> bool:
+    """Await `wait()`. Return False if the timeout expires or the server begins to shut down first."""
+
+    async def watch() -> None:
+        await closing.wait()
+        nursery.cancel_scope.cancel()
+
+    has_returned = False
+    async with trio.open_nursery() as nursery:
+        nursery.cancel_scope.deadline = trio.current_time() + timeout_s
+        nursery.start_soon(watch)
+        await wait()
+        has_returned = True
+        nursery.cancel_scope.cancel()
+    return has_returned

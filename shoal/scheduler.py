@@ -1,0 +1,248 @@
+"""Shares the event loop between the failure detector and work done for clients.
+
+The engine runs on the same thread as HTTP requests and health checks. Trio runs every ready task before it polls
+sockets and timers again, so a ping waits for all the work in the current loop iteration, and a node that acks too late
+is suspected. The scheduler enforces four rules:
+
+1. **An iteration has a time budget.** A task calls `yield_if_busy` before it does work for a client. Once the iteration
+   has run for `BUDGET_S`, such tasks queue for a later one. The engine never queues.
+2. **Long work is resumable.** Work that grows with the cluster is a job: a generator that yields after each entry
+   (`Steps`). `run_job` runs it for `SLICE_S` per iteration. Jobs that need several slices run one at a time, which also
+   bounds their memory.
+3. **Jobs get at most half of the time.** A state sync takes many iterations, so short iterations are not enough. Time
+   spent in jobs is repaid by an equally long pause, during which jobs queue in arrival order. Health probes and writes
+   are not jobs, and never wait in that queue.
+4. **Expensive results are rebuilt less often.** A client that watches a large, frequently changing result would keep
+   the node rebuilding it. `Backoff` limits each such result to a tenth of the time.
+
+There is one scheduler per Trio run, shared by all nodes and listeners in it. Times are seconds on Trio's clock.
+"""
+
+import heapq
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Generator, Hashable, Iterable, Sequence
+from math import inf
+from types import GeneratorType
+from typing import Any, Final, TypeAlias, TypeVar, cast
+
+import trio
+
+BUDGET_S: Final = 0.05
+"""An iteration admits no more work after this long. The goal is 100 ms, a tenth of the probe interval."""
+SLICE_S: Final = 0.02
+"""An iteration takes at most `BUDGET_S` and two slices."""
+POLLING_MAX: Final = 32
+"""Queued tasks that check for remaining budget in every iteration. Those behind them sleep."""
+DEBT_ALLOWED_S: Final = 0.05
+"""Job time that needs no pause yet. Small responses never add up to it: sending one takes longer than building it."""
+DEBT_MAX_S: Final = 2.0
+"""The longest pause, in case the process was suspended during a job. The largest listing takes about this long."""
+
+EXPENSIVE_S: Final = 0.1
+"""A result that takes longer to build is subject to `Backoff`."""
+BACKOFF_FACTOR: Final = 9
+BACKOFF_MAX_S: Final = 20.0
+BACKOFF_KEYS_MAX: Final = 256
+
+SORT_BATCH: Final = 1_024
+"""Entries sorted in one step: a few milliseconds if the key is a hash or a distance."""
+
+T = TypeVar("T")
+A = TypeVar("A")
+
+Steps: TypeAlias = Generator[None, None, T]
+"""A job that returns a `T`. Each step handles one entry or one node's entries, or scans the members cheaply.
+
+The node's state can change at every `yield`. Read a result's index before the first step, and read values that must be
+consistent with each other in the same step.
+"""
+
+
+class _Scheduler(trio.abc.Instrument):
+    def __init__(self) -> None:
+        self._now = trio.lowlevel.current_clock().current_time
+        self._iteration_start = self._now()
+        self._polling_slots = trio.Semaphore(POLLING_MAX)
+        self._polling: list[trio.lowlevel.Task] = []
+        self._has_head_run = False
+        """The head of the queue runs in every iteration, even one that is over budget, so nobody starves."""
+        self._job_queue = trio.StrictFIFOLock()
+        self._unfinished_jobs = 0
+        self._debt_repaid_at = -inf
+
+    def after_io_wait(self, timeout: float) -> None:
+        del timeout
+        self._iteration_start = self._now()
+        self._has_head_run = False
+
+    def is_over_budget(self) -> bool:
+        return self._now() - self._iteration_start > BUDGET_S
+
+    async def wait_for_budget(self, *, may_overtake: bool) -> None:
+        task = trio.lowlevel.current_task()
+        async with self._polling_slots:
+            self._polling.append(task)
+            try:
+                await trio.lowlevel.checkpoint()
+                while not self._may_run(task, may_overtake):
+                    await trio.lowlevel.checkpoint()
+                self._has_head_run |= self._polling[0] is task
+            finally:
+                self._polling.remove(task)
+
+    def _may_run(self, task: trio.lowlevel.Task, may_overtake: bool) -> bool:
+        if self._polling[0] is task:
+            return not (self.is_over_budget() and self._has_head_run)
+        return may_overtake and not self.is_over_budget()
+
+    async def run_job(self, start: Callable[[A], T | Steps[T]], argument: A) -> T:
+        now = self._now()
+        if self._unfinished_jobs or now < self._debt_repaid_at - DEBT_ALLOWED_S:
+            async with self._job_queue:
+                await trio.sleep_until(self._debt_repaid_at - DEBT_ALLOWED_S)
+                await yield_if_busy()
+                return await self._finish(self._run_slice(self._now(), start, argument))
+        # Without debt a job starts at once, even if the queue is still draining. Otherwise one pause would leave busy
+        # clients queuing behind each other for good, at one job per iteration.
+        job = self._run_slice(now, start, argument)
+        if not isinstance(job, GeneratorType):
+            return job  # type: ignore[return-value]
+        self._unfinished_jobs += 1
+        try:
+            async with self._job_queue:
+                return await self._finish(job)
+        finally:
+            self._unfinished_jobs -= 1
+
+    async def _finish(self, job: T | Steps[T]) -> T:
+        self._unfinished_jobs += 1
+        try:
+            while isinstance(job, GeneratorType):
+                await yield_now()
+                job = self._run_slice(self._now(), iter, job)
+            return cast(T, job)
+        finally:
+            self._unfinished_jobs -= 1
+
+    def _run_slice(self, began: float, start: Callable[[A], T | Steps[T]], argument: A) -> T | Steps[T]:
+        """Run at least one step. Return the job's result, or the job if it has not finished."""
+        now = self._now
+        try:
+            job = start(argument)
+            if isinstance(job, GeneratorType):
+                deadline = began + SLICE_S
+                next(job)
+                while now() < deadline:
+                    next(job)
+            return job
+        except StopIteration as end:
+            return end.value  # type: ignore[no-any-return]
+        finally:
+            ended = now()
+            debt_s = max(0.0, self._debt_repaid_at - began) + ended - began
+            self._debt_repaid_at = ended + min(debt_s, DEBT_MAX_S)
+
+
+_current: trio.lowlevel.RunVar[_Scheduler | None] = trio.lowlevel.RunVar("shoal-scheduler", default=None)
+
+
+def _install() -> _Scheduler:
+    scheduler = _Scheduler()
+    _current.set(scheduler)
+    trio.lowlevel.add_instrument(scheduler)
+    return scheduler
+
+
+async def yield_if_busy() -> None:
+    """Wait for a later loop iteration if this one is over budget. Otherwise this is not a checkpoint."""
+    scheduler = _current.get() or _install()
+    if scheduler.is_over_budget():
+        await scheduler.wait_for_budget(may_overtake=True)
+
+
+async def yield_now() -> None:
+    """Wait for a later loop iteration that has budget left."""
+    await trio.lowlevel.checkpoint()
+    await yield_if_busy()
+
+
+async def wait_for_backlog() -> None:
+    """Wait until the tasks now waiting for budget have run. Call it before timing out a client that may be queued."""
+    await (_current.get() or _install()).wait_for_budget(may_overtake=False)
+
+
+def run_job(start: Callable[[A], T | Steps[T]], argument: A) -> Awaitable[T]:
+    """Call `start(argument)` once jobs may run, and return its result. If it returns steps, run them to the end."""
+    return (_current.get() or _install()).run_job(start, argument)
+
+
+class Backoff:
+    """Tracks results that were expensive to build, and tells watchers how long to wait for the next version."""
+
+    def __init__(self) -> None:
+        self._expensive: OrderedDict[Hashable, tuple[object, float]] = OrderedDict()
+        """For each key, the version built last and the end of its backoff."""
+
+    def remaining_s(self, key: Hashable, version: object) -> float:
+        """Return how long to wait before building this version; zero or less if it may be built now."""
+        built, until = self._expensive.get(key, (version, 0.0))
+        return 0.0 if built == version else until - trio.current_time()
+
+    def measure(self, key: Hashable, version: object, steps: Steps[T]) -> Steps[T]:
+        """Run the steps, and extend the key's backoff if they were expensive."""
+        began = trio.current_time()
+        result = yield from steps
+        now = trio.current_time()
+        if now - began > EXPENSIVE_S:
+            _, until = self._expensive.pop(key, (version, now))
+            until = max(until, now) + BACKOFF_FACTOR * (now - began)
+            self._expensive[key] = (version, min(until, now + BACKOFF_MAX_S))
+            if len(self._expensive) > BACKOFF_KEYS_MAX:
+                self._expensive.popitem(last=False)
+        return result
+
+
+def gather(items: Iterable[T], keep: Callable[[T], object] | None = None) -> Steps[list[T]]:
+    """Collect the items that `keep` selects, one per step."""
+    kept: list[T] = []
+    for item in items:
+        if keep is None or keep(item):
+            kept.append(item)
+        yield
+    return kept
+
+
+def sort(items: Sequence[T], key: Callable[[T], Any] | None = None) -> Steps[list[T]]:
+    """Like `sorted`, in steps."""
+    runs: list[list[Any]] = []
+    for begin in range(0, len(items), SORT_BATCH):
+        runs.append(list(items[begin : begin + SORT_BATCH]))
+        runs[-1].sort(key=key)
+        yield
+    return runs[0] if len(runs) == 1 else (yield from gather(heapq.merge(*runs, key=key)))
+
+
+class ScheduledStream(trio.abc.Stream):
+    """A stream that delivers received bytes only when there is budget, so that the TLS layer above it is scheduled."""
+
+    def __init__(self, stream: trio.abc.Stream) -> None:
+        self._stream = stream
+
+    async def receive_some(self, max_bytes: int | None = None) -> bytes:
+        """Receive bytes, then wait for budget."""
+        data = bytes(await self._stream.receive_some(max_bytes))
+        with trio.CancelScope(shield=True):  # cancellation would lose the data
+            await yield_if_busy()
+        return data
+
+    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
+        """Send at once: the data is already encrypted."""
+        await self._stream.send_all(data)
+
+    async def wait_send_all_might_not_block(self) -> None:
+        """Wait for space in the send buffer."""
+        await self._stream.wait_send_all_might_not_block()
+
+    async def aclose(self) -> None:
+        """Close the underlying stream."""
+        await self._stream.aclose()
