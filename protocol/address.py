@@ -1,4 +1,4 @@
-"""Where a member listens: an IP address and a port."""
+"""IP addresses with ports: parsing, formatting and normalization."""
 
 from ipaddress import IPv6Address, ip_address
 from typing import NamedTuple
@@ -22,10 +22,10 @@ class Address(NamedTuple):
 
 
 def canonical_host(text: str) -> str:
-    """Return an IP address in the one form that is compared and shown; "::ffff:10.0.0.1" is 10.0.0.1.
+    """Return the canonical form of an IP address. For example, "::ffff:10.0.0.1" becomes "10.0.0.1".
 
     Raises:
-        ValueError: no IP address.
+        ValueError: the text is not an IP address.
     """
     ip = ip_address(text)
     return str((ip.ipv4_mapped if isinstance(ip, IPv6Address) else None) or ip)
@@ -37,15 +37,15 @@ def format_host_port(host: str, port: int) -> str:
 
 
 def split_host_port(text: str, default_port: int | None = None) -> tuple[str, int]:
-    """Split "host:port", "[v6]:port", "host" or a bare IPv6 address; the host may be a DNS name.
+    """Split "host:port", "[v6]:port", "host" or a bare IPv6 address. The host may be a DNS name.
 
     Raises:
-        ValueError: no port where none is given as default, a port beyond 0 to 65535, or no host.
+        ValueError: the host is missing or invalid, the port is out of range, or there is neither a port nor a default.
     """
-    host, port_text = _cut(text.strip())
+    host, port_text = _split(text.strip())
     if not host:
         raise ValueError(f"{text!r} has no host")
-    if any(letter.isspace() or letter in "/@?#" or not letter.isprintable() for letter in host):
+    if any(char.isspace() or char in "/@?#" or not char.isprintable() for char in host):
         raise ValueError(f"{text!r} is not host:port")
     if not port_text:
         if default_port is None:
@@ -58,7 +58,7 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
     return host, int(port_text)
 
 
-def _cut(text: str) -> tuple[str, str]:
+def _split(text: str) -> tuple[str, str]:
     if text.startswith("["):
         host, bracket, rest = text[1:].partition("]")
         if not bracket or (rest and not rest.startswith(":")):
@@ -80,10 +80,10 @@ def _check_ipv6(host: str, text: str) -> None:
 
 
 def parse_address(text: str, default_port: int | None = None) -> Address:
-    """Read an IP address with a port; a DNS name is refused.
+    """Parse an IP address with a port.
 
     Raises:
-        ValueError: as `split_host_port`, or the host is no IP address.
+        ValueError: as for `split_host_port`, or the host is not an IP address.
     """
     host, port = split_host_port(text, default_port)
     return Address(canonical_host(host), port)

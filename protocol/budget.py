@@ -1,19 +1,19 @@
-"""Limits on what one insider can make others do: so many acts a second, then silence."""
+"""Token-bucket rate limits on the work that other members can cause."""
 
 from collections import OrderedDict
 from collections.abc import Hashable
 
 ROUNDING_S = 1e-9
-"""Times are sums of periods, and may miss the last act of a burst by a rounding."""
+"""Tolerance for floating-point error, which could otherwise reject the last token of a burst."""
 HOLDERS_MAX = 4_096
-"""Buckets kept; the one unused for longest is dropped, and starts again with a full allowance."""
+"""Buckets kept. Beyond this the least recently used one is dropped, which refills it."""
 
 
 class Budget:
-    """A token bucket per holder: `burst` acts at once, then one per `period_s`. `now` in seconds.
+    """One token bucket per holder: a burst of `burst` tokens, then one per `period_s` seconds.
 
-    Of each holder there is one number, the time at which its bucket is full again (the generic cell rate algorithm). Of
-    one whose bucket is full there is nothing.
+    This is the generic cell rate algorithm. It stores only the time at which each bucket will be full, and nothing for
+    a full bucket.
     """
 
     def __init__(self, period_s: float, burst: int) -> None:
@@ -22,7 +22,7 @@ class Budget:
         self._full_at: OrderedDict[Hashable, float] = OrderedDict()
 
     def take(self, now: float, holder: Hashable = None) -> bool:
-        """Spend one act of the holder's; False, and nothing is spent, when none is left."""
+        """Take a token from the holder's bucket. Return False if it is empty."""
         held = self._full_at
         full_at = max(now, held.pop(holder, now))
         allowed = full_at + self._period_s - now <= self._full_s + ROUNDING_S

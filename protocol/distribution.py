@@ -1,4 +1,4 @@
-"""Observations counted by size, as a histogram shows them."""
+"""A histogram with fixed buckets, for metrics."""
 
 from bisect import bisect_left
 from dataclasses import dataclass, field
@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True)
 class Distribution:
-    """How many observations were at or below each bound and above the one before, and how many above all."""
+    """Counts of observations by bucket. The counts are not cumulative."""
 
     bounds: tuple[float, ...]
-    """Ascending."""
+    """Inclusive upper bounds, ascending."""
     counts: list[int] = field(init=False)
-    """One more than there are bounds."""
+    """One per bound, and a last one for larger values."""
     total: float = 0.0
 
     def __post_init__(self) -> None:

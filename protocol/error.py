@@ -1,21 +1,21 @@
-"""What can be wrong with bytes from outside, and with what a user asked for."""
+"""The protocol's exceptions: bad input from the network, and bad requests from the local user."""
 
 
 class MalformedMessage(Exception):
-    """Bytes from outside are not a message of this protocol.
+    """Received bytes are not a valid message.
 
-    The only exception a decoder of outside bytes raises; nothing was changed. The text says what was
-    found and what was allowed ("63 tags, at most 32").
+    This is the only exception that a decoder of network input raises, and it leaves all state unchanged. The text says
+    what was found and what is allowed ("63 tags, at most 32").
     """
 
 
 class BadSignature(Exception):
-    """A statement is well formed, but its author did not sign it.
+    """A statement is well formed, but its signature is invalid.
 
-    Raised by `protocol.security.verifier`. Members relay only what they verified, so a member that sent it inside an
+    Raised by `protocol.security.verifier`. Members relay only statements that they have verified, so the sender of the
     authenticated packet is at fault.
     """
 
 
 class InvalidRequest(ValueError):
-    """A local user or program asked for something that is not possible; nothing was changed."""
+    """A local user or program made a request that cannot be carried out. Nothing was changed."""

@@ -1,24 +1,23 @@
-r"""Text of others on one line that moves no cursor and changes no colour, for logs and for terminals.
+r"""Escaping of untrusted text for logs and terminals, so that it cannot add lines, move the cursor or change colors.
 
-What is not printable is written as Python, and Go's %q, write it in a literal: `\n`, `\x1b`, `\u202e`, `\U000e0001`.
-That is all control letters (C0, DEL, C1), line and paragraph separators, marks that turn the direction of text, letters
-that show nowhere, lone surrogates, and blanks other than U+0020. A backslash itself becomes two, so what is written
-stands for one text alone: `\n` was a newline, and `\\n` a backslash and an n.
+Unprintable characters are written as in a Python literal or Go's %q: `\n`, `\x1b`, `\u202e`, `\U000e0001`. That covers
+control characters (C0, DEL, C1), line and paragraph separators, bidirectional marks, invisible characters, lone
+surrogates, and spaces other than U+0020. Backslashes are doubled, so the output is unambiguous.
 """
 
 _UNIT_BITS = 16
-"""Of one escape in JSON; a letter beyond takes two."""
+"""Size of a JSON escape. Larger code points need a surrogate pair."""
 
 
 def escape(text: str) -> str:
-    """Return a text with all that is not printable, and each backslash, as escapes; most texts as they are."""
+    """Escape unprintable characters and backslashes."""
     if "\\" not in text and text.isprintable():
         return text
-    return "".join(letter if letter != "\\" and letter.isprintable() else repr(letter)[1:-1] for letter in text)
+    return "".join(char if char != "\\" and char.isprintable() else repr(char)[1:-1] for char in text)
 
 
 def quote(text: str) -> str:
-    """Return a text as the value of a key in a log: escaped, and in quotes if it is empty or has a blank or a quote."""
+    """Escape a log field's value, and quote it if it is empty or contains a space or a quote."""
     shown = escape(text)
     if shown and " " not in shown and '"' not in shown:
         return shown
@@ -26,17 +25,17 @@ def quote(text: str) -> str:
 
 
 def escape_json(document: str) -> str:
-    """Return the same JSON with all that is not printable, but for newlines between values, as JSON's own escapes.
+    """Return equivalent JSON in which every unprintable character is escaped, except newlines between values.
 
-    Within strings JSON has escapes for C0 alone; the rest of what `escape` knows may stand there as it is.
+    JSON encoders need only escape C0 controls, so they may leave the other unprintable characters in strings.
     """
     if document.isprintable():
         return document
-    return "".join(letter if letter.isprintable() or letter == "\n" else _json_escape(letter) for letter in document)
+    return "".join(char if char.isprintable() or char == "\n" else _json_escape(char) for char in document)
 
 
-def _json_escape(letter: str) -> str:
-    code = ord(letter)
+def _json_escape(char: str) -> str:
+    code = ord(char)
     if code < 1 << _UNIT_BITS:
         return f"\\u{code:04x}"
     code -= 1 << _UNIT_BITS

@@ -1,13 +1,13 @@
-"""What a stream was opened for; it stands in the sealed part of the initiator's hello."""
+"""The purpose of a stream, which the initiator declares in the encrypted part of its hello."""
 
 from enum import IntEnum
 
 
 class Purpose(IntEnum):
-    """A join may be refused for its name; a sync or a ping between members never is."""
+    """Why a stream was opened. A name conflict can reject a join, but never a sync or a ping."""
 
     JOIN = 1
     SYNC = 2
     PING = 3
     INVITE = 4
-    """A member asks a peer in, at an operator's request: one that left, or was reinstated, returns for it."""
+    """An operator asked a member to bring a peer in. A peer that left or was reinstated rejoins when invited."""

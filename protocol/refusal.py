@@ -1,24 +1,24 @@
-"""Why a peer refuses another: a closed set, one sentence each, and how final each is for the refused one."""
+"""The reasons for rejecting a handshake, with their messages and whether retrying can help."""
 
 from enum import Enum, IntEnum
 
 
 class Finality(IntEnum):
-    """When a refusal ends a start that nobody else lets in. Of several behind one name the least final counts."""
+    """When a starting node gives up after a rejection. If a name has several addresses, the least final one counts."""
 
     NEVER = 0
-    """It passes by itself."""
+    """The condition is temporary."""
     WATCHED = 1
-    """It comes in clear, so anybody at the peer's address can send it: a service tries again for ever, and a start that
-    a person watches ends at the third time."""
+    """The rejection is unauthenticated, so anyone at the peer's address could have sent it. A service retries forever,
+    and an interactive start gives up after three attempts."""
     LASTING = 2
-    """It comes under session keys, which take a cluster key, and may pass: after 30 s."""
+    """The rejection is authenticated, but the condition may pass. Give up after 30 s."""
     AT_ONCE = 3
-    """It comes under session keys, and would come again."""
+    """The rejection is authenticated and permanent."""
 
 
 class Refusal(Enum):
-    """The reason a handshake ended; the value is what travels and what programs match on."""
+    """Why a handshake was rejected. The value is sent on the wire, and programs may match on it."""
 
     VERSION = "version"
     UNKNOWN_KEY = "unknown_key"
@@ -35,25 +35,25 @@ class Refusal(Enum):
 
     @property
     def sentence(self) -> str:
-        """The sentence for the operator of the refused node: the reason and, where there is one, the remedy.
+        """The message for the rejected node's operator: the reason and, if there is one, the remedy.
 
-        "the peer" is the node that refused; a caller that knows its address puts that in the place of these words.
+        "the peer" is the node that rejected. Callers that know its address substitute it for those words.
         """
         return _SENTENCES[self]
 
     @property
     def own_sentence(self) -> str:
-        """What the operator of the refusing node reads; "the peer" is then the one that was refused."""
+        """The message for the rejecting node's operator. Here "the peer" is the rejected node."""
         return _OWN_SENTENCES.get(self, _SENTENCES[self])
 
     @property
     def finality(self) -> Finality:
-        """When it ends a start."""
+        """When a starting node gives up."""
         return _FINALITIES.get(self, Finality.AT_ONCE)
 
     @property
     def is_final(self) -> bool:
-        """Whether the same attempt, made again a little later, would be refused again by a member."""
+        """Whether retrying is pointless."""
         return self.finality is Finality.AT_ONCE
 
 
@@ -89,10 +89,10 @@ _OWN_SENTENCES = {
     Refusal.LEFT: "this node has left its cluster: the peer joins through another member",
     Refusal.BUSY: "this node has no place free, or the cluster's key is being rotated: try again later",
 }
-"""Sentences that differ by who refused."""
+"""The messages that differ on the rejecting side."""
 
 IN_CLEAR = frozenset({Refusal.VERSION, Refusal.UNKNOWN_KEY})
-"""Reasons of a peer that has no key or version in common with the other."""
+"""Reasons that are sent unencrypted, because the two sides share no key or version."""
 _FINALITIES = {
     Refusal.BUSY: Finality.NEVER,
     Refusal.UNKNOWN_KEY: Finality.WATCHED,
@@ -101,4 +101,4 @@ _FINALITIES = {
     Refusal.NODE_LIMIT: Finality.LASTING,
     Refusal.NAME_IN_USE: Finality.LASTING,
 }
-"""A seat or a name may become free, and who left may return. All other reasons are final at once."""
+"""A seat or a name may become free, and a node that left may return. All other reasons are final immediately."""

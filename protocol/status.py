@@ -1,13 +1,13 @@
-"""What a node thinks of a member, in order of gravity."""
+"""The status of a member."""
 
 from enum import Enum
 
 
 class Status(Enum):
-    """alive < suspect < failed < left. Derived from signed statements and this node's own timer.
+    """A member's status, derived from signed statements and this node's suspicion timer.
 
-    `suspect` is shown by the native API only; Nomad's and Consul's dialects show it as alive, as
-    Serf does.
+    In order of severity: alive, suspect, failed, left. Only the native API shows `suspect`; the Nomad and Consul APIs
+    report it as alive, as Serf does.
     """
 
     ALIVE = "alive"

@@ -1,4 +1,4 @@
-"""Identifiers that sort by age: 128 bits, 48 of milliseconds and 80 of commitment (the ULID format)."""
+"""ULIDs: 128-bit identifiers that sort by age, made of a 48-bit millisecond timestamp and 80 other bits."""
 
 from typing import NewType
 
@@ -14,31 +14,31 @@ ClusterId = NewType("ClusterId", bytes)
 """16 bytes, a ULID whose last 80 bits are random."""
 
 _ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"  # Crockford's base32
-_VALUES = {letter: value for value, letter in enumerate(_ALPHABET)}
-_VALUES |= {letter.lower(): value for letter, value in _VALUES.items()}
+_VALUES = {char: value for value, char in enumerate(_ALPHABET)}
+_VALUES |= {char.lower(): value for char, value in _VALUES.items()}
 _PAIRS = [first + second for first in _ALPHABET for second in _ALPHABET]
 _PAIR_SHIFTS = range(120, -1, -10)
 
 
 def format_ulid(raw: bytes) -> str:
-    """Write 16 bytes as the 26 letters people and programs see."""
+    """Format 16 bytes as 26 characters of base32."""
     number = int.from_bytes(raw, "big")
     return "".join([_PAIRS[(number >> shift) & 1_023] for shift in _PAIR_SHIFTS])
 
 
 def parse_ulid(text: str) -> bytes:
-    """Read 26 letters in either case.
+    """Parse 26 characters of base32, in either case.
 
     Raises:
-        ValueError: another length, a letter outside Crockford's alphabet, or more than 128 bits.
+        ValueError: the length is wrong, a character is not in Crockford's alphabet, or the value exceeds 128 bits.
     """
     if len(text) != ULID_TEXT_LENGTH:
         raise ValueError(f"an id has {ULID_TEXT_LENGTH} letters, not {len(text)}")
     number = 0
-    for letter in text:
-        value = _VALUES.get(letter)
+    for char in text:
+        value = _VALUES.get(char)
         if value is None:
-            raise ValueError(f"{letter!r} is no letter of an id")
+            raise ValueError(f"{char!r} is no letter of an id")
         number = number << 5 | value
     if number >> 128:
         raise ValueError("an id has at most 128 bits: its first letter is 0 to 7")
@@ -46,12 +46,12 @@ def parse_ulid(text: str) -> bytes:
 
 
 def compose_ulid(time_ms: int, tail: bytes) -> bytes:
-    """Join a creation time (unix ms, 0 to 2**48 - 1) and 10 bytes of commitment or chance."""
+    """Join a creation time (unix ms, 0 to 2**48 - 1) and 10 hashed or random bytes."""
     if len(tail) != ULID_SIZE - TIME_SIZE:
         raise ValueError(f"a tail of {len(tail)} bytes, not {ULID_SIZE - TIME_SIZE}")
     return time_ms.to_bytes(TIME_SIZE, "big") + tail
 
 
 def ulid_time_ms(raw: bytes) -> int:
-    """Return the creation time that an id claims, unix ms. Claimed by its maker, proven by nobody."""
+    """Return an id's creation time in unix ms. Its creator chose that time, and nothing verifies it."""
     return int.from_bytes(raw[:TIME_SIZE], "big")

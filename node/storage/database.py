@@ -304,7 +304,7 @@ class Database:
             )
         if moved:
             self._replace_log(moved[0])
-        held = os.fstat(self._lock.fileno())
+        held = os.fstat(self._lock.descriptor)
         if file_number(self._lock.path) != (held.st_dev, held.st_ino):
             self._lock.renew()
 

@@ -110,13 +110,13 @@ class DirectoryLock:
 
     def __init__(self, path: Path, descriptor: int) -> None:
         self.path = path
-        self._descriptor = descriptor
+        self.descriptor = descriptor
         self._pid = os.getpid()
         close_in_children(self)
 
     def fileno(self) -> int:
         """Return the lock file's descriptor, or -1 after `release`."""
-        return self._descriptor
+        return self.descriptor
 
     @classmethod
     def acquire(cls, directory: Path) -> "DirectoryLock":
@@ -146,14 +146,14 @@ class DirectoryLock:
     def renew(self) -> None:
         """Lock again after the lock file was deleted or replaced. Raise StoreError if another agent was faster."""
         fresh = DirectoryLock.acquire(self.path.parent)
-        self._descriptor, fresh._descriptor = fresh._descriptor, self._descriptor
+        self.descriptor, fresh.descriptor = fresh.descriptor, self.descriptor
         fresh.release()
 
     def release(self) -> None:
         """Release the lock; a second call does nothing."""
-        if self._descriptor >= 0:
+        if self.descriptor >= 0:
             if self._pid == os.getpid():  # a child that was forked by C code, or has yet to exec, shares the lock
                 with suppress(OSError):
-                    fcntl.flock(self._descriptor, fcntl.LOCK_UN)
-            descriptor, self._descriptor = self._descriptor, -1
+                    fcntl.flock(self.descriptor, fcntl.LOCK_UN)
+            descriptor, self.descriptor = self.descriptor, -1
             os.close(descriptor)

@@ -1,14 +1,12 @@
-"""A cluster's license: a signed text that says how many members may be in it, and until when.
+"""A cluster's license: a signed document that sets a member limit and an expiry date.
 
     {"payload": base64 of the payload's exact bytes, "issuer": base64 of an Ed25519 public key (32 bytes),
      "signature": base64 of 64 bytes over "shoal license 1\\0" and those payload bytes}
-
     payload: {"license_id": text, "max_nodes": int, "issued_at": RFC 3339 in UTC with Z, "expires_at": the same or null}
 
-The payload is signed as the bytes that it is, so nothing is ever written anew to be checked. Keys of the
-payload that are not known here are of a later version, and ignored; the file itself has these three only, for
-what is outside of the payload nobody signed. Issuer and license id together are the `identity`; a later
-issued_at of the same identity is a renewal.
+The signature covers the payload's exact bytes, so no canonical encoding is needed. Unknown payload keys are ignored for
+forward compatibility. The envelope allows no extra keys, because they would be unsigned. The issuer and the license id
+form the `identity`, and a later `issued_at` with the same identity is a renewal.
 """
 
 import json
@@ -28,9 +26,9 @@ from shoal.protocol.security.verifier import is_signed
 from shoal.protocol.wire.statement import SIGNATURE_SIZE
 
 LICENSE_SIZE_MAX: Final = 8_192
-"""Characters of a license file: one takes 420, the rest is room for a later payload."""
+"""Maximum characters in a license file. One takes 420 today, and the rest allows for future fields."""
 LICENSE_MAX_NODES: Final = 16_384
-"""What one process is sized for."""
+"""The largest supported cluster."""
 LICENSE_ID_PATTERN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,39}\Z")
 
 _DOMAIN = b"shoal license 1\x00"
@@ -39,20 +37,20 @@ _ISSUER_TAG_SIZE = 8
 _FIELDS = {"payload", "issuer", "signature"}
 _PAYLOAD_FIELDS = {"license_id", "max_nodes", "issued_at", "expires_at"}
 _SHOWN_MAX = 60
-"""What is quoted of a wrong value."""
+"""How much of an invalid value an error quotes."""
 _DEPTH_MAX = 32
-"""How deep a license's JSON may be. Python's own bound is another in each version: 3.13 reads what 3.12 does not, and a
-license has to be good on all members or on none."""
+"""Maximum JSON nesting. Python's own limit varies by version, and all members must agree on whether a license is
+valid."""
 _DIGITS_MAX = 640
-"""How long its numbers may be: as much as every Python reads, however it is set (`PYTHONINTMAXSTRDIGITS`)."""
+"""Maximum digits in a number: the lowest limit that `PYTHONINTMAXSTRDIGITS` can set."""
 
 
 @dataclass(frozen=True, slots=True)
 class License:
-    """A license with its issuer's signature. Two of one payload are equal, however their files are spaced."""
+    """A verified license. Equality ignores the formatting of the file."""
 
     text: str = field(compare=False, repr=False)
-    """The file, exactly."""
+    """The exact content of the file."""
     license_id: str
     """1 to 40 of letters, digits, '.', '_' and '-'."""
     issuer: bytes
@@ -66,9 +64,9 @@ class License:
 
     @property
     def identity(self) -> str:
-        """What records and handshakes carry, at most 57 letters: the id, "@", and 16 hex letters for the issuer.
+        """The string that records and handshakes carry: the id, "@" and a hash of the issuer, up to 57 characters.
 
-        Those are BLAKE2b of the issuer's key (digest size 8, person "shoal-license-id").
+        The hash is 16 hex digits of BLAKE2b over the issuer's key (digest size 8, person "shoal-license-id").
         """
         tag = blake2b(self.issuer, digest_size=_ISSUER_TAG_SIZE, person=_PERSON).hexdigest()
         return f"{self.license_id}@{tag}"
@@ -77,10 +75,10 @@ class License:
 def issue_license(
     key: SigningKey, *, license_id: str, max_nodes: int, issued_at_ms: int, expires_at_ms: int | None
 ) -> License:
-    """Sign a license; its `text` is the file to hand out.
+    """Sign a license. Its `text` is the file to distribute.
 
     Raises:
-        InvalidRequest: a value that `open_license` would refuse.
+        InvalidRequest: `open_license` would reject one of the values.
     """
     payload = {
         "license_id": license_id,
@@ -98,11 +96,10 @@ def issue_license(
 
 
 def open_license(text: str, trusted: Collection[bytes]) -> License:
-    """Read a license file and check its signature; `trusted` are the issuers' keys that count, all if it is empty.
+    """Parse and verify a license file. `trusted` lists the accepted issuer keys, and if empty accepts any.
 
     Raises:
-        InvalidRequest: with one sentence: no license, damaged, of an issuer that is not trusted, or of values
-            that make no sense.
+        InvalidRequest: the file is not a license, is damaged, has an untrusted issuer or has invalid values.
     """
     if len(text) > LICENSE_SIZE_MAX:
         raise InvalidRequest(f"a license of {len(text)} characters, at most {LICENSE_SIZE_MAX}")
@@ -122,10 +119,10 @@ def open_license(text: str, trusted: Collection[bytes]) -> License:
 
 
 def renews(held: License, fresh: License) -> None:
-    """Check that a license may take another's place while nodes run under it.
+    """Check that `fresh` may replace `held` in a running cluster.
 
     Raises:
-        InvalidRequest: it is another license, or was not issued later.
+        InvalidRequest: it has a different identity, or was not issued later.
     """
     if fresh.identity != held.identity:
         raise InvalidRequest(
@@ -167,11 +164,11 @@ def _read_payload(text: str, raw: bytes, issuer: bytes) -> License:
 
 
 def _read_object(text: str, noun: str) -> dict[str, Any]:
-    """Read a JSON object, more strictly than `json` does: no key twice, and none of its NaN and Infinity."""
+    """Parse a JSON object, rejecting duplicate keys, NaN and Infinity."""
     try:
-        value = json.loads(text, object_pairs_hook=_unique, parse_constant=_refuse_constant, parse_int=_read_int)
-    except _Twice as twice:
-        raise InvalidRequest(f"{noun} has {_quote(twice.key)} twice") from None
+        value = json.loads(text, object_pairs_hook=_unique, parse_constant=_reject_constant, parse_int=_read_int)
+    except _DuplicateKey as duplicate:
+        raise InvalidRequest(f"{noun} has {_quote(duplicate.key)} twice") from None
     except RecursionError:
         raise InvalidRequest(f"{noun} is nested too deeply") from None
     except ValueError:  # JSONDecodeError, and a number that is too long
@@ -183,7 +180,7 @@ def _read_object(text: str, noun: str) -> dict[str, Any]:
     return value
 
 
-class _Twice(Exception):
+class _DuplicateKey(Exception):
     def __init__(self, key: str) -> None:
         super().__init__(key)
         self.key = key
@@ -193,13 +190,13 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for key, value in pairs:
         if key in found:
-            raise _Twice(key)
+            raise _DuplicateKey(key)
         found[key] = value
     return found
 
 
 def _is_deeper(value: object, depth: int) -> bool:
-    """Return whether objects and arrays stand in each other more than `depth` times."""
+    """Return whether objects and arrays are nested more than `depth` levels deep."""
     level = [value]
     for _ in range(depth):
         containers = [one for one in level if isinstance(one, dict | list)]
@@ -213,15 +210,15 @@ def _read_int(digits: str) -> int:
     return int(digits)
 
 
-def _refuse_constant(word: str) -> Any:
+def _reject_constant(word: str) -> Any:
     raise ValueError(word)
 
 
 def _read_base64(value: object, noun: str, size: int | None) -> bytes:
-    """Read base64 in its canonical form: whatever else decodes to the same bytes is not what was issued."""
+    """Decode base64, accepting only the canonical encoding."""
     try:
         raw = a2b_base64(value, strict_mode=True) if isinstance(value, str) else None
-    except (NotBase64, ValueError):  # ValueError: letters outside ASCII
+    except (NotBase64, ValueError):  # ValueError: non-ASCII characters
         raw = None
     if raw is None or b64encode(raw).decode() != value:
         raise InvalidRequest(f"the license's {noun} is not base64")

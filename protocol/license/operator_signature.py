@@ -1,4 +1,4 @@
-"""What the operator's key signs, away from any node (`revocation_operator_key`): revocations, and changes of keys."""
+"""Offline signing of revocations and key changes with the operator's key (`revocation_operator_key`)."""
 
 from shoal.protocol.license.signing_key import SigningKey
 from shoal.protocol.security.identity import derive_member_id
@@ -8,7 +8,7 @@ from shoal.protocol.wire.statement import encode_revocation, statement_text
 
 
 def operator_id(public_key: bytes) -> MemberId:
-    """Return the id under which an operator's key signs: that of a member created at the beginning of unix time."""
+    """Return the id under which an operator's key signs: a member id with creation time 0."""
     return derive_member_id(public_key, 0)
 
 
@@ -23,7 +23,7 @@ def sign_as_operator(
 def sign_key_change(
     signing_key: SigningKey, cluster_id: ClusterId, step: KeyStep, version: int, key: bytes, *, rotates: bool = False
 ) -> bytes:
-    """Return the raw statement that changes a cluster key: `key` itself for ADD, and else its id."""
+    """Return a signed key change. `key` is the key itself for ADD, and its id for the other steps."""
     public_key = signing_key.public_key
     body = encode_key_change(operator_id(public_key), public_key, step, version, key, rotates=rotates)
     return signing_key.sign(statement_text(cluster_id, body)) + body

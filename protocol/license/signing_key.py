@@ -1,13 +1,13 @@
-"""A signing key that belongs to no member: of an issuer of licenses, or of an operator who revokes.
+"""The signing key of a license issuer or an operator, and its file format.
 
 shoal-signing-key: 1
-key: <64 hex letters, the Ed25519 seed>
-public: <44 letters, base64 of the 32-byte public key>
-check: <16 hex letters>
+key: <64 hex digits, the Ed25519 seed>
+public: <44 characters, base64 of the 32-byte public key>
+check: <16 hex digits>
 
-`check` is BLAKE2b (8 bytes, person "shoal-sign-key") over the lines before it, joined by one newline each, without the
-blank lines and lines that begin with "#", which are free. What a key signs begins with a separate domain (see
-`license`), so that no signature passes for one of another kind.
+`check` is BLAKE2b (8 bytes, person "shoal-sign-key") over the preceding lines joined by newlines. Blank lines and "#"
+comments are ignored. Every signed text starts with a domain separator (see `license`), so a signature of one kind
+cannot pass for another.
 """
 
 import re
@@ -23,11 +23,11 @@ from shoal.protocol.security.identity import SEED_SIZE, Entropy, exchange_key
 from shoal.protocol.wire.statement import SIGNATURE_SIZE
 
 SIGNING_KEY_FILE_SIZE_MAX: Final = 4_096
-"""Characters: the four lines take 170, the rest is room for remarks."""
+"""Maximum characters. The four lines take 170, and the rest allows for comments."""
 PUBLIC_KEY_SIZE: Final = 32
 
 _FIRST_LINE = "shoal-signing-key: 1"
-_REMARK = "# Whoever holds this file can sign as you: keep it secret, and away from the nodes."
+_COMMENT = "# Whoever holds this file can sign as you: keep it secret, and away from the nodes."
 _CHECK_PERSON = b"shoal-sign-key"
 _CHECK_SIZE = 8
 _PUBLIC_KEY_TEXT = re.compile(r"[A-Za-z0-9+/]{43}=\Z")
@@ -38,7 +38,7 @@ class SigningKey:
     """An Ed25519 key pair, kept in a file of mode 0600."""
 
     public_key: bytes
-    """32 bytes: what others name the key by."""
+    """32 bytes."""
     seed: bytes = field(repr=False)
     _secret: bytes = field(repr=False)
 
@@ -49,10 +49,10 @@ class SigningKey:
 
     @classmethod
     def parse_file(cls, text: str) -> Self:
-        """Read what `encode_file` gave; remarks, blank lines and blanks at line ends are free.
+        """Parse the output of `encode_file`, ignoring comments, blank lines and extra whitespace.
 
         Raises:
-            InvalidRequest: with one sentence that names what is wrong; it quotes nothing of the file.
+            InvalidRequest: the file is invalid. The message never quotes its content.
         """
         if len(text) > SIGNING_KEY_FILE_SIZE_MAX:
             raise InvalidRequest(f"a signing key file of {len(text)} characters, at most {SIGNING_KEY_FILE_SIZE_MAX}")
@@ -71,10 +71,10 @@ class SigningKey:
 
     def encode_file(self) -> str:
         """Write the key as the text of its file."""
-        return "\n".join([_REMARK, *self._lines(), ""])
+        return "\n".join([_COMMENT, *self._lines(), ""])
 
     def sign(self, text: bytes) -> bytes:
-        """Sign bytes that begin with a domain of their own; 64 bytes."""
+        """Return the 64-byte signature of `text`, which must start with a domain separator."""
         return crypto_sign(text, self._secret)[:SIGNATURE_SIZE]
 
     def _lines(self) -> list[str]:
@@ -88,15 +88,15 @@ class SigningKey:
 
 
 def format_public_key(public_key: bytes) -> str:
-    """Write a public key as people and settings have it: base64, 44 letters."""
+    """Format a public key as it appears in settings: 44 characters of base64."""
     return b64encode(public_key).decode()
 
 
 def parse_public_key(text: str) -> bytes:
-    """Read a public key written by `format_public_key`; 32 bytes.
+    """Parse the output of `format_public_key`.
 
     Raises:
-        InvalidRequest: not base64 of 32 bytes in its one canonical form, or no key that libsodium accepts.
+        InvalidRequest: the text is not the canonical base64 of a valid Ed25519 public key.
     """
     if not _PUBLIC_KEY_TEXT.match(text):
         raise InvalidRequest(f"{text[:48]!r} is not a public key: base64 of {PUBLIC_KEY_SIZE} bytes, 44 letters")
@@ -111,7 +111,7 @@ def parse_public_key(text: str) -> bytes:
 
 
 def _read_seed(lines: list[str]) -> bytes:
-    """Read the seed off the one key line."""
+    """Return the seed from the only key line."""
     values = [line.removeprefix("key: ") for line in lines if line.startswith("key: ")]
     if len(values) != 1 or not re.fullmatch(r"[0-9a-f]{64}", values[0]):
         raise InvalidRequest("the signing key file does not have one key line of 64 hex letters")

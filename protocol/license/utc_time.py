@@ -1,7 +1,7 @@
-"""Times as text: RFC 3339 in UTC with a Z, from 1970 to 9999, whole milliseconds.
+"""RFC 3339 timestamps in UTC, from 1970 to 9999, with millisecond precision.
 
-Written with a `T`, a `Z` and, where they are not zero, three digits of milliseconds. Read with up to nine digits
-of a second, of which those beyond the third are dropped. Leap seconds are not taken: unix time has none.
+Output has three fractional digits unless they are zero. Input may have up to nine, which are truncated to three. Leap
+seconds are rejected, because unix time has none.
 """
 
 import re
@@ -20,16 +20,16 @@ _PATTERN = re.compile(
 )
 _SHOWN_MAX = 40
 _ERA_DAYS = 146_097
-"""Days of 400 years, after which the calendar repeats."""
+"""Days in the 400-year Gregorian cycle."""
 _EPOCH_DAYS = 719_468
 """Days from 0000-03-01 to 1970-01-01: years that begin in March have their leap day at the end."""
 
 
 def parse_utc(text: str) -> int:
-    """Read a time; unix ms.
+    """Parse a timestamp into unix ms.
 
     Raises:
-        ValueError: another form, no such day or time, or before 1970.
+        ValueError: the format is wrong, the date or time does not exist, or it is before 1970.
     """
     found = _PATTERN.match(text)
     if found is None:
@@ -47,7 +47,7 @@ def parse_utc(text: str) -> int:
 
 
 def format_utc(at_ms: int) -> str:
-    """Write unix ms, such as 2027-01-01T00:00:00Z.
+    """Format unix ms, for example as 2027-01-01T00:00:00Z.
 
     Raises:
         InvalidRequest: before 1970 or after 9999.

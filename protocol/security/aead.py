@@ -1,8 +1,8 @@
-"""XChaCha20-Poly1305, as every seal here uses it.
+"""XChaCha20-Poly1305, the cipher for all datagrams and streams.
 
-`nacl.bindings` spends three quarters of a call on checking and formatting arguments (3.7 us of which 1.0
-is libsodium's, 140 bytes, CPython 3.11, PyNaCl 1.6.2). Each datagram pays that, so libsodium is called
-here directly, with the checks that matter; where PyNaCl keeps its library elsewhere, `nacl.bindings` serves.
+`nacl.bindings` spends three quarters of each call on argument handling (3.7 us, of which libsodium takes 1.0, for 140
+bytes on CPython 3.11 and PyNaCl 1.6.2). Every datagram would pay for that, so this module calls libsodium directly and
+does the necessary checks itself. It falls back to `nacl.bindings` if PyNaCl's private module has changed.
 """
 
 from collections.abc import Callable
@@ -24,7 +24,7 @@ def _wrong_sizes(nonce: bytes, key: bytes) -> ValueError:
 
 
 def portable_calls() -> tuple[Seal, Open]:
-    """Return `seal` and `open_sealed` by PyNaCl's public functions."""
+    """Return `seal` and `open_sealed` built on PyNaCl's public functions."""
 
     def seal(text: bytes, data: bytes, nonce: bytes, key: bytes) -> bytes:
         if len(nonce) != NONCE_SIZE or len(key) != KEY_SIZE:
@@ -45,15 +45,15 @@ def portable_calls() -> tuple[Seal, Open]:
 
 
 def direct_calls(sodium: Any) -> tuple[Seal, Open]:
-    """Return `seal` and `open_sealed` by libsodium itself; `sodium` is PyNaCl's cffi module.
+    """Return `seal` and `open_sealed` that call libsodium through `sodium`, PyNaCl's cffi module.
 
     Raises:
-        AttributeError: the module is not what is expected.
+        AttributeError: the module lacks an expected name.
     """
     encrypt = sodium.lib.crypto_aead_xchacha20poly1305_ietf_encrypt
     decrypt = sodium.lib.crypto_aead_xchacha20poly1305_ietf_decrypt
-    # The output is written by libsodium before it is read, so it need not be cleared; a buffer of each
-    # call's own, for cffi lets other threads run during it.
+    # libsodium fills the output buffer, so it need not be cleared. Each call allocates its own, because cffi
+    # releases the GIL.
     allocate = sodium.ffi.new_allocator(should_clear_after_alloc=False)
     array, view, null = sodium.ffi.typeof("unsigned char[]"), sodium.ffi.buffer, sodium.ffi.NULL
 
@@ -89,5 +89,5 @@ def _fastest_calls() -> tuple[Seal, Open]:
 
 
 seal, open_sealed = _fastest_calls()
-"""`seal(text, data, nonce, key)` returns ciphertext and tag; `open_sealed(sealed, data, nonce, key)` the text, or None
-where it is not what was sealed. `data` is authenticated and not sent."""
+"""`seal(text, data, nonce, key)` returns the ciphertext and tag. `open_sealed(sealed, data, nonce, key)` returns the
+plaintext, or None if authentication fails. `data` is associated data: authenticated, but not sent."""

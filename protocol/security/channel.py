@@ -1,9 +1,9 @@
-"""A stream after its handshake: frames sealed in order, ended by a close frame.
+"""The encrypted channel of a stream after its handshake: ordered frames, ended by a close frame.
 
 frame = length (4) || AEAD(session key of the direction; nonce = 16 zeros || counter (8); type || text)
 
-The counter begins at 0 with the first sealed frame of the handshake and never repeats, so a frame that was dropped,
-repeated, moved or changed does not open. The session keys are this stream's alone.
+The counter starts at 0 with the handshake's first encrypted frame and never repeats, so a dropped, replayed, reordered
+or modified frame fails to decrypt. Session keys are unique to each stream.
 """
 
 import struct
@@ -20,7 +20,7 @@ _NONCE = struct.Struct(">16xQ")
 
 
 class FrameType(IntEnum):
-    """First byte inside the seal."""
+    """The first byte of a frame's plaintext."""
 
     DATA = 0
     CLOSE = 1
@@ -55,10 +55,10 @@ class FrameOpener:
         self._counter = 0
 
     def open(self, frame: bytes) -> tuple[FrameType, bytes]:
-        """Return type and text of the next frame (its length cut off).
+        """Decrypt the next frame, given without its length prefix, and return its type and text.
 
         Raises:
-            MalformedMessage: it is not the frame the peer sealed next, or of no known type.
+            MalformedMessage: it is not the peer's next frame, or its type is unknown.
         """
         if len(frame) <= TAG_SIZE:
             raise MalformedMessage(f"a sealed frame of {len(frame)} bytes, more than {TAG_SIZE} are needed")
@@ -78,7 +78,7 @@ class Channel:
     __slots__ = ("_buffer", "_closed", "_opener", "_sealer", "closed_by_peer")
 
     def __init__(self, sealer: FrameSealer, opener: FrameOpener, rest: bytes = b"") -> None:
-        """Go on where a handshake ended; `rest` are bytes that came behind it."""
+        """Continue from a finished handshake. `rest` is any data that was received after it."""
         self._sealer = sealer
         self._opener = opener
         self._buffer = FrameBuffer(FRAME_SIZE_MAX)
@@ -100,19 +100,19 @@ class Channel:
         return self._sealer.seal(FrameType.DATA, text)
 
     def close(self) -> bytes:
-        """Return the frame that ends this direction; nothing the second time."""
+        """Return the frame that closes this direction, or b"" if it is already closed."""
         if self._closed:
             return b""
         self._closed = True
         return self._sealer.seal(FrameType.CLOSE)
 
     def receive(self, data: bytes) -> list[bytes]:
-        """Feed bytes off the stream; return the plaintexts they complete, in order.
+        """Feed received bytes, and return the plaintexts of the frames that they complete.
 
-        Call it once with b"" first: frames may have come behind the handshake.
+        Call it once with b"" first, because frames may have arrived along with the handshake.
 
         Raises:
-            MalformedMessage: a frame too long, changed, out of order, or after the peer's close. The stream is lost.
+            MalformedMessage: a frame is too long, modified, out of order or follows a close. The stream must be closed.
         """
         texts = []
         for frame in self._buffer.feed(data):

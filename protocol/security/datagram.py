@@ -1,4 +1,4 @@
-"""Sealed datagrams: the cipher between every packet and the socket.
+"""Datagram encryption: the layer between packets and the UDP socket.
 
 sealed        header || nonce || AEAD(session key; ad = header; prefix || payload)
 introduction  header || nonce || AEAD(introduction key; ad = header || receiver id;
@@ -9,11 +9,12 @@ header  0xD1 (magic and version) | kind, 1 sealed, 2 introduction | key id (4) |
 nonce   incarnation at the sender's start (8) | counter (8) | random (8)
 prefix  newest key id held (4)
 
-AEAD is XChaCha20-Poly1305; numbers are big-endian. The counter makes the nonce one that no key sees twice, and the
-random part keeps it so where two processes run from copies of one disk, or two senders introduce themselves under the
-one introduction key. The replay window uses the nonce, which is authenticated, so nothing is sent twice. An
-introduction carries the sender's record and its first messages together, so it is answered at once. The two seals of an
-introduction have unrelated keys, so one nonce serves both.
+AEAD is XChaCha20-Poly1305, and numbers are big-endian. The counter makes nonces unique for a key. The random part keeps
+them unique when two processes run from copies of one disk, or when two senders use the shared introduction key. The
+nonce is authenticated, so it also serves as the sequence number for the replay window.
+
+An introduction carries the sender's record along with its first messages, so a stranger can respond without an extra
+round trip. Its two layers use unrelated keys, and can therefore share a nonce.
 """
 
 import struct
@@ -37,10 +38,10 @@ from shoal.protocol.wire.packet import encode_packet
 from shoal.protocol.wire.statement import Record
 
 DATAGRAM_SIZE_MAX = 1_400
-"""Bytes of one datagram: passes every common path without fragments (memberlist's figure)."""
+"""Small enough to avoid fragmentation on common paths. memberlist uses the same limit."""
 
 VERSION_BYTE = 0xD1
-"""High half: Shoal's datagrams; low half: version 1."""
+"""A magic number in the high four bits, and version 1 in the low four."""
 KIND_SEALED = 1
 KIND_INTRODUCTION = 2
 
@@ -59,25 +60,23 @@ INTRODUCTION_OVERHEAD = SEALED_OVERHEAD + TAG_SIZE + _SIZES.size
 PAYLOAD_MAX = DATAGRAM_SIZE_MAX - SEALED_OVERHEAD
 
 INTRODUCTION_SIZE_MIN = 512
-"""Introductions are filled up to this, so that the answer, with the responder's own introduction in it,
-normally has room in as many bytes as came."""
+"""Introductions are padded to this size, so that a response with the receiver's own record is normally no larger."""
 ANSWER_ROOM_MIN = 64
-"""Payload bytes that an answering introduction must leave: an ack and a corrective accusation. With less,
-the answer goes without our record; its receiver holds our key, or could not have sealed to us."""
+"""Payload space that a responding introduction must leave, enough for an ack and an accusation. Otherwise the record is
+omitted: the peer already has our key, or it could not have encrypted to us."""
 
 CREDIT_MAX = 65_536
-"""Bytes of one peer that may still be answered, at most."""
+"""Cap on the response bytes that a peer with an unproven address can accumulate."""
 SESSIONS_MAX = 8_192
-"""Peers whose keys and windows are held, some 1.5 kB each. One that is displaced costs 80 us to make
-again, and an old datagram of its may be taken once more."""
+"""Cached peer sessions, about 1.5 kB each. An evicted one takes 80 us to recreate, and loses its replay window."""
 NEWCOMERS_PER_SECOND = 200
-"""Records of introductions verified a second, at some 200 us each: 4 % of a core when somebody who holds
-the cluster key floods; a simultaneous start of 100 nodes needs 99."""
+"""Rate limit on verifying introductions, at about 200 us each. An insider's flood then takes 4 % of a core, while a
+simultaneous start of 100 nodes needs only 99."""
 NEWCOMERS_BURST = 400
 MUTE_S = 60.0
-"""How long a sender of a bad signature is ignored: the design's figure."""
+"""How long to ignore a member that relayed a bad signature."""
 MUTED_MAX = 1_024
-"""Senders muted at a time; beyond that the one whose mute would end first is dropped."""
+"""Muted senders. Beyond this, the mute that would end first is dropped."""
 
 _INTRODUCTION_PERSON = b"shoal-intro-1"
 
@@ -88,25 +87,25 @@ _UNKNOWN_KEY = DROPPED[DropReason.UNKNOWN_KEY]
 _NOT_OPENED = DROPPED[DropReason.NOT_OPENED]
 
 
-def _nobody(_id: MemberId) -> bool:
+def _never_revoked(_id: MemberId) -> bool:
     return False
 
 
-def _none(_record: Record) -> bool:
+def _never_held_back(_record: Record) -> bool:
     return False
 
 
-NO_WORDS = encode_packet(Packet())
-"""What is read of an introduction that is held back."""
+EMPTY_PACKET = encode_packet(Packet())
+"""The payload reported for an introduction that is held back."""
 
 
 def sealing_key_id(datagram: bytes) -> bytes:
-    """Return the id of the cluster key that a datagram is sealed with; it is proven once the datagram has opened."""
+    """Return the id of a datagram's cluster key. It is authenticated only once the datagram has been opened."""
     return datagram[2:_KEY_ID_END]
 
 
 class Muted:
-    """A bounded set of senders, each until its time (seconds, monotonic). False when empty."""
+    """A bounded set of senders to ignore, each until a monotonic time in seconds."""
 
     __slots__ = ("_until",)
 
@@ -117,7 +116,7 @@ class Muted:
         return len(self._until)
 
     def add(self, id: MemberId, until: float) -> None:
-        """Mute a sender; a longer mute that it has already stays."""
+        """Mute a sender, unless it is already muted for longer."""
         self._until[id] = max(until, self._until.get(id, until))
         if len(self._until) > MUTED_MAX:
             del self._until[min(self._until, key=self._until.__getitem__)]
@@ -134,7 +133,7 @@ class Muted:
 
 
 class DatagramCipher:
-    """Seals what leaves and opens what comes, for one node; holds one `PeerSession` for each peer."""
+    """Encrypts and decrypts one node's datagrams, keeping a `PeerSession` for each peer."""
 
     def __init__(
         self,
@@ -144,10 +143,10 @@ class DatagramCipher:
         start_incarnation: int,
         entropy: Entropy,
         lookup_key: LookupKey,
-        revoked: Callable[[MemberId], bool] = _nobody,
-        is_held_back: Callable[[Record], bool] = _none,
+        revoked: Callable[[MemberId], bool] = _never_revoked,
+        is_held_back: Callable[[Record], bool] = _never_held_back,
     ) -> None:
-        """Guard a node; introductions are ignored while `is_held_back`: another process may have the id."""
+        """Create the cipher. `is_held_back` selects introductions to ignore, because their id may be a duplicate."""
         self._identity = identity
         self._id = identity.id
         self._keyring = keyring
@@ -158,13 +157,13 @@ class DatagramCipher:
         self._revoked = revoked
         self._is_held_back = is_held_back
         self._counter = 0
-        self._pairs: OrderedDict[MemberId, PeerSession] = OrderedDict()
+        self._sessions: OrderedDict[MemberId, PeerSession] = OrderedDict()
         self._muted = Muted()
         self._newcomers = Budget(1 / NEWCOMERS_PER_SECOND, NEWCOMERS_BURST)
         self._introduction_keys: dict[bytes, bytes] = {}
         self._generation = keyring.generation
 
-    # --- leaving --------------------------------------------------------------------------------
+    # --- sending --------------------------------------------------------------------------------
 
     def seal(
         self,
@@ -175,19 +174,19 @@ class DatagramCipher:
         *,
         is_plain: bool = False,
     ) -> bytes:
-        """Return the datagram that carries `payload` to a peer; an introduction until it has answered.
+        """Return the datagram that carries `payload` to a peer.
 
-        With `is_plain` it is none in any case.
+        It is an introduction until the peer has responded, unless `is_plain` is set.
 
         Raises:
             InvalidRequest: the payload is longer than `payload_max` allows.
-            MalformedMessage: libsodium refuses the peer's key.
+            MalformedMessage: the peer's key is invalid.
         """
-        pair = self._pair(peer_id, peer_public_key)
-        room, introduces = (PAYLOAD_MAX, False) if is_plain else self._room(pair, len(own_record_raw))
-        if len(payload) > room:
-            raise InvalidRequest(f"a payload of {len(payload)} bytes, here at most {room}")
-        key_id, key = pair.send_key()
+        session = self._session(peer_id, peer_public_key)
+        capacity, introduces = (PAYLOAD_MAX, False) if is_plain else self._capacity(session, len(own_record_raw))
+        if len(payload) > capacity:
+            raise InvalidRequest(f"a payload of {len(payload)} bytes, here at most {capacity}")
+        key_id, key = session.send_key()
         kind = b"\xd1\x02" if introduces else b"\xd1\x01"
         header = kind + key_id + self._id
         self._counter += 1
@@ -195,62 +194,61 @@ class DatagramCipher:
         inner = seal(self._keyring.newest_key_id + payload, header, nonce, key)
         if not introduces:
             return header + nonce + inner
-        pair.introduced = True
+        session.introduced = True
         body = _SIZES.pack(len(own_record_raw), len(inner)) + own_record_raw + inner
         body = body.ljust(INTRODUCTION_SIZE_MIN - _BODY_START - TAG_SIZE, b"\x00")
         outer_key = self._introduction_key(key_id, peer_id) or b""
         return header + nonce + seal(body, header + peer_id, nonce, outer_key)
 
     def payload_max(self, peer_id: MemberId, record_size: int) -> int:
-        """Return how many payload bytes the next datagram to this peer can carry beside our record.
+        """Return the payload capacity of the next datagram to a peer, allowing for our record if it is needed.
 
-        While a peer has only introduced itself, nothing longer than its introduction goes to it: its address is not
-        proven.
+        A peer that has only introduced itself has an unproven address, and gets nothing larger than its introduction.
         """
-        return self._room(self._pairs.get(peer_id), record_size)[0]
+        return self._capacity(self._sessions.get(peer_id), record_size)[0]
 
     def answer_max(self, peer_id: MemberId, record_size: int) -> int:
-        """Return how many payload bytes may answer a peer whose address is not proven: no more in all than came."""
-        pair = self._pairs.get(peer_id)
-        if pair is None:
+        """Return the largest payload for a response to an unproven address, given how much the peer has sent."""
+        session = self._sessions.get(peer_id)
+        if session is None:
             return 0
-        room, introduces = self._room(pair, record_size)
-        if introduces and pair.credit < INTRODUCTION_SIZE_MIN:
+        capacity, introduces = self._capacity(session, record_size)
+        if introduces and session.credit < INTRODUCTION_SIZE_MIN:
             return 0
-        return min(room, pair.credit - (INTRODUCTION_OVERHEAD + record_size if introduces else SEALED_OVERHEAD))
+        return min(capacity, session.credit - (INTRODUCTION_OVERHEAD + record_size if introduces else SEALED_OVERHEAD))
 
     def spend(self, peer_id: MemberId, size: int) -> None:
-        """Note that a datagram of so many bytes answered such a peer."""
-        pair = self._pairs.get(peer_id)
-        if pair is not None:
-            pair.credit -= size
+        """Deduct a response of `size` bytes from a peer's credit."""
+        session = self._sessions.get(peer_id)
+        if session is not None:
+            session.credit -= size
 
     def forget_answer(self, peer_id: MemberId) -> None:
-        """Introduce ourselves to this peer again: it did not answer, so it may not know us or our keys."""
-        pair = self._pairs.get(peer_id)
-        if pair is not None:
-            pair.answered = pair.introduced = False
-            pair.show(None)
+        """Go back to sending introductions to a silent peer, which may have lost our record or keys."""
+        session = self._sessions.get(peer_id)
+        if session is not None:
+            session.answered = session.introduced = False
+            session.set_newest_key(None)
 
     def forget_peer(self, peer_id: MemberId) -> None:
-        """Drop keys and window of a peer that is gone for good."""
-        self._pairs.pop(peer_id, None)
+        """Drop the session of a peer that is permanently gone."""
+        self._sessions.pop(peer_id, None)
 
     def restart(self, start_incarnation: int) -> None:
-        """Continue under a larger incarnation, the counter at 0: peers remember a later start of ours than this one's.
+        """Restart the counter under a higher incarnation, because peers remember a later start than the current one.
 
         Raises:
-            InvalidRequest: not larger than the present one, or beyond 64 bits.
+            InvalidRequest: the incarnation is not higher, or exceeds 64 bits.
         """
         if not self._start < start_incarnation <= U64_MAX:
             raise InvalidRequest(f"{start_incarnation} does not follow the start {self._start}")
         self._start = start_incarnation
         self._counter = 0
 
-    # --- entering -------------------------------------------------------------------------------
+    # --- receiving ------------------------------------------------------------------------------
 
     def open(self, now: float, datagram: bytes) -> Opened | Dropped:
-        """Open a datagram; `now` in seconds, monotonic. Raises nothing, whatever the bytes."""
+        """Authenticate and decrypt a datagram, without ever raising. `now` is monotonic, in seconds."""
         size = len(datagram)
         if size < SEALED_OVERHEAD:
             return _TOO_SHORT
@@ -275,33 +273,33 @@ class DatagramCipher:
         return _MALFORMED
 
     def mute(self, peer_id: MemberId, until: float) -> None:
-        """Drop what this peer sends until then: it relayed what it cannot have verified."""
+        """Drop a peer's datagrams until the given time."""
         self._muted.add(peer_id, until)
 
     def shown_key(self, peer_id: MemberId) -> bytes | None:
-        """Return the id of the newest key this peer has shown since our start or its last silence."""
-        pair = self._pairs.get(peer_id)
-        return None if pair is None else pair.shown_key_id
+        """Return the id of the newest key that a peer has advertised since our start or its last silence."""
+        session = self._sessions.get(peer_id)
+        return None if session is None else session.shown_key_id
 
-    # --- inside ---------------------------------------------------------------------------------
+    # --- helpers --------------------------------------------------------------------------------
 
     def _open_sealed(self, sender: MemberId, datagram: bytes) -> Opened | Dropped:
-        pair = self._pairs.get(sender)
-        if pair is None:
+        session = self._sessions.get(sender)
+        if session is None:
             public_key = self._lookup_key(sender)
             if public_key is None:
                 return DROPPED[DropReason.UNKNOWN_SENDER]
             try:
-                pair = self._pair(sender, public_key)
+                session = self._session(sender, public_key)
             except MalformedMessage:
                 return _MALFORMED
         else:
-            self._pairs.move_to_end(sender)
+            self._sessions.move_to_end(sender)
         header, nonce = datagram[:HEADER_SIZE], datagram[HEADER_SIZE:_BODY_START]
-        opened = self._open_inner(sender, pair, header, nonce, datagram[_BODY_START:], len(datagram))
+        opened = self._open_inner(sender, session, header, nonce, datagram[_BODY_START:], len(datagram))
         if type(opened) is Opened:
-            pair.answered = True
-            pair.introduction_size = 0
+            session.answered = True
+            session.introduction_size = 0
         return opened
 
     def _open_introduction(self, now: float, sender: MemberId, datagram: bytes) -> Opened | Dropped:
@@ -312,7 +310,7 @@ class DatagramCipher:
         body = open_sealed(datagram[_BODY_START:], header + self._id, nonce, key)
         if body is None:
             return _NOT_OPENED
-        parts = _cut_introduction(body)
+        parts = _split_introduction(body)
         if parts is None:
             return _MALFORMED
         record = self._open_record(now, parts[0], lambda: self._is_known_sender(sender, header, nonce, parts[1]))
@@ -320,35 +318,34 @@ class DatagramCipher:
             return record
         if record.id != sender:
             return _MALFORMED
-        if self._is_held_back(record):  # to count its datagrams would be to drop those of the process that has the id
-            return Opened(sender, NO_WORDS, record, b"")
+        if self._is_held_back(record):  # leave the replay window to the process that owns the id
+            return Opened(sender, EMPTY_PACKET, record, b"")
         try:
-            pair = self._pair(sender, record.public_key)
+            session = self._session(sender, record.public_key)
         except MalformedMessage:
             return _MALFORMED
-        opened = self._open_inner(sender, pair, header, nonce, parts[1], len(datagram))
+        opened = self._open_inner(sender, session, header, nonce, parts[1], len(datagram))
         if type(opened) is not Opened:
             return opened
-        pair.answered = pair.answered or pair.introduced
-        pair.introduction_size = 0 if pair.answered else len(datagram)
+        session.answered = session.answered or session.introduced
+        session.introduction_size = 0 if session.answered else len(datagram)
         return opened._replace(introduction=record)
 
     def _is_known_sender(self, sender: MemberId, header: bytes, nonce: bytes, inner: bytes) -> bool:
-        """Return whether a known peer made the inner seal of an introduction; the replay window is not touched."""
+        """Return whether a known peer encrypted an introduction's inner layer. The replay window is not updated."""
         public_key = self._lookup_key(sender)
         try:
-            key = None if public_key is None else self._pair(sender, public_key).receive_key(header[2:_KEY_ID_END])
+            key = None if public_key is None else self._session(sender, public_key).receive_key(header[2:_KEY_ID_END])
         except MalformedMessage:
             return False
         return key is not None and open_sealed(inner, header, nonce, key) is not None
 
     def _open_record(self, now: float, raw: bytes, is_known_sender: Callable[[], bool]) -> Record | Dropped:
-        """Verify an introduction's record; one seen before costs nothing of the budget.
+        """Verify an introduction's record, subject to the rate limit on newcomers.
 
-        Nor is a known peer's refused for the budget: it could send the same record in a sealed datagram. (A flood of
-        newcomers had the refutations of a member dropped, and with them its answers to final probes.)
-        A bad signature here mutes nobody: an insider can write any sender's id, and can put any record beside an
-        inner seal that it has recorded.
+        Cached records and known peers are exempt, or a flood of newcomers could block a member's refutations. A bad
+        signature mutes nobody here, because an insider can combine any record with a recorded inner layer from any
+        sender.
         """
         statement = self._verifier.recall(raw)
         if statement is None:
@@ -363,10 +360,10 @@ class DatagramCipher:
         return statement if isinstance(statement, Record) else _MALFORMED
 
     def _open_inner(
-        self, sender: MemberId, pair: PeerSession, header: bytes, nonce: bytes, sealed: bytes, size: int
+        self, sender: MemberId, session: PeerSession, header: bytes, nonce: bytes, sealed: bytes, size: int
     ) -> Opened | Dropped:
-        """Open the part sealed with the session key, and note what its nonce and prefix show."""
-        key = pair.receive_key(header[2:_KEY_ID_END])
+        """Decrypt the layer under the session key, check it for replay, and update the session."""
+        key = session.receive_key(header[2:_KEY_ID_END])
         if key is None:
             return _UNKNOWN_KEY
         text = open_sealed(sealed, header, nonce, key)
@@ -374,44 +371,44 @@ class DatagramCipher:
             return _NOT_OPENED
         start, counter = _COUNT.unpack_from(nonce)
         newest_key_id = text[:PREFIX_SIZE]
-        window = pair.window
-        if start > window.start >= 0:  # it restarted, and has perhaps forgotten us
-            pair.answered = pair.introduced = False
+        window = session.window
+        if start > window.start >= 0:  # the peer restarted, and may have forgotten us
+            session.answered = session.introduced = False
         if not window.accept(start, counter):
             return DROPPED[DropReason.REPLAYED]
-        if newest_key_id != pair.shown_key_id:
-            pair.show(newest_key_id)
-        pair.credit = min(pair.credit + size, CREDIT_MAX)
+        if newest_key_id != session.shown_key_id:
+            session.set_newest_key(newest_key_id)
+        session.credit = min(session.credit + size, CREDIT_MAX)
         return Opened(sender, text[PREFIX_SIZE:], None, newest_key_id)
 
-    def _room(self, pair: PeerSession | None, record_size: int) -> tuple[int, bool]:
+    def _capacity(self, session: PeerSession | None, record_size: int) -> tuple[int, bool]:
         """Return the largest payload of the next datagram, and whether it is an introduction."""
-        if pair is not None and pair.answered:
+        if session is not None and session.answered:
             return PAYLOAD_MAX, False
         allowed = DATAGRAM_SIZE_MAX
-        if pair is not None and pair.introduction_size:
-            allowed = pair.introduction_size
+        if session is not None and session.introduction_size:
+            allowed = session.introduction_size
             if allowed - INTRODUCTION_OVERHEAD - record_size < ANSWER_ROOM_MIN:
                 return allowed - SEALED_OVERHEAD, False
         return allowed - INTRODUCTION_OVERHEAD - record_size, True
 
-    def _pair(self, peer_id: MemberId, public_key: bytes) -> PeerSession:
-        """Return the peer's pair, made now if need be, as the one used last.
+    def _session(self, peer_id: MemberId, public_key: bytes) -> PeerSession:
+        """Return a peer's session, creating it if necessary, and mark it as recently used.
 
         Raises:
-            MalformedMessage: libsodium refuses the peer's key.
+            MalformedMessage: the peer's key is invalid.
         """
         if self._generation != self._keyring.generation:
             self._drop_keys()
-        pair = self._pairs.get(peer_id)
-        if pair is not None and pair.public_key == public_key:
-            self._pairs.move_to_end(peer_id)
-            return pair
-        pair = PeerSession(self._identity, self._keyring, peer_id, public_key)
-        self._pairs[peer_id] = pair
-        if len(self._pairs) > SESSIONS_MAX:
-            self._pairs.popitem(last=False)
-        return pair
+        session = self._sessions.get(peer_id)
+        if session is not None and session.public_key == public_key:
+            self._sessions.move_to_end(peer_id)
+            return session
+        session = PeerSession(self._identity, self._keyring, peer_id, public_key)
+        self._sessions[peer_id] = session
+        if len(self._sessions) > SESSIONS_MAX:
+            self._sessions.popitem(last=False)
+        return session
 
     def _introduction_key(self, key_id: bytes, peer_id: MemberId) -> bytes | None:
         """Return the key that seals introductions under a cluster key; None where the peer may not use that one."""
@@ -426,15 +423,15 @@ class DatagramCipher:
         return key
 
     def _drop_keys(self) -> None:
-        """Forget what was derived from keys that may be retired by now."""
+        """Discard derived keys after a keyring change."""
         self._generation = self._keyring.generation
         self._introduction_keys.clear()
-        for pair in self._pairs.values():
-            pair.drop_keys()
+        for session in self._sessions.values():
+            session.drop_keys()
 
 
-def _cut_introduction(body: bytes) -> tuple[bytes, bytes] | None:
-    """Cut the record and the inner seal out of an introduction; None when the sizes do not fit."""
+def _split_introduction(body: bytes) -> tuple[bytes, bytes] | None:
+    """Return an introduction's record and inner layer, or None if their sizes are invalid."""
     if len(body) < _SIZES.size:
         return None
     record_size, inner_size = _SIZES.unpack_from(body)

@@ -1,4 +1,4 @@
-"""The handshake of a stream, without I/O: two state machines that make a channel or fail with a reason.
+"""The stream handshake, as two sans-I/O state machines that produce a channel or fail with a reason.
 
 initiator                                responder
 hello (clear, and sealed under the cluster keys)  ->
@@ -6,17 +6,15 @@ hello (clear, and sealed under the cluster keys)  ->
 its proof                                         ->
 accept or refuse                         <->  accept or refuse
 
-A proof is a signature over the whole transcript (both hellos), under the label of the signer's role. It, and what
-follows, is sealed with session keys, one per direction, made of the ephemeral keys, the cluster key and the transcript:
-so a replayed hello brings an answer that its sender cannot read, and later theft of any lasting key opens no stream of
-the past.
+A proof is a signature over the transcript (both hellos) and the signer's role. It and all later frames are encrypted
+with per-direction session keys, derived from the ephemeral keys, the cluster key and the transcript. The response to a
+replayed hello is therefore unreadable, and stealing a long-term key does not reveal past streams.
 
-Both sides check in this order: key, version, cluster, signature (here), then revoked, license, limit and name
-(outside): a machine stops in `DECIDING` with `peer` filled in and waits for `accept` or `refuse`.
+Both sides check key, version, cluster and signature, in that order. The machine then stops in `DECIDING` with `peer`
+set. The caller checks revocation, license, seat limit and name, and calls `accept` or `refuse`.
 
-Anybody can refuse in clear, and can repeat a hello that was recorded. What an initiator concludes from the sealed part
-of a responder's hello counts only once a frame under the session keys has followed: that takes the cluster key, and the
-ephemeral one of this very hello.
+Anyone can send a cleartext rejection or replay a recorded hello. The initiator therefore acts on the responder's hello
+only after a frame under the session keys has followed, which takes both the cluster key and that hello's ephemeral key.
 """
 
 import re
@@ -41,7 +39,7 @@ from shoal.protocol.security.handshake_failure import (
 )
 from shoal.protocol.security.handshake_state import (
     INITIATOR_TABLE,
-    OWN_ACTS,
+    LOCAL_EVENTS,
     RESPONDER_TABLE,
     HandshakeEvent,
     HandshakeState,
@@ -74,22 +72,22 @@ _SESSION_PERSONS = (b"shoal-stream-i2r", b"shoal-stream-r2i")
 _PROOF_LABELS = (b"shoal handshake 1 initiator\x00", b"shoal handshake 1 responder\x00")
 
 
-_HEARD = {
-    FrameType.PROOF: HandshakeEvent.HEAR_PROOF,
-    FrameType.ACCEPT: HandshakeEvent.HEAR_ACCEPT,
-    FrameType.REFUSE: HandshakeEvent.HEAR_REFUSE,
+_FRAME_EVENTS = {
+    FrameType.PROOF: HandshakeEvent.RECEIVE_PROOF,
+    FrameType.ACCEPT: HandshakeEvent.RECEIVE_ACCEPT,
+    FrameType.REFUSE: HandshakeEvent.RECEIVE_REFUSE,
 }
-_DEAF = frozenset({HandshakeState.IDLE, HandshakeState.ESTABLISHED, HandshakeState.FAILED})
+_NOT_RECEIVING = frozenset({HandshakeState.IDLE, HandshakeState.ESTABLISHED, HandshakeState.FAILED})
 _REASONS = frozenset(refusal.value for refusal in Refusal)
 _LATER_REASON = re.compile(r"[a-z_]{1,32}")
 
 
 class _Side(ABC):
-    """What both sides of a handshake share."""
+    """The logic that the initiator and the responder share."""
 
     _table: ClassVar[Table]
     _role: ClassVar[int]
-    """0 initiator, 1 responder: which label and which session key is ours."""
+    """0 for the initiator and 1 for the responder. Selects our proof label and session key."""
 
     def __init__(
         self, identity: Identity, keyring: KeySource, hello: OwnHello, entropy: Entropy, state: HandshakeState
@@ -107,30 +105,30 @@ class _Side(ABC):
         self._opener: FrameOpener | None = None
         self.state = state
         self.peer: PeerHello | None = None
-        """Who the peer is; proven from `DECIDING` on, None before."""
+        """The authenticated peer. None before `DECIDING`."""
         self.channel: Channel | None = None
         """The stream, once established."""
         self.key_id = b""
-        """Id of the cluster key that seals the stream, once both hellos are there."""
+        """The id of the stream's cluster key, once the hellos have been exchanged."""
         self._claimed: PeerHello | None = None
 
     def receive(self, data: bytes) -> bytes:
-        """Feed bytes off the stream; return the bytes to send.
+        """Feed received bytes, and return the bytes to send.
 
         Raises:
-            MalformedMessage: the peer does not speak this protocol, or broke it.
-            HandshakeRefused: by the peer, or by us; `reply` is to be sent first.
-            SelfConnection: the peer is this very process.
-            WrongPeer: an initiator met another member than the expected one.
-            InvalidRequest: before `start`, or after the handshake ended: from then on the bytes are the channel's.
+            MalformedMessage: the peer violated the protocol.
+            HandshakeRefused: either side rejected the other. Send the exception's `reply` before closing.
+            SelfConnection: the peer is this process.
+            WrongPeer: the initiator reached a different member than it expected.
+            InvalidRequest: the handshake has not started, or is over.
         """
-        if self.state in _DEAF:
+        if self.state in _NOT_RECEIVING:
             raise InvalidRequest(f"a handshake that is {self.state.name.lower()} takes no bytes")
         self._buffer.append(data)
         reply = b""
         try:
-            while self.state not in _DEAF and (frame := self._buffer.next_frame()) is not None:
-                reply += self._take(frame)
+            while self.state not in _NOT_RECEIVING and (frame := self._buffer.next_frame()) is not None:
+                reply += self._handle_frame(frame)
         except MalformedMessage:
             self._fail()
             raise
@@ -160,14 +158,14 @@ class _Side(ABC):
         self._step(HandshakeEvent.REFUSE)
         return self._seal(FrameType.REFUSE, reason.value.encode())
 
-    # --- inside ---------------------------------------------------------------------------------
+    # --- helpers --------------------------------------------------------------------------------
 
     def _step(self, event: HandshakeEvent) -> None:
-        """Go to the next state by the table; stay when there is none."""
+        """Apply an event from the transition table, or raise without changing state."""
         state = self._table.get((self.state, event))
         if state is not None:
             self.state = state
-        elif event in OWN_ACTS:
+        elif event in LOCAL_EVENTS:
             raise InvalidRequest(f"{event.name.lower()}: not while the handshake is {self.state.name.lower()}")
         else:
             raise MalformedMessage(f"{event.name.lower()}: not while the handshake is {self.state.name.lower()}")
@@ -176,13 +174,12 @@ class _Side(ABC):
         if self.state is not HandshakeState.FAILED:
             self._step(HandshakeEvent.FAULT)
 
-    def _take(self, frame: bytes) -> bytes:
-        """Handle one frame of the peer's."""
+    def _handle_frame(self, frame: bytes) -> bytes:
         if self._opener is None:
-            return self._take_clear(frame)
+            return self._handle_clear(frame)
         kind, text = self._opener.open(frame)
         self._check_claim()
-        event = _HEARD.get(kind)
+        event = _FRAME_EVENTS.get(kind)
         if event is None:
             raise MalformedMessage(f"a frame of type {kind.name} before the handshake was over")
         self._step(event)
@@ -197,16 +194,16 @@ class _Side(ABC):
         return b""
 
     @abstractmethod
-    def _take_clear(self, frame: bytes) -> bytes:
-        """Handle a frame before there are session keys; return the answer."""
+    def _handle_clear(self, frame: bytes) -> bytes:
+        """Handle a frame that precedes the session keys, and return the response."""
 
     @abstractmethod
     def _check_claim(self) -> None:
-        """Refuse the peer for its hello, where only a sealed frame shows that the hello is its own."""
+        """Check the peer's hello, now that an encrypted frame shows that it was not replayed."""
 
     @abstractmethod
     def _after_proof(self) -> bytes:
-        """Check the peer once its proof was found good; return the answer."""
+        """Check the peer after its proof was verified, and return the response."""
 
     def _seal(self, kind: FrameType, text: bytes = b"") -> bytes:
         if self._sealer is None:
@@ -220,7 +217,7 @@ class _Side(ABC):
         return encode_frame(self._own_frame)
 
     def _bind(self, hello: SealedHello, peer_frame: bytes, key_id: bytes, cluster_key: bytes) -> None:
-        """Make transcript and session keys of both hellos."""
+        """Derive the transcript and the session keys from both hellos."""
         self.key_id = key_id
         frames = (peer_frame, self._own_frame) if self._role else (self._own_frame, peer_frame)
         text = b"".join(len(frame).to_bytes(LENGTH_SIZE, "big") + frame for frame in frames)
@@ -237,10 +234,12 @@ class _Side(ABC):
         self._opener = FrameOpener(keys[1 - self._role])
 
     def _met_own_id(self, peer: PeerHello, reply: bytes = b"") -> HandshakeFailed:
-        """Make what ends a handshake with this very process, or with another one that has its identity."""
+        """Return the exception for a peer with our id: either this process, or a copy of it."""
         if peer.process.start == self._hello.process.start:
             return SelfConnection(reply)
-        return HandshakeRefused(Refusal.ID_IN_USE, by_peer=self._role == 0, reply=reply)  # who dialled is the newcomer
+        return HandshakeRefused(
+            Refusal.ID_IN_USE, by_peer=self._role == 0, reply=reply
+        )  # the initiator is the duplicate
 
     def _prove(self) -> bytes:
         """Return the frame that proves who we are."""
@@ -267,7 +266,7 @@ class _Side(ABC):
 
 
 class Initiator(_Side):
-    """The side that dialled."""
+    """The side that dialed."""
 
     _table = INITIATOR_TABLE
     _role = 0
@@ -280,13 +279,13 @@ class Initiator(_Side):
         entropy: Entropy,
         expected_id: MemberId | None = None,
     ) -> None:
-        """Prepare a handshake; `hello` names a purpose, `expected_id` the member that has to answer."""
+        """Prepare a handshake. `hello` must have a purpose, and `expected_id` is the member that must respond."""
         if hello.purpose is None:
             raise InvalidRequest("an initiator says what it opens the stream for")
         super().__init__(identity, keyring, hello, entropy, HandshakeState.IDLE)
         self._expected_id = expected_id
         self._keys: dict[bytes, bytes] = {}
-        """Those under which the hello can be read, by id."""
+        """The cluster keys that can decrypt our hello, by id."""
 
     def start(self) -> bytes:
         """Return the first bytes to send.
@@ -298,10 +297,10 @@ class Initiator(_Side):
         self._keys = self._keyring.keys_for(self._expected_id)
         return self._send_hello(TYPE_INITIATOR, self._keys)
 
-    def _take_clear(self, frame: bytes) -> bytes:
+    def _handle_clear(self, frame: bytes) -> bytes:
         refusal = read_refusal(frame)
         if refusal is not None:
-            self._step(HandshakeEvent.HEAR_CLEAR_REFUSAL)
+            self._step(HandshakeEvent.RECEIVE_CLEAR_REFUSAL)
             reason, versions = refusal
             own = self._hello.versions
             if versions is not None and (versions[1] < own[0] or own[1] < versions[0]):  # anybody can send this frame
@@ -312,7 +311,7 @@ class Initiator(_Side):
         hello = read_clear(frame, TYPE_RESPONDER)
         if hello.ephemeral == self._ephemeral:
             raise SelfConnection(mirrored=True)
-        self._step(HandshakeEvent.HEAR_HELLO)
+        self._step(HandshakeEvent.RECEIVE_HELLO)
         chosen = choose_key(hello, self._keys)
         if chosen is None:
             raise HandshakeRefused(Refusal.UNKNOWN_KEY, by_peer=False)
@@ -340,7 +339,7 @@ class Initiator(_Side):
 
 
 class Responder(_Side):
-    """The side that was dialled; before a hello opened under a cluster key it reveals nothing of itself."""
+    """The side that accepted. It reveals nothing about itself until a hello decrypts under a cluster key."""
 
     _table = RESPONDER_TABLE
     _role = 1
@@ -349,9 +348,9 @@ class Responder(_Side):
         """Wait for a hello."""
         super().__init__(identity, keyring, hello, entropy, HandshakeState.HELLO_AWAITED)
 
-    def _take_clear(self, frame: bytes) -> bytes:
+    def _handle_clear(self, frame: bytes) -> bytes:
         hello = read_clear(frame, TYPE_INITIATOR)
-        self._step(HandshakeEvent.HEAR_HELLO)
+        self._step(HandshakeEvent.RECEIVE_HELLO)
         chosen = choose_key(hello, self._keyring.all_keys())
         if chosen is None:
             raise _refused_in_clear(Refusal.UNKNOWN_KEY)
@@ -362,20 +361,20 @@ class Responder(_Side):
             raise NoCommonVersion(own, hello.versions, by_peer=False, reply=reply)
         key_id, cluster_key = chosen
         peer = open_hello(hello, key_id, cluster_key, version)
-        if peer is None or self._keyring.key_for(key_id, peer.id) is None:  # a retired key admits former members alone
+        if peer is None or self._keyring.key_for(key_id, peer.id) is None:  # retired keys admit only former members
             raise _refused_in_clear(Refusal.UNKNOWN_KEY)
         answer = self._send_hello(TYPE_RESPONDER, {key_id: cluster_key})
         self._bind(hello, frame, key_id, cluster_key)
-        if peer.cluster_id != self._keyring.cluster_id:  # our hello shows the initiator the same
+        if peer.cluster_id != self._keyring.cluster_id:  # the initiator sees this in our hello too
             refusal = self._seal(FrameType.REFUSE, Refusal.CLUSTER_MISMATCH.value.encode())
             raise HandshakeRefused(Refusal.CLUSTER_MISMATCH, by_peer=False, reply=answer + refusal)
-        if peer.id == self._identity.id:  # and here that it met itself, or its twin
+        if peer.id == self._identity.id:  # likewise: it has reached itself, or a copy
             raise self._met_own_id(peer, answer + self._seal(FrameType.REFUSE, Refusal.ID_IN_USE.value.encode()))
         self._claimed = peer
         return answer + self._prove()
 
     def _check_claim(self) -> None:
-        """Do nothing: the hello was checked when it came, and its sender learns no more than it knows."""
+        """Do nothing: the hello was checked on arrival, and a replayer learns nothing from the result."""
 
     def _after_proof(self) -> bytes:
         return b""
@@ -386,10 +385,10 @@ def _refused_in_clear(reason: Refusal) -> HandshakeRefused:
 
 
 def _read_refusal(text: bytes) -> HandshakeRefused:
-    """Return the refusal that a peer sent under the seal.
+    """Decode an encrypted rejection.
 
     Raises:
-        MalformedMessage: its reason is no word of small letters.
+        MalformedMessage: the reason is not a lowercase word.
     """
     word = text.decode("ascii", "replace")
     if word in _REASONS:

@@ -1,4 +1,4 @@
-"""How a handshake can end without a channel. Broken bytes are MalformedMessage, as everywhere."""
+"""The exceptions that end a handshake. Invalid bytes raise MalformedMessage instead."""
 
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.security.hello import PeerHello
@@ -6,7 +6,7 @@ from shoal.protocol.ulid import MemberId, format_ulid
 
 
 class HandshakeFailed(Exception):
-    """Ends a stream before it began. `reply` is what to send before closing it, often nothing."""
+    """A handshake failed. `reply` holds any bytes to send before closing the stream."""
 
     def __init__(self, sentence: str, reply: bytes = b"") -> None:
         super().__init__(sentence)
@@ -14,7 +14,7 @@ class HandshakeFailed(Exception):
 
 
 class HandshakeRefused(HandshakeFailed):
-    """One side refused the other, for a reason with a name."""
+    """One side rejected the other."""
 
     def __init__(self, reason: Refusal, by_peer: bool, reply: bytes = b"", sentence: str = "") -> None:
         super().__init__(sentence or (reason.sentence if by_peer else reason.own_sentence), reply)
@@ -39,7 +39,7 @@ def _show_versions(versions: tuple[int, int]) -> str:
 
 
 class SelfConnection(HandshakeFailed):
-    """The other end is this very process; `mirrored`: something that sends back what it is sent."""
+    """The other end is this process or, if `mirrored`, an echo service."""
 
     def __init__(self, reply: bytes = b"", *, mirrored: bool = False) -> None:
         what = "sends back whatever it is sent" if mirrored else "of the stream is this node itself"
@@ -48,7 +48,7 @@ class SelfConnection(HandshakeFailed):
 
 
 class WrongPeer(HandshakeFailed):
-    """Another member than the one that was meant answered at this address, and proved who it is."""
+    """A different member than expected authenticated at this address."""
 
     def __init__(self, expected: MemberId, found: PeerHello) -> None:
         super().__init__(f"{format_ulid(found.id)} ({found.name}) answered instead of {format_ulid(expected)}")

@@ -1,4 +1,4 @@
-"""The first two frames of a stream: a part in clear, and a part that only holders of a cluster key can read.
+"""The hello frames that open a stream: a cleartext part, and a part that only holders of a cluster key can read.
 
 clear  "SHOAL" | type, 1 initiator, 2 responder | lowest version | highest version |
        ephemeral X25519 key (32) | nonce (24) | key count | key ids (4 each)
@@ -8,9 +8,9 @@ sealed AEAD(content key; ad = clear; msgpack [id, public key, name, license id, 
 
 refusal in clear  "SHOAL" | type 3 | reason as text
 
-An initiator lists and wraps for every key it holds, so one that was away while another key came into use is still
-understood; a responder lists only the key it chose. All seals of a hello share one nonce under unrelated keys. A third
-party sees versions, key ids and sizes, and no identity.
+The initiator wraps the content key for every cluster key that it has, so a node that missed a key rotation can still
+connect. The responder uses only the key that it chose. All encryptions in a hello use unrelated keys, and can therefore
+share a nonce. An eavesdropper sees versions, key ids and sizes, but no identities.
 """
 
 import struct
@@ -48,7 +48,7 @@ TYPE_RESPONDER = 2
 TYPE_REFUSAL = 3
 
 HELLO_SIZE_MAX = 1_024
-"""A hello with eight keys, the longest name and a license id of 64 four-byte letters is 932 bytes."""
+"""The largest valid hello, with eight keys and the longest name and license id, is 932 bytes."""
 
 _WRAP_SIZE = KEY_SIZE + TAG_SIZE
 _CLEAR = struct.Struct(f">5sBBB{KEY_SIZE}s{NONCE_SIZE}sB")
@@ -58,12 +58,12 @@ _REFUSALS_IN_CLEAR = {refusal.value.encode(): refusal for refusal in IN_CLEAR}
 
 @dataclass(frozen=True, slots=True)
 class OwnHello:
-    """What this node's hello contains, beside its identity and cluster."""
+    """The content of this node's hello, apart from its identity and cluster id."""
 
     name: str
     license_id: str
     address: Address
-    """Where its gossip is received, as advertised."""
+    """The advertised gossip address."""
     process: Process
     purpose: Purpose | None = None
     """What an initiator opens the stream for; None for a responder."""
@@ -73,7 +73,7 @@ class OwnHello:
 
 @dataclass(frozen=True, slots=True)
 class PeerHello:
-    """The content of the peer's hello; proven once the handshake waits for a decision."""
+    """The content of the peer's hello. It is authenticated once the handshake reaches `DECIDING`."""
 
     id: MemberId
     public_key: bytes
@@ -92,7 +92,7 @@ class PeerHello:
 
 @dataclass(frozen=True, slots=True)
 class SealedHello:
-    """A hello of which only the clear part was read."""
+    """A received hello whose encrypted part has not been opened yet."""
 
     kind: int
     versions: tuple[int, int]
@@ -128,10 +128,10 @@ def encode_hello(
 
 
 def read_clear(frame: bytes, kind: int) -> SealedHello:
-    """Read the clear part of a hello of the kind awaited.
+    """Parse the cleartext part of a hello of the expected kind.
 
     Raises:
-        MalformedMessage: not a hello of this protocol, or a bound not kept.
+        MalformedMessage: the frame is not such a hello, or exceeds a limit.
     """
     if not frame.startswith(MAGIC) or len(frame) < _CLEAR.size:
         raise MalformedMessage("not a hello of this protocol")
@@ -151,7 +151,7 @@ def read_clear(frame: bytes, kind: int) -> SealedHello:
 
 
 def choose_key(hello: SealedHello, keys: Mapping[bytes, bytes]) -> tuple[bytes, bytes] | None:
-    """Return id and bytes of the first key among some, by id, that the writer of a hello holds, too."""
+    """Return the id and bytes of the first of `keys` that the hello's sender also has."""
     return next(((key_id, key) for key_id, key in keys.items() if key_id in hello.key_ids), None)
 
 
@@ -162,10 +162,10 @@ def choose_version(hello: SealedHello, own: tuple[int, int]) -> int | None:
 
 
 def open_hello(hello: SealedHello, key_id: bytes, cluster_key: bytes, version: int) -> PeerHello | None:
-    """Read the sealed part; None when this key does not open it.
+    """Decrypt and parse the rest of a hello. Return None if this key does not decrypt it.
 
     Raises:
-        MalformedMessage: it opens, and what is inside is no hello.
+        MalformedMessage: the plaintext is invalid.
     """
     at = hello.key_ids.index(key_id) * _WRAP_SIZE
     wrap = hello.sealed[at : at + _WRAP_SIZE]
@@ -180,18 +180,18 @@ def open_hello(hello: SealedHello, key_id: bytes, cluster_key: bytes, version: i
 
 
 def encode_refusal(reason: Refusal, versions: tuple[int, int] | None = None) -> bytes:
-    """Return the refusal in clear (without its length) of a responder that cannot read the hello.
+    """Return the cleartext rejection (without its length) for a hello that the responder cannot read.
 
-    `versions` are its lowest and highest, which follow the reason `version`.
+    A `version` rejection includes the responder's lowest and highest `versions`.
     """
     return MAGIC + bytes((TYPE_REFUSAL,)) + reason.value.encode() + bytes(versions or ())
 
 
 def read_refusal(frame: bytes) -> tuple[Refusal, tuple[int, int] | None] | None:
-    """Read a refusal in clear and the versions in it; return None when the frame is something else.
+    """Parse a cleartext rejection into its reason and versions. Return None for any other frame.
 
     Raises:
-        MalformedMessage: a refusal for any reason but version and unknown_key: the others come only under a seal.
+        MalformedMessage: the reason is not version or unknown_key. All others must be encrypted.
     """
     if not frame.startswith(MAGIC + bytes((TYPE_REFUSAL,))):
         return None
@@ -206,7 +206,7 @@ def read_refusal(frame: bytes) -> tuple[Refusal, tuple[int, int] | None] | None:
 
 
 def _hello_key(cluster_key: bytes) -> bytes:
-    """Derive the key that wraps content keys. The cluster id is not in it, so that another one can be recognised."""
+    """Derive the key that wraps content keys. It omits the cluster id, so that a mismatch can be reported."""
     return blake2b(key=cluster_key, person=_HELLO_PERSON, digest_size=KEY_SIZE).digest()
 
 

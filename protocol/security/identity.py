@@ -1,4 +1,4 @@
-"""Who a node is: an Ed25519 key, and an id that commits to it."""
+"""A node's identity: an Ed25519 key pair, and an id derived from the public key."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -27,7 +27,7 @@ Entropy = Callable[[int], bytes]
 
 SEED_SIZE = 32
 EXCHANGE_KEYS_MAX = 1_024
-"""Keys that are not converted again: a newcomer's is asked for with its record, and again with its first datagram."""
+"""Cached key conversions. A newcomer's key is needed for its record and again for its first datagram."""
 
 _FILE_MAGIC = b"SHOALID\x01"
 IDENTITY_SIZE = len(_FILE_MAGIC) + ULID_SIZE + SEED_SIZE
@@ -49,17 +49,16 @@ def derive_member_id(public_key: bytes, time_ms: int) -> MemberId:
 
 
 def commits(id: MemberId, public_key: bytes) -> bool:
-    """Return whether an id was made from this key."""
+    """Return whether an id was derived from this key."""
     return derive_member_id(public_key, ulid_time_ms(id)) == id
 
 
 @lru_cache(EXCHANGE_KEYS_MAX)
 def exchange_key(public_key: bytes) -> bytes:
-    """Return the X25519 key that belongs to an Ed25519 public key (about 40 us, unless it was asked for lately).
+    """Convert an Ed25519 public key to X25519 (about 40 us unless cached).
 
     Raises:
-        MalformedMessage: libsodium refuses the key: not on the curve, of small order, or outside the
-            main subgroup.
+        MalformedMessage: the key is not on the curve, has small order, or is outside the main subgroup.
     """
     try:
         return crypto_sign_ed25519_pk_to_curve25519(public_key)
@@ -69,12 +68,12 @@ def exchange_key(public_key: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A node's key pair with everything that follows from it; made once, kept in a file of mode 0600."""
+    """A node's key pair and id. It is generated once, and stored in a file with mode 0600."""
 
     id: MemberId
     public_key: bytes
     time_ms: int
-    """Creation, unix ms: what the id carries."""
+    """The creation time in the id, in unix ms."""
     seed: bytes = field(repr=False)
     _signing_key: bytes = field(repr=False)
     exchange_secret: bytes = field(repr=False)
@@ -87,10 +86,10 @@ class Identity:
 
     @classmethod
     def from_bytes(cls, blob: bytes) -> Self:
-        """Read what `to_bytes` gave. The id commits to key and time, so any damage shows.
+        """Parse the output of `to_bytes`. The id is a hash of the key and time, so it doubles as a checksum.
 
         Raises:
-            MalformedMessage: another size or version, or the id does not belong to the key.
+            MalformedMessage: the size or version is wrong, or the id does not match the key.
         """
         if len(blob) != IDENTITY_SIZE:
             raise MalformedMessage(f"an identity of {len(blob)} bytes, not {IDENTITY_SIZE}")
@@ -107,7 +106,7 @@ class Identity:
         return _FILE_MAGIC + self.id + self.seed
 
     def sign(self, text: bytes) -> bytes:
-        """Sign bytes that begin with a domain of their own; 64 bytes."""
+        """Return the 64-byte signature of `text`, which must start with a domain separator."""
         return crypto_sign(text, self._signing_key)[:SIGNATURE_SIZE]
 
     @classmethod
@@ -124,7 +123,7 @@ class Identity:
 
 
 class StatementSigner:
-    """Signs this node's statements; swim gets `sign` and knows no key."""
+    """Signs this node's statements. The engine gets only `sign`, never the key."""
 
     __slots__ = ("_cluster_id", "_identity")
 
@@ -133,10 +132,10 @@ class StatementSigner:
         self._cluster_id = cluster_id
 
     def sign(self, body: bytes) -> bytes:
-        """Return the 64-byte signature that goes before `body` (kind byte, then msgpack).
+        """Return the 64-byte signature that precedes `body` (kind byte, then msgpack).
 
         Raises:
-            InvalidRequest: the kind byte is that of no statement.
+            InvalidRequest: the kind byte is not that of a statement.
         """
         if not body or body[0] not in DOMAINS:
             raise InvalidRequest("only a message that has a kind can be signed as a statement")

@@ -1,4 +1,4 @@
-"""What became of a datagram that came: opened, or dropped for a reason that is counted."""
+"""The result of receiving a datagram: its payload, or the reason it was dropped."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -9,19 +9,19 @@ from shoal.protocol.wire.statement import Record
 
 
 class DropReason(Enum):
-    """Why a datagram was dropped; the value is the label of the counter."""
+    """Why a datagram was dropped. The value is the metric's label."""
 
     TOO_SHORT = "too_short"
     TOO_LONG = "too_long"
     VERSION = "version"
     OWN_ECHO = "own_echo"
-    """Claims to come from ourselves: reflected, or sent by a clone."""
+    """It has our own id as its sender, so it was reflected or sent by a clone."""
     MUTED = "muted"
     REVOKED = "revoked"
     UNKNOWN_KEY = "unknown_key"
     UNKNOWN_SENDER = "unknown_sender"
     NOT_OPENED = "not_opened"
-    """Forged, damaged, meant for another, or of another cluster with the same key."""
+    """Authentication failed: it is forged, damaged, for another node, or from another cluster with the same key."""
     REPLAYED = "replayed"
     INTRODUCTION_BUDGET = "introduction_budget"
     BAD_SIGNATURE = "bad_signature"
@@ -30,15 +30,15 @@ class DropReason(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Dropped:
-    """A datagram without content for this node."""
+    """A datagram that was discarded."""
 
     reason: DropReason
 
 
 class Opened(NamedTuple):
-    """An authentic, new datagram.
+    """An authenticated datagram that is not a replay.
 
-    A named tuple: one is made per packet, at a third of a frozen dataclass's cost.
+    This is a named tuple because one is created per packet, at a third of the cost of a frozen dataclass.
     """
 
     sender: MemberId
@@ -49,4 +49,4 @@ class Opened(NamedTuple):
 
 
 DROPPED = {reason: Dropped(reason) for reason in DropReason}
-"""One object for each reason: nothing is made for what is dropped."""
+"""Preallocated results, so that dropping a datagram allocates nothing."""

@@ -1,4 +1,4 @@
-"""What this node holds about one peer that it exchanges datagrams with: keys and the replay window."""
+"""Per-peer state for datagrams: derived keys and the replay window."""
 
 from hashlib import blake2b
 
@@ -11,8 +11,8 @@ from shoal.protocol.security.key_source import KeySource
 from shoal.protocol.ulid import ClusterId, MemberId
 
 WINDOW = 1_024
-"""Counters remembered behind the largest one seen. A sender has one counter for all its peers, so this is
-some ten seconds of a busy node's datagrams; later than that nothing arrives in order or out of it."""
+"""Counters remembered below the highest one seen. A sender uses one counter for all its peers, so this covers about ten
+seconds of a busy node's traffic, which is more than any reordering."""
 
 _MASK = (1 << WINDOW) - 1
 _PAIR_PERSON = b"shoal-datagram-1"
@@ -20,10 +20,10 @@ _PAIR_KEY_SIZE = 32
 
 
 def share_secret(identity: Identity, peer_public_key: bytes) -> bytes:
-    """Return the X25519 secret of two identities' keys, the same on both sides (about 80 us).
+    """Return the X25519 shared secret of two identities (about 80 us).
 
     Raises:
-        MalformedMessage: libsodium refuses the peer's key.
+        MalformedMessage: the peer's key is invalid.
     """
     try:
         return crypto_scalarmult(identity.exchange_secret, exchange_key(peer_public_key))
@@ -49,11 +49,11 @@ def derive_pair_key(
 
 
 class ReplayWindow:
-    """What one sender has sent us: its start, the largest counter, and which of the last 1,024 came.
+    """A sliding window over one sender's datagram counter, for rejecting replays.
 
-    Bit i of `_seen` stands for the counter `_largest - i`. A larger start empties the window: the sender has restarted.
-    After this node's own restart the windows are empty, so an old datagram may be accepted once more; every message is
-    idempotent or matched by a random number.
+    Bit i of `_seen` stands for the counter `_largest - i`. A higher `start` means that the sender restarted, and resets
+    the window. Windows are not persisted, so an old datagram may be accepted once more after this node restarts. That
+    is harmless, because every message is idempotent or matched by a random number.
     """
 
     __slots__ = ("_largest", "_seen", "start")
@@ -65,7 +65,7 @@ class ReplayWindow:
         self._seen = 0
 
     def accept(self, start: int, counter: int) -> bool:
-        """Mark a counter as seen; return False if it was, or is too old to know. Call after the seal was checked."""
+        """Mark an authenticated counter as seen. Return False if it is a duplicate or older than the window."""
         if start != self.start:
             if start < self.start:
                 return False
@@ -88,7 +88,7 @@ class ReplayWindow:
 
 
 class PeerSession:
-    """One peer: derived keys, what it has shown, and whether it has answered since our start."""
+    """The derived keys, replay window and introduction state for one peer."""
 
     __slots__ = (
         "_identity",
@@ -106,10 +106,10 @@ class PeerSession:
     )
 
     def __init__(self, identity: Identity, keyring: KeySource, peer_id: MemberId, public_key: bytes) -> None:
-        """Share a secret with the peer.
+        """Compute the shared secret.
 
         Raises:
-            MalformedMessage: libsodium refuses the peer's key.
+            MalformedMessage: the peer's key is invalid.
         """
         self._identity = identity
         self._keyring = keyring
@@ -119,15 +119,15 @@ class PeerSession:
         self._receive_keys: dict[bytes, bytes] = {}
         self.window = ReplayWindow()
         self.answered = False
-        """It has opened something of ours, so it knows us."""
+        """Whether the peer has decrypted one of our datagrams, and so has our record."""
         self.introduced = False
-        """We have introduced ourselves since our start, its restart, or the last silence."""
+        """Whether we have sent an introduction since our start, the peer's restart, or its last silence."""
         self.introduction_size = 0
-        """Size of the last introduction that came from it, while nothing else did; else 0."""
+        """The size of the peer's last introduction if it has sent nothing else, and otherwise 0."""
         self.credit = 0
-        """Bytes that came from it and are not answered, as far as its address was not proven."""
+        """Bytes received and not yet spent on responses. It limits traffic to an unproven address."""
         self.shown_key_id: bytes | None = None
-        """The newest key it has shown."""
+        """The newest cluster key that the peer has advertised."""
 
     @property
     def public_key(self) -> bytes:
@@ -135,7 +135,7 @@ class PeerSession:
         return self._peer[1]
 
     def send_key(self) -> tuple[bytes, bytes]:
-        """Return id and key to seal with: the newest that both have shown, else the one in use."""
+        """Return the key id and key for sending: based on the peer's newest key if we have it, else on the primary."""
         if self._send is None:
             cluster_key = None
             key_id = self.shown_key_id
@@ -148,7 +148,7 @@ class PeerSession:
         return self._send
 
     def receive_key(self, key_id: bytes) -> bytes | None:
-        """Return the key that opens what the peer sealed under a cluster key; None when that is not held."""
+        """Return the key for the peer's datagrams under a cluster key, or None if it may not use that key."""
         key = self._receive_keys.get(key_id)
         if key is None:
             cluster_key = self._keyring.key_for(key_id, self._peer[0])
@@ -157,13 +157,13 @@ class PeerSession:
             key = self._receive_keys[key_id] = self._derive(cluster_key, outgoing=False)
         return key
 
-    def show(self, key_id: bytes | None) -> None:
-        """Note the newest key the peer holds."""
+    def set_newest_key(self, key_id: bytes | None) -> None:
+        """Record the newest cluster key that the peer has."""
         self.shown_key_id = key_id
         self._send = None
 
     def drop_keys(self) -> None:
-        """Forget what was derived: the keyring changed."""
+        """Discard the derived keys after a keyring change."""
         self._send = None
         self._receive_keys.clear()
 

@@ -1,4 +1,4 @@
-"""Which statements are genuine. Swim sees none that did not pass here."""
+"""Signature verification. Every statement from the network passes through here before the engine sees it."""
 
 from collections import OrderedDict
 from collections.abc import Callable
@@ -22,20 +22,19 @@ from shoal.protocol.wire.statement import (
 )
 
 REMEMBERED_MAX = 8_192
-"""Statements whose signature is not checked again. Records and accusations of some 4,000 members; at
-most about 13 MB under a flood, and much less while the member list holds the same objects."""
+"""Cached verified statements: the records and accusations of about 4,000 members. That is up to 13 MB under a flood,
+and normally much less, because the member list shares the objects."""
 
 DISPUTED_MAX = 256
-"""Ids for which two keys were shown; each costs its maker some 2**40 hashes."""
+"""Remembered ids for which two keys were seen. Creating such a collision takes about 2**40 hashes."""
 
 SHOWN_MAX = 1_024
-"""Strangers whose records were found good lately: more than a frame of a sync has."""
+"""Remembered keys from recently verified records of unknown members. This exceeds what one sync frame holds."""
 
 REVOCATION_AHEAD_MAX_MS = 100 * 365 * 86_400_000
-"""A century: how far ahead of our clock a revocation may be dated. Whatever is accepted can be followed by one that is
-one ms later, so the bound needs only to lie far below the largest number, at which one insider could revoke a member
-for good. Nearer it would do harm: a clock that is wrong, or begins in 1970, must not make a node forget who is
-revoked."""
+"""How far in the future a revocation may be dated: a century. The limit only has to keep versions far from the maximum,
+at which a revocation could never be superseded. A tighter one would make a node with a wrong clock ignore
+revocations."""
 
 LookupKey = Callable[[MemberId], bytes | None]
 """Returns the public key held for an id (this node's own included), or None."""
@@ -51,9 +50,9 @@ def is_signed(signature: bytes, text: bytes, public_key: bytes) -> bool:
 
 
 class Verifier:
-    """Turns raw statements into verified ones and remembers which bytes were good.
+    """Decodes and verifies raw statements, and caches the results.
 
-    Verifying costs 47 us, recognising the bytes of a statement seen before well under 1 us.
+    Verification takes 47 us, and a cache hit well under 1 us.
     """
 
     def __init__(
@@ -66,10 +65,11 @@ class Verifier:
         operator_key: bytes | None = None,
         check: Callable[[bytes, bytes, bytes], bool] = is_signed,
     ) -> None:
-        """Check statements of one cluster; with `operator_key` only revocations and key changes that it signed count.
+        """Create a verifier for one cluster.
 
-        `unix_ms` returns the time by which dates of revocations are judged; without it none is refused for its date.
-        `check` stands for `is_signed` where many nodes of one process verify the same.
+        With `operator_key`, only that key may sign revocations and key changes. `unix_ms` is the clock for checking the
+        dates of revocations, which are unchecked without it. The simulator passes `check` to share signature checks
+        between nodes.
         """
         self._cluster_id = cluster_id
         self._lookup_key = lookup_key
@@ -77,23 +77,23 @@ class Verifier:
         self._operator_key = operator_key
         self._check = check
         self.operator_id = None if operator_key is None else derive_member_id(operator_key, 0)
-        """Under which id the operator's key signs; None where there is none."""
+        """The id under which the operator's key signs, if there is one."""
         self._remembered_max = remembered_max
         self._remembered: OrderedDict[bytes, Statement] = OrderedDict()
         self._disputed: OrderedDict[MemberId, None] = OrderedDict()
-        """Ids to which two keys commit. Members who hold one of them relay honestly what we cannot check."""
+        """Ids that match two keys. Honest members may relay statements signed with the one that we don't have."""
         self._shown: OrderedDict[MemberId, bytes] = OrderedDict()
-        """Keys of strangers by their own records. A frame is checked before any of it is merged, and a newcomer's first
-        one has accusations whose authors it lists."""
+        """Keys of unknown members, from their own records. A frame is verified before any of it is merged, and a
+        newcomer's first frame contains accusations along with their authors' records."""
         self.verified_count = 0
-        """Signatures checked and found good."""
+        """Signatures verified successfully."""
         self.recalled_count = 0
-        """Statements recognised by their bytes, nothing checked."""
+        """Cache hits."""
         self.unknown_count = 0
         """Statements of kinds that only later versions know."""
 
     def recall(self, raw: bytes) -> Statement | None:
-        """Return the statement of these bytes if it was verified before; the same object each time."""
+        """Return the cached statement for these bytes, if any."""
         statement = self._remembered.get(raw)
         if statement is not None:
             self._remembered.move_to_end(raw)
@@ -101,16 +101,19 @@ class Verifier:
         return statement
 
     def open_statement(self, raw: bytes) -> Statement | None:
-        """Return the verified statement; None for an accusation or eviction by an author of whom no record was seen.
+        """Return the verified statement, or None if it must be ignored without blaming the sender.
 
-        None as well for a kind that only later versions know, for a revocation or a change of keys that does not count
-        here (for its signer or its date), and for a genuine record under another key than the one held. From then on
-        also for what its author did not sign with the key held: an id commits to its key by 80 bits, so somebody can
-        make two keys for one id, and honest members relay what only they can check.
+        The result is None for:
+
+        * a statement by an unknown author, or of a kind that only later versions know
+        * a revocation or key change from an unauthorized signer, or with an invalid date
+        * a valid record with a different key than the known one, and from then on anything signed with that key. An id
+          contains only 80 bits of its key's hash, so one attacker can create two keys for it, and honest members may
+          know the other one.
 
         Raises:
-            MalformedMessage: any field of another type or beyond its bound.
-            BadSignature: its author did not sign it.
+            MalformedMessage: a field has the wrong type or exceeds its limit.
+            BadSignature: the signature is invalid.
         """
         known = self.recall(raw)
         if known is not None:
@@ -146,7 +149,7 @@ class Verifier:
         return statement
 
     def remember(self, statement: Statement) -> None:
-        """Hold a statement as genuine without checking it: one that this node signed or stored itself."""
+        """Cache a statement without verifying it. Use this for statements that this node signed or stored."""
         self._remembered[statement.raw] = statement
         self._remembered.move_to_end(statement.raw)
         if len(self._remembered) > self._remembered_max:
@@ -158,7 +161,7 @@ class Verifier:
             self._disputed.popitem(last=False)
 
     def _issuer_key(self, statement: Revocation | KeyChange) -> bytes | None:
-        """Return the key a statement is checked with, which it carries itself; None where it does not count here."""
+        """Return the issuer key embedded in a statement, or None if the statement must be ignored."""
         if self._operator_key is not None and statement.issuer_key != self._operator_key:
             return None
         unix_ms = self._unix_ms if isinstance(statement, Revocation) else None
@@ -169,11 +172,11 @@ class Verifier:
         return statement.issuer_key
 
     def _record_key(self, record: Record, held: bytes | None) -> bytes:
-        """Return the key a record is checked with: its own, unless another is held."""
+        """Return a record's own key, after checking that it is valid and matches the record's id."""
         if held != record.public_key:
             if not commits(record.id, record.public_key):
                 if held is not None:
                     raise BadSignature(f"{format_ulid(record.id)} is held here with another key")
                 raise MalformedMessage(f"{format_ulid(record.id)} does not belong to the record's key")
-            exchange_key(record.public_key)  # only to refuse here what no datagram could be sealed to
+            exchange_key(record.public_key)  # reject keys that are unusable for datagrams
         return record.public_key

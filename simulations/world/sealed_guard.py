@@ -45,7 +45,7 @@ class Guard:
 
         To hold back there is the sender's part, and an attacker's code is changed.
         """
-        pair = self.cipher._pairs.get(peer)
+        pair = self.cipher._sessions.get(peer)
         if pair is not None:
             pair.introduction_size = 0
 

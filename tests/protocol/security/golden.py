@@ -127,7 +127,7 @@ def datagram_examples() -> dict[str, bytes]:
     introduction = from_alice.seal(bob.id, bob.public_key, b"first words", alices_record)
     from_bob.open(0.0, introduction)
     from_alice.open(0.0, from_bob.seal(alice.id, alice.public_key, b"answer", bobs_record))
-    pair = from_alice._pair(bob.id, bob.public_key)
+    pair = from_alice._session(bob.id, bob.public_key)
     return {
         "introduction": introduction,
         "sealed": from_alice.seal(bob.id, bob.public_key, b"next words", alices_record),

@@ -7,13 +7,13 @@ from hypothesis import strategies as st
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.datagram import (
     DATAGRAM_SIZE_MAX,
+    EMPTY_PACKET,
     INTRODUCTION_OVERHEAD,
     INTRODUCTION_SIZE_MIN,
     KIND_INTRODUCTION,
     KIND_SEALED,
     NEWCOMERS_BURST,
     NEWCOMERS_PER_SECOND,
-    NO_WORDS,
     PAYLOAD_MAX,
     SEALED_OVERHEAD,
 )
@@ -139,15 +139,15 @@ def test_datagram_keys_differ_by_direction_peer_and_cluster_key() -> None:
     for pair_of in (one, other):
         pair_of.learn(one, other, third)
     other.keyring.merge(one.keyring)
-    out = one.gate._pair(other.id, other.identity.public_key)
+    out = one.gate._session(other.id, other.identity.public_key)
     keys = {
         out.send_key()[1],
         out.receive_key(one.keyring.primary),
         out.receive_key(new),
-        one.gate._pair(third.id, third.identity.public_key).send_key()[1],
+        one.gate._session(third.id, third.identity.public_key).send_key()[1],
     }
     assert len(keys) == 4
-    assert other.gate._pair(one.id, one.identity.public_key).receive_key(out.send_key()[0]) == out.send_key()[1]
+    assert other.gate._session(one.id, one.identity.public_key).receive_key(out.send_key()[0]) == out.send_key()[1]
 
 
 def test_datagram_rotation_mid_traffic_loses_nothing() -> None:
@@ -267,7 +267,7 @@ def test_datagram_of_a_twin_leaves_the_replay_window_unchanged() -> None:
     twin.learn(other)
     other.held_back.add(one.id)
     found = opened(other, twin.seal(other, b"ping"))
-    assert (found.introduction, found.payload) == (twin.record, NO_WORDS)
+    assert (found.introduction, found.payload) == (twin.record, EMPTY_PACKET)
     assert opened(other, one.seal(other, b"still here")).payload == b"still here"
     other.held_back.clear()
     assert opened(other, twin.seal(other, b"ping")).payload == b"ping"

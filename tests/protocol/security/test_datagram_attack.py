@@ -163,7 +163,7 @@ def test_attack_wrong_key_and_wrong_cluster() -> None:
     introduction = neighbour.seal(receiver)
     assert reason(receiver, introduction) is DropReason.NOT_OPENED
     receiver.learn(neighbour)
-    neighbour.gate._pair(receiver.id, receiver.identity.public_key).answered = True
+    neighbour.gate._session(receiver.id, receiver.identity.public_key).answered = True
     assert reason(receiver, neighbour.seal(receiver)) is DropReason.NOT_OPENED
 
 

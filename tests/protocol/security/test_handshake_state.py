@@ -11,7 +11,7 @@ from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.handshake_failure import HandshakeRefused
 from shoal.protocol.security.handshake_state import (
     INITIATOR_TABLE,
-    OWN_ACTS,
+    LOCAL_EVENTS,
     RESPONDER_TABLE,
     HandshakeEvent,
     HandshakeState,
@@ -97,15 +97,15 @@ def apply_event(scene: Scene, event: HandshakeEvent) -> None:
             side.accept()
         case HandshakeEvent.REFUSE:
             side.refuse(Refusal.NAME_IN_USE)
-        case HandshakeEvent.HEAR_HELLO:
+        case HandshakeEvent.RECEIVE_HELLO:
             side.receive(scene.hello or GARBAGE)
-        case HandshakeEvent.HEAR_CLEAR_REFUSAL:
+        case HandshakeEvent.RECEIVE_CLEAR_REFUSAL:
             side.receive(encode_frame(encode_refusal(Refusal.VERSION)))
-        case HandshakeEvent.HEAR_PROOF:
+        case HandshakeEvent.RECEIVE_PROOF:
             side.receive(scene.proof())
-        case HandshakeEvent.HEAR_ACCEPT:
+        case HandshakeEvent.RECEIVE_ACCEPT:
             side.receive(scene.sealed(FrameType.ACCEPT))
-        case HandshakeEvent.HEAR_REFUSE:
+        case HandshakeEvent.RECEIVE_REFUSE:
             side.receive(scene.sealed(FrameType.REFUSE, b"revoked"))
         case HandshakeEvent.FAULT:
             side.receive(GARBAGE)
@@ -125,7 +125,7 @@ def test_handshake_follows_its_table(role: str, table: Table, state: HandshakeSt
     scene = arrange(role, state)
     assert scene.side.state is state
     after = table.get((state, event))
-    if event in OWN_ACTS or state in CLOSED:
+    if event in LOCAL_EVENTS or state in CLOSED:
         if after is None:
             with pytest.raises(InvalidRequest):
                 apply_event(scene, event)
