@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from shoal.api.facade.tokens import NewToken, Scope, TokenView
 from shoal.api.http.responses import Problem
 from shoal.node.agent.stored import stored
-from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.config.suggestion import describe_unknown
 from shoal.node.storage.tokens import ADMIN_SCOPE, HeldToken, LastAdminToken, TokenStore
 from shoal.protocol.error import InvalidRequest
 
@@ -49,7 +49,7 @@ class AgentTokens:
         for scope in scopes:
             if scope not in SCOPE_NAMES:
                 known = ", ".join(SCOPE_NAMES)
-                raise InvalidRequest(f"{unknown_sentence('scope', scope, SCOPE_NAMES)} (there are {known})")
+                raise InvalidRequest(f"{describe_unknown('scope', scope, SCOPE_NAMES)} (there are {known})")
         secret, held = await stored(self._store.create(name, scopes, expires_in_s))
         return NewToken(secret, _view(held))
 

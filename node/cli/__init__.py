@@ -1,9 +1,8 @@
 """The `shoal` command.
 
-Reading order: `root` (the table of commands, each imported when it is run), `link` (the options and the connection that
-all commands for an agent share), `output` (what a person, a pipe or a program reads), then one file for each group of
-commands. Imports are lazy throughout: `shoal agent` pays for click and the node alone, and `shoal version` for neither
-an HTTP client nor tables.
+Reading order: `root` (the command table), `session` (the options and client of every command that talks to an agent),
+`output` (tables, text and JSON), then one module for each group of commands. A command's module is imported only when
+it runs, so `shoal agent` loads no HTTP client and `shoal version` loads no table library.
 """
 
 import sys

@@ -1,4 +1,4 @@
-"""The commands that run nodes: agent, up."""
+"""Commands that run nodes: agent, up."""
 
 import os
 import sys

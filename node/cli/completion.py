@@ -1,4 +1,4 @@
-"""Names that a shell completes: the agent is asked for them, and given up after a moment."""
+"""Shell completion of names and IDs, fetched from the agent with a short timeout."""
 
 import re
 from collections.abc import Callable
@@ -14,17 +14,17 @@ from shoal.node.client.members import MEMBERS_PATH
 from shoal.protocol.escape import escape
 
 TIMEOUT_S = 0.3
-"""Nobody waits longer for a key that was pressed."""
+"""The longest acceptable delay after pressing Tab."""
 WORD = re.compile(r"[\w.@%+:/][\w.@%+:/~-]*")
-"""What a shell reads as one word without quotes, and a command not as an option; other names are not offered."""
+"""Only names that need no quoting and do not look like options are offered."""
 
 Complete = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
 
 
 def _complete(path: str, noun: str, field: str, described_by: str) -> Complete:
-    """Return a function that completes from one field of a list of the agent, and describes each by another.
+    """Return a callback that completes `field` of the objects at `path`, with `described_by` as the help text.
 
-    Whatever is wrong, there are no names then: a shell shows an error in the middle of the typed line.
+    Errors yield no suggestions, because the shell would print them in the middle of the command line.
     """
 
     def complete(ctx: click.Context, _parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:

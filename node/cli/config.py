@@ -12,7 +12,7 @@ from shoal.node.cli.output import json_option, print_json, print_table, print_te
 from shoal.node.cli.session import Session, agent_command
 from shoal.node.client.response import expect
 from shoal.node.config.config import SETTINGS
-from shoal.node.config.display import describe_definition, plain_definition, plain_value
+from shoal.node.config.display import definition_as_json, describe_definition, value_as_json
 from shoal.node.config.flags import config_flags
 from shoal.node.config.load import Loaded, load
 from shoal.node.config.schema import show_value
@@ -72,11 +72,15 @@ def show(as_json: bool, **flags: object) -> None:
         print_json(
             {
                 "settings": {
-                    setting.key: {"value": plain_value(setting.kind, value), "source": source.kind, "name": source.name}
+                    setting.key: {
+                        "value": value_as_json(setting.kind, value),
+                        "source": source.kind,
+                        "name": source.name,
+                    }
                     for setting, value, source in settings
                 },
                 "definitions": [
-                    {"file": str(loaded.definition_files[f"{what} {one.id}"]), what: plain_definition(one)}
+                    {"file": str(loaded.definition_files[f"{what} {one.id}"]), what: definition_as_json(one)}
                     for what, one in definitions
                 ],
             }
@@ -90,14 +94,10 @@ def show(as_json: bool, **flags: object) -> None:
 
 
 def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
-    """Load and check the configuration.
-
-    Raises:
-        BadSetting: the agent would not start with it.
-    """
+    """Load and validate the configuration. Raises BadSetting if the agent would not start with it."""
     try:
         loaded = load(flags, os.environ)
-        from shoal.node.agent import dry_run  # with the libraries of HTTP, which a wrong setting spares
+        from shoal.node.agent import dry_run  # imports the HTTP stack, so only after the settings have parsed
 
         dry_run.check_start(loaded.config)
         if check_machine:
@@ -121,10 +121,10 @@ def reload(session: Session) -> None:
     Example:
       shoal reload
     """
-    answer = session.client.send("POST", "/v1/cluster/reload")
-    changes, restart = (expect(answer, list[object], "the result of a reload", key) for key in ("changes", "restart"))
+    response = session.client.send("POST", "/v1/cluster/reload")
+    changes, restart = (expect(response, list[object], "the result of a reload", key) for key in ("changes", "restart"))
     if session.as_json:
-        print_json(answer)
+        print_json(response)
         return
     for change in changes or ([] if restart else ["nothing changed"]):
         print_text(escape(str(change)))

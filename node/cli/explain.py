@@ -1,4 +1,4 @@
-"""The command that explains a member's status: explain."""
+"""The `explain` command."""
 
 import click
 import msgspec
@@ -11,11 +11,11 @@ from shoal.node.client.response import expect
 from shoal.protocol.escape import escape
 
 STALL_SHOWN_S = 0.1
-"""Timers are always late by a little; a shorter stall explains nothing."""
+"""Timers always fire slightly late, so shorter stalls are not shown."""
 
 
 class ExplainEntry(msgspec.Struct, frozen=True):
-    """One piece of evidence in the answer of /v1/cluster/explain."""
+    """One event in the response of /v1/cluster/explain."""
 
     time: str
     change: str
@@ -30,7 +30,7 @@ class ExplainEntry(msgspec.Struct, frozen=True):
 
 
 class MemberHistory(msgspec.Struct, frozen=True):
-    """The evidence still kept about one member, oldest first."""
+    """The retained events of one member, oldest first."""
 
     name: str
     id: str
@@ -53,16 +53,16 @@ def explain(session: Session, node: str) -> None:
     Example:
       shoal explain n3
     """
-    answer = session.client.get(f"/v1/cluster/explain/{segment(node)}")
+    response = session.client.get(f"/v1/cluster/explain/{segment(node)}")
     if session.as_json:
-        print_json(answer)
+        print_json(response)
         return
-    for line in format_history(expect(answer, MemberHistory, "a member's history")):
+    for line in format_history(expect(response, MemberHistory, "a member's history")):
         print_text(line)
 
 
 def format_history(history: MemberHistory) -> list[str]:
-    """Return the history of a member as lines: one for each change, its details below it."""
+    """Return a heading, then each event followed by its details."""
     lines = [f"{escape(history.name)} ({escape(history.id)}) is {paint_status(history.status)}, as seen by this agent"]
     if history.forgotten:
         lines.append(f"{history.forgotten} older events were discarded")

@@ -13,9 +13,9 @@ from shoal.protocol.escape import escape
 CONFIG_SHOWN = (
     "NodeName", "Region", "Datacenter", "Profile", "BindAddr", "AdvertiseAddrs", "DataDir", "LogLevel", "LeaveOnTerm",
 )  # fmt: skip
-"""What describes this node; the rest of Nomad's configuration is there for Nomad's clients."""
+"""The fields that describe this node. The others exist only for Nomad's clients."""
 STATS_HIDDEN = frozenset({"raft", "nomad", "client"})
-"""Groups that Nomad's clients look for and that a node without servers can only fill with zeros."""
+"""Groups that Nomad's clients expect, but that are always zero here."""
 
 
 @click.command()
@@ -57,10 +57,10 @@ def health(session: Session, kinds: tuple[str, ...], live: bool) -> None:
     if live:
         session.report(session.client.get("/livez"), "the agent is running")
         return
-    answer = session.client.exchange("GET", "/v1/agent/health", [("type", kind) for kind in kinds])
-    if answer.status not in (200, 500):
-        session.client.refuse(answer)
-    checks = expect(answer.json(), dict[str, dict[str, Any]], "a health report")
+    response = session.client.exchange("GET", "/v1/agent/health", [("type", kind) for kind in kinds])
+    if response.status not in (200, 500):
+        session.client.refuse(response)
+    checks = expect(response.json(), dict[str, dict[str, Any]], "a health report")
     if session.as_json:
         print_json(checks)
     bad = [str(check.get("message", "")) for check in checks.values() if check.get("ok") is not True]
@@ -77,7 +77,7 @@ def _print_group(title: str, values: object) -> None:
 
 
 def _text(value: object) -> str:
-    """Return a value as text for a person: booleans as words, lists and objects with commas."""
+    """Format a JSON value on one line."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, list):

@@ -107,10 +107,10 @@ def add(session: Session, operator_key: Path | None) -> None:
       shoal keys add
     """
     body = {} if operator_key is None else {"statement": OperatorSignature.read(session, operator_key).new_key()}
-    answer = session.client.send("POST", KEYS_PATH, body=body)
-    key_id = answer.get("id", "?") if isinstance(answer, dict) else "?"
+    response = session.client.send("POST", KEYS_PATH, body=body)
+    key_id = response.get("id", "?") if isinstance(response, dict) else "?"
     session.report(
-        answer,
+        response,
         f"added key {key_id}; once `shoal keys list` shows that every member has it, run `shoal keys use {key_id}`",
     )
 
@@ -158,7 +158,7 @@ def retire(session: Session, key_id: str, operator_key: Path | None, force: bool
 
 
 def _change_key(session: Session, step: str, key_id: str, operator_key: Path | None, force: bool) -> Any:
-    """Request a change of a key; with the operator's key sign it, for a key that the agent lists."""
+    """Use or retire a key, signing the request if an operator key is given."""
     params = {"force": "true"} if force else {}
     if operator_key is None:
         return session.client.send("POST", f"{KEYS_PATH}/{segment(key_id)}/{step}", params)

@@ -1,4 +1,4 @@
-"""Click groups that suggest the nearest command, and import a command only when it is run."""
+"""Click groups with typo suggestions and lazily imported commands."""
 
 from collections.abc import Mapping
 from importlib import import_module
@@ -10,11 +10,11 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 Table = Mapping[str, tuple[str, str]]
-"""By name: where the command is ("module:attribute"), and its line in the help."""
+"""Maps a command's name to its location ("module:attribute") and its one-line summary."""
 
 
 class CommandGroup(click.Group):
-    """A group that suggests the nearest command for one that it does not have."""
+    """A group that suggests similar commands for an unknown one."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -24,7 +24,7 @@ class CommandGroup(click.Group):
         return super().resolve_command(ctx, args)
 
     def refuse(self, ctx: click.Context, name: str) -> None:
-        """End with a usage error: there is no such command, and which one is near."""
+        """Exit with a usage error about an unknown command."""
         from shoal.node.config.suggestion import suggest
 
         ctx.fail(f"there is no command {name!r}{suggest(name, self.list_commands(ctx))}")

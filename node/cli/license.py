@@ -165,12 +165,7 @@ def apply(session: Session, file: Path) -> None:
 def _issue(
     file: Path, license_id: str, max_nodes: int, expires: str, issuer: Path | None, new_issuer: Path | None
 ) -> License:
-    """Sign a license and write it; remove a signing key that was created for a license that could not be written.
-
-    Raises:
-        UsageError: neither or both of the two keys are given, or `expires` is no time.
-        InvalidRequest: one sentence; nothing is left behind.
-    """
+    """Sign and write a license. If that fails, no file is left behind, including a newly created issuer key."""
     if file.exists():
         raise InvalidRequest(f"{file} exists: it is never overwritten")
     if file == new_issuer:
@@ -210,7 +205,7 @@ def _read_expiry(text: str, now_ms: int) -> int | None:
 
 
 def _as_json(license: License) -> dict[str, Any]:
-    """Return a license as the agent's answer has it, as far as its file contains that."""
+    """Return a license in the format of the agent's response, without the fields that only an agent knows."""
     expires_at_ms = license.expires_at_ms
     return {
         "license_id": license.license_id,

@@ -1,4 +1,4 @@
-"""The command that lists the cluster: members."""
+"""The `members` command."""
 
 import re
 import time
@@ -63,7 +63,7 @@ def members(
 
 
 def _natural_order(row: MemberRow) -> tuple[list[tuple[int, str]], str]:
-    """Return a sort key by which n2 comes before n10: of two numbers the one with fewer digits is smaller."""
+    """Return a sort key that puts n2 before n10."""
     words = (word.lstrip("0") if word.isdecimal() else word for word in re.split(r"(\d+)", row.name))
     return [(len(word) if word.isdecimal() else -1, word) for word in words], row.id
 
@@ -91,7 +91,7 @@ def _print_detailed(rows: list[MemberRow], now: float) -> None:
 
 
 def _show_protocol(protocol: MemberProtocol | None) -> str:
-    """Return the version in use, and in brackets the latest that the member speaks, if that is another."""
+    """Return the version in use, followed by the highest supported one if that differs."""
     if protocol is None:
         return "-"
     return str(protocol.current) + (f" (up to {protocol.max})" if protocol.max != protocol.current else "")

@@ -32,21 +32,21 @@ def join(session: Session, addresses: tuple[str, ...]) -> None:
       shoal join 10.0.0.1:7946 10.0.0.2:7946
     """
     params = [("address", address) for address in addresses]
-    answer = session.client.send("POST", "/v1/agent/join", params, timeout_s=JOIN_TIMEOUT_S)
-    joined = expect(answer, int, "the result of a join", "num_joined")
+    response = session.client.send("POST", "/v1/agent/join", params, timeout_s=JOIN_TIMEOUT_S)
+    joined = expect(response, int, "the result of a join", "num_joined")
     if session.as_json:
-        print_json(answer)
-    own = answer.get("num_self", 0)
+        print_json(response)
+    own = response.get("num_self", 0)
     others = joined - own if isinstance(own, int) else joined
     if others <= 0:
-        raise Failure(_flatten_errors(str(answer.get("error") or answer.get("warning") or "no address answered")))
+        raise Failure(_flatten_errors(str(response.get("error") or response.get("warning") or "no address responded")))
     if not session.as_json:
         through = addresses[0] if len(addresses) == 1 else f"{others} of {len(addresses)} addresses"
         print_text(f"joined through {through}")
 
 
 def _flatten_errors(errors: str) -> str:
-    """Return Nomad's "2 errors occurred: * a; * b" as "a; b"."""
+    """Turn Nomad's "2 errors occurred: * a; * b" into "a; b"."""
     head, star, rest = errors.partition(" errors occurred: * ")
     return rest.replace("; * ", "; ") if star and head.isdecimal() else errors
 
@@ -65,8 +65,8 @@ def leave(session: Session, stay: bool) -> None:
       shoal leave
       shoal leave --stay && shoal join 10.0.0.1:7946
     """
-    answer = session.client.send("POST", "/v1/cluster/leave", {"stay": "true"} if stay else {})
-    session.report(answer, f"the agent has left and {'is still running' if stay else 'is exiting'}")
+    response = session.client.send("POST", "/v1/cluster/leave", {"stay": "true"} if stay else {})
+    session.report(response, f"the agent has left and {'is still running' if stay else 'is exiting'}")
 
 
 @click.command("force-leave")
@@ -95,11 +95,7 @@ def force_leave(session: Session, node: str, prune: bool) -> None:
 
 
 def _status_before(session: Session, node: str) -> str:
-    """Return the status of NODE; the route itself answers 200 for any name.
-
-    Raises:
-        Failure: the list can be read and has no such member.
-    """
+    """Return a member's status, or raise Failure if it is unknown. The route itself accepts any name."""
     try:
         rows = read_members(session.client.get(MEMBERS_PATH))
     except RefusedError as error:
@@ -109,7 +105,7 @@ def _status_before(session: Session, node: str) -> str:
     for row in rows:
         if node in (row.name, f"{row.name}.{row.region}") or node.upper() == row.id:
             return row.status
-    raise Failure(f"no member is called {node!r}: `shoal members` lists them")
+    raise Failure(f"no member is named {node!r}: `shoal members` lists them")
 
 
 @click.command()
@@ -126,8 +122,8 @@ def tags(session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[
     """
     if changed or deleted:
         keys = [key for text in deleted for key in split_items(text)]
-        answer = session.client.send("PUT", "/v1/cluster/tags", body={"set": dict(changed), "delete": keys})
-        current = expect(answer, dict[str, Any], "a set of tags", "tags")
+        response = session.client.send("PUT", "/v1/cluster/tags", body={"set": dict(changed), "delete": keys})
+        current = expect(response, dict[str, Any], "a set of tags", "tags")
     else:
         current = _local_row(session).tags
     if session.as_json:

@@ -1,4 +1,4 @@
-"""Signing with the operator's key on this machine, so that the key never leaves it."""
+"""Signs statements with the operator key locally, so that the key is never sent to an agent."""
 
 from base64 import b64encode
 from dataclasses import dataclass
@@ -18,7 +18,7 @@ from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KeySte
 
 @dataclass(frozen=True, slots=True)
 class OperatorSignature:
-    """The operator's key, and the agent's cluster, for which it signs. Statements are base64."""
+    """Signs base64 statements for the agent's cluster."""
 
     session: Session
     key: SigningKey
@@ -26,35 +26,28 @@ class OperatorSignature:
 
     @classmethod
     def read(cls, session: Session, file: Path) -> Self:
-        """Read the key, and ask the agent for the id of its cluster.
-
-        Raises:
-            InvalidRequest: the key cannot be read.
-            ClientError: the answer contains no cluster.
-        """
+        """Read the key file, and fetch the cluster ID from the agent."""
         key = read_signing_key(file)
         identity = session.client.get("/v1/cluster/identity")
         try:
             return cls(session, key, ClusterId(parse_ulid(str(identity["cluster_id"]))))
         except (TypeError, LookupError, ValueError):
-            raise ClientError("the response has no cluster ID: is it an agent?") from None
+            raise ClientError("the response has no cluster ID: is this a Shoal agent?") from None
 
     def revocation(self, id: str, version: int, *, revoked: bool) -> str:
-        """Return the statement that revokes or reinstates an id."""
         subject = MemberId(parse_ulid(id))
         return _text(sign_as_operator(self.key, self.cluster_id, subject, version, revoked=revoked))
 
     def key_change(self, step: KeyStep, key: bytes, *, rotates: bool = False) -> str:
-        """Return the statement that changes a cluster key: `key` itself for ADD, and else its id."""
+        """Sign a key change. `key` is the key itself for ADD, and its ID for other steps."""
         now_ms = unix_ms()
         return _text(sign_key_change(self.key, self.cluster_id, step, now_ms, key, rotates=rotates))
 
     def new_key(self) -> str:
-        """Return the statement that adds a fresh key."""
         return self.key_change(KeyStep.ADD, urandom(CLUSTER_KEY_SIZE))
 
     def rotation(self) -> list[str]:
-        """Return the statements that add and use a fresh key, and retire those that the agent holds."""
+        """Sign the statements that add and activate a new key, and retire all installed ones."""
         key = urandom(CLUSTER_KEY_SIZE)
         held = [parse_key_id(row) for row in self.session.fetch_rows(KEYS_PATH, "keys")]
         return [
@@ -65,17 +58,13 @@ class OperatorSignature:
 
 
 def parse_key_id(row: dict[str, Any]) -> bytes:
-    """Return the id of a listed key.
-
-    Raises:
-        ClientError: there is none.
-    """
+    """Return the ID of a key in the agent's list, or raise ClientError."""
     try:
         key_id = bytes.fromhex(str(row.get("id")))
     except ValueError:
         key_id = b""
     if len(key_id) != KEY_ID_SIZE:
-        raise ClientError("the response has a key without an ID: is it an agent?")
+        raise ClientError("the response has a key without an ID: is this a Shoal agent?")
     return key_id
 
 

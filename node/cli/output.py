@@ -1,4 +1,4 @@
-"""Printing: a coloured table for a person, aligned text for a pipe, JSON for a program."""
+"""Command output: colored tables on a terminal, aligned text in a pipe, and JSON."""
 
 import os
 import re
@@ -29,27 +29,27 @@ STATUS_STYLES = {
 }
 
 SECONDS_MAX = 253_402_300_800
-"""The year 10,000: no time and no duration in an answer is larger."""
+"""The year 10000. Larger times and durations are shown as unknown."""
 UNKNOWN = "-"
 PIECE = re.compile(r"[^ `]*`[^`]*`[^ ]*|[^ ]+")
-"""What stays whole on a line: a word, or a command in backticks with the marks around it."""
+"""Text that is never wrapped: a word, or a command in backticks with its adjacent punctuation."""
 HANGING = 2
-"""Columns by which the second and further lines of a sentence are indented."""
+"""The indent of continuation lines."""
 GAP = 2
-"""Columns between two cells."""
+"""The space between table columns."""
 WRAPPED_WIDTH_MIN = 12
-"""Columns of a wrapped cell at the least; a narrower one is too tall to read."""
+"""A narrower column would wrap into too many lines."""
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
 def is_terminal() -> bool:
-    """Return whether standard output is a terminal with colours."""
+    """Return whether standard output is a terminal that supports color."""
     return sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
 def print_text(text: str, hanging: int = HANGING, *, err: bool = False) -> None:
-    """Print a line of text, already escaped; on a terminal it is folded at blanks."""
+    """Print a line that is already escaped, wrapping it on a terminal."""
     stream = sys.stderr if err else sys.stdout
     lines = fold(text, shutil.get_terminal_size().columns, hanging) if stream.isatty() else [text]
     for line in lines:
@@ -57,11 +57,7 @@ def print_text(text: str, hanging: int = HANGING, *, err: bool = False) -> None:
 
 
 def fold(text: str, width: int, hanging: int = HANGING) -> list[str]:
-    """Break a line at blanks, so that each part has at most `width` columns.
-
-    A piece that is wider than a whole line stands alone on its line: the terminal folds it, and it can still be copied.
-    Colours take no columns.
-    """
+    """Wrap a line at spaces, ignoring color codes. A word wider than `width` stays whole, so that it can be copied."""
     if len(click.unstyle(text)) <= width:
         return [text]
     indent = len(text) - len(text.lstrip(" "))
@@ -85,7 +81,7 @@ def print_json(value: Any) -> None:
 
 
 def print_json_line(value: Any) -> None:
-    """Print a value as JSON on one line, at once."""
+    """Print a value as one line of JSON, and flush it."""
     import msgspec
 
     click.echo(escape_json(msgspec.json.encode(value).decode()))
@@ -118,19 +114,19 @@ def print_pairs(pairs: Iterable[tuple[str, str]], indent: str = "") -> None:
 
 
 def align(rows: Sequence[Sequence[str]]) -> list[str]:
-    """Pad columns to their widest cell, two spaces between them and none at the end."""
+    """Pad each column to its widest cell."""
     widths = [max((len(row[column]) for row in rows), default=0) for column in range(len(rows[0]) if rows else 0)]
     return ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
 
 
 def paint_status(status: str) -> str:
-    """Return a status, escaped and coloured; click removes the colour if standard output is no terminal."""
+    """Escape and color a status. Click strips the color if standard output is not a terminal."""
     style, shown = STATUS_STYLES.get(status.split(" ", maxsplit=1)[0]), escape(status)
     return click.style(shown, fg=style) if style else shown
 
 
 def format_duration(seconds: float) -> str:
-    """Return a duration with one unit: 350 us, 12 ms, 3.2 s, 5 min, 2 h, 3 d; "-" for a number that is none."""
+    """Format a duration in a single unit, such as 350 us, 3.2 s or 2 h. Invalid values become "-"."""
     if not 0 <= seconds < SECONDS_MAX:  # NaN too
         return UNKNOWN
     if seconds < 0.001:
@@ -145,7 +141,7 @@ def format_duration(seconds: float) -> str:
 
 
 def read_time(value: object) -> float | None:
-    """Return the unix seconds of a time in an answer; None: it is none."""
+    """Parse a timestamp in a response as Unix seconds, or return None if it is invalid."""
     try:
         return parse_utc(value) / SECOND_MS if isinstance(value, str) else None
     except ValueError:
@@ -153,7 +149,7 @@ def read_time(value: object) -> float | None:
 
 
 def format_time(value: object) -> str:
-    """Return a time in an answer as local time, with the date unless it is today's; "-" for no time."""
+    """Format a timestamp in local time, omitting today's date. Invalid values become "-"."""
     at = read_time(value)
     if at is None:
         return UNKNOWN
@@ -231,5 +227,5 @@ def _style(heading: str, cell: str) -> str:
 
 
 def _can_wrap(text: str) -> bool:
-    """Return whether a cell is a sentence or a list; anything else is a word that is copied whole."""
-    return "," in text or " " in text.removesuffix(" *")  # the mark of the agent's own row
+    """Return whether a cell is prose or a list, and not a single word."""
+    return "," in text or " " in text.removesuffix(" *")  # the asterisk marks the local member

@@ -1,4 +1,4 @@
-"""Arguments and options that several commands share: a node's address, a tag, the operator's key."""
+"""Parameter types and options that several commands share."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -12,20 +12,18 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 NEVER = "never"
-"""What may stand in place of a time after which something expires."""
+"""The value of --expires that disables expiry."""
 
 
 class AddressParam(click.ParamType[str]):
-    """host:port or [v6]:port, the host an IP address or a DNS name; checked before any agent is asked."""
+    """A host:port or [IPv6]:port. The port is optional if there is a default."""
 
     name = "host:port"
 
     def __init__(self, default_port: int | None = None) -> None:
-        """Accept a host alone only if there is a default port."""
         self._default_port = default_port
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """Check the text, and return it without surrounding whitespace and quotes."""
         text = unquote(str(value))
         try:
             check_one_address(text)
@@ -38,12 +36,11 @@ class AddressParam(click.ParamType[str]):
 
 
 class TagParam(click.ParamType[tuple[str, str]]):
-    """A tag as k=v; the value may be empty and have more = in it."""
+    """A tag as key=value. The value may be empty or contain further equals signs."""
 
     name = "k=v"
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> tuple[str, str]:
-        """Split the text at the first =."""
         if isinstance(value, tuple):
             return value
         try:
@@ -53,20 +50,18 @@ class TagParam(click.ParamType[tuple[str, str]]):
 
 
 class VariableOption(click.Option):
-    """An option whose environment variable is read as the agent reads its own. An empty one counts as not set."""
+    """An option whose environment variable is unquoted like the agent's. An empty variable counts as unset."""
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
-        """Return the variable without surrounding whitespace and quotes."""
         return unquote(super().resolve_envvar_value(ctx) or "") or None
 
 
 class PathParam(click.ParamType[Path | None]):
-    """A path. An empty one counts as not given: it would be the current directory."""
+    """A path. An empty string counts as not given, because it would otherwise mean the current directory."""
 
     name = "path"
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> Path | None:
-        """Return the path, or None for an empty one."""
         try:
             if text := unquote_path(str(value)):
                 return read_path(text)
@@ -77,7 +72,6 @@ class PathParam(click.ParamType[Path | None]):
         return None
 
     def shell_complete(self, ctx: click.Context, param: click.Parameter, incomplete: str) -> list["CompletionItem"]:
-        """Return that the shell completes names of files."""
         from click.shell_completion import CompletionItem
 
         return [CompletionItem(incomplete, type="file")]

@@ -1,7 +1,7 @@
-"""Finding the peer that a person means: by id, or by a name that one peer has.
+"""Resolves a peer's name to its ID.
 
-A name can pass to another node while a person still reads an older list. So a command that cannot be undone refuses a
-name that changed hands lately, and accepts any other only after it showed the id and the person confirmed it.
+A name can pass to another node while the user is looking at an older list. Irreversible commands therefore reject a
+name that recently belonged to another node, and show the ID for confirmation before they accept any other name.
 """
 
 import sys
@@ -25,9 +25,9 @@ from shoal.protocol.ulid import parse_ulid
 
 PEERS_PATH = "/v1/peers"
 SAME_START_S = 2.0
-"""Members that an agent first saw within this time were there before it joined."""
+"""Members that the agent first saw this close together were already in the cluster when it joined."""
 EVENTS_SILENCE_MAX_S = 2.0
-"""The events that an agent has kept come at once; it is silent if there are none."""
+"""Retained events arrive immediately, so silence means that there are none."""
 
 
 class MemberList(msgspec.Struct, frozen=True):
@@ -38,7 +38,7 @@ class MemberList(msgspec.Struct, frozen=True):
 
 
 def is_id(text: str) -> bool:
-    """Return whether a text is an id; no name has this form."""
+    """Return whether a string is an ID. No valid name looks like one."""
     try:
         parse_ulid(text)
     except ValueError:
@@ -47,22 +47,12 @@ def is_id(text: str) -> bool:
 
 
 def find_id(session: Session, text: str) -> str:
-    """Return the id of a peer: the text itself, or the id of the one peer of that name.
-
-    Raises:
-        Failure: no peer has the name, or more than one.
-    """
+    """Return the ID for an ID or a name. Raises Failure if the name is unknown or ambiguous."""
     return text if is_id(text) else _find(session, text, _fetch_members(session))[0]
 
 
 def confirm_id(session: Session, text: str, answer: str | None) -> str:
-    """Return an id as `find_id`, for a change that cannot be undone: a name must be confirmed.
-
-    A person confirms it, or `answer` is the id.
-
-    Raises:
-        Failure: as `find_id`, or another peer had the name within a day, or the answer is not yes.
-    """
+    """Like `find_id`, but a name must be confirmed, either at a prompt or by passing its ID as `answer`."""
     if is_id(text):
         if answer is not None and answer.upper() != text.upper():
             raise Failure(f"--yes {answer} does not match {text}: nothing was done")
@@ -71,7 +61,7 @@ def confirm_id(session: Session, text: str, answer: str | None) -> str:
     (peer_id, address), shown = _find(session, text, listed), escape(text)
     for id, at in _former_holders(session, text, peer_id, listed):
         ago = format_duration(max(0.0, time.time() - at))
-        raise Failure(f"{shown} was {id} until {ago} ago, and is {peer_id} now: give the id that you mean")
+        raise Failure(f"{shown} was {id} until {ago} ago, and is {peer_id} now: pass the ID that you mean")
     if answer is None:
         if not _is_interactive():
             raise Failure(f"{shown} is {peer_id} at {address}: confirm it with --yes {peer_id}")
@@ -84,12 +74,9 @@ def confirm_id(session: Session, text: str, answer: str | None) -> str:
 
 
 def check_joined_since(session: Session, id: str, without: Sequence[str], *, may_prompt: bool) -> None:
-    """List who joined after a peer and would get the new cluster key; ask a person whether to go on.
+    """List the members that joined after a peer and would receive the new key, and ask whether to continue.
 
-    An agent that started after both joined compares the times in their ids.
-
-    Raises:
-        Failure: the answer is not yes.
+    If the agent started after both joined, it compares the creation times in their IDs.
     """
     rows = _fetch_members(session).members
     peer = next((row for row in rows if row.get("id") == id.upper()), None)
@@ -129,17 +116,17 @@ def _find(session: Session, name: str, listed: MemberList) -> tuple[str, str]:
     ]
     peers = [(str(row.get("id")), str(row.get("address"))) for row in found]
     if not peers:
-        raise Failure(f"no peer is called {name!r}: `shoal peers list` lists them")
+        raise Failure(f"no peer is named {name!r}: `shoal peers list` lists them")
     if len(peers) > 1:
         ids = ", ".join(f"{id} at {address}" for id, address in peers)
-        raise Failure(f"{len(peers)} peers are called {name!r}: give the id ({ids})")
+        raise Failure(f"{len(peers)} peers are named {name!r}: pass an ID ({ids})")
     if not is_id(peers[0][0]):  # it goes into a URL, and DELETE /v1/peers/self would make the agent leave
-        raise ClientError("the response has a peer without an ID: is it an agent?")
+        raise ClientError("the response has a peer without an ID: is this a Shoal agent?")
     return peers[0]
 
 
 def _former_holders(session: Session, name: str, id: str, listed: MemberList) -> Iterator[tuple[str, float]]:
-    """Yield other ids that had a name within a day, each with a time when it did."""
+    """Yield each other ID that had this name within the last day, and when."""
     since = time.time() - DAY_S
     for row in (*listed.members, *_past_events(session, listed.index)):
         at = read_time(row.get("changed_at", row.get("time")))
@@ -149,7 +136,7 @@ def _former_holders(session: Session, name: str, id: str, listed: MemberList) ->
 
 
 def _past_events(session: Session, until: int) -> Iterator[dict[str, Any]]:
-    """Yield the changes of the member list that the agent has kept, up to an index."""
+    """Yield the agent's retained member events, up to the index `until`."""
     try:
         for event in session.client.events(EVENTS_PATH, {"index": "0"}, EVENTS_SILENCE_MAX_S):
             if isinstance(event.data, dict):

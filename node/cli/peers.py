@@ -21,15 +21,15 @@ from shoal.protocol.escape import escape
 
 REVOCATIONS_PATH = "/v1/cluster/revocations"
 ADD_TIMEOUT_S = 15.0
-"""An agent answers within 10 s, and once more if the peer was revoked."""
+"""The agent's handshake takes at most 10 s, and is repeated if the peer was revoked."""
 VERSION_LIMIT = 1 << 48
-"""Above any time in unix ms that this software will see."""
+"""Larger than any realistic Unix time in milliseconds."""
 
 ALREADY_EXISTS = "ALREADY_EXISTS"
 
 
 def _check_id(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
-    """Refuse a text that is no id before a request is made: a path may mean something else, as /v1/peers/self."""
+    """Validate an ID before it goes into a URL, where a word such as `self` would select another route."""
     if not is_id(text):
         raise click.BadParameter(f"{text!r} is not a peer ID; IDs have 26 characters, see `shoal peers list`")
     return text
@@ -177,7 +177,7 @@ def delete(
 
 
 def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
-    """Revoke a peer; `may_be_revoked`: one that is revoked already is no error, as its key is still to be replaced."""
+    """Revoke a peer. With `may_be_revoked`, an already revoked one is accepted, so that a rotation can be retried."""
     try:
         session.client.send("DELETE", f"{PEERS_PATH}/{segment(id)}")
     except ClientError:
@@ -188,7 +188,7 @@ def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
 
 
 def _rotate(session: Session, id: str, operator_key: Path | None) -> dict[str, Any]:
-    """Replace the cluster key after a peer was revoked; an error states both."""
+    """Replace the cluster key after a revocation. An error also says that the revocation succeeded."""
     from shoal.node.cli.operator_signature import OperatorSignature
 
     try:
@@ -278,8 +278,8 @@ def remove_self(session: Session) -> None:
     Example:
       shoal peers remove-self
     """
-    answer = session.client.send("DELETE", f"{PEERS_PATH}/self")
-    session.report(answer, "the agent has left and is still running; to rejoin, run `shoal join ADDRESS`")
+    response = session.client.send("DELETE", f"{PEERS_PATH}/self")
+    session.report(response, "the agent has left and is still running; to rejoin, run `shoal join ADDRESS`")
 
 
 def _set_revoked(session: Session, id: str, operator_key: Path | None, *, revoked: bool) -> Any:
@@ -295,10 +295,10 @@ def _set_revoked(session: Session, id: str, operator_key: Path | None, *, revoke
 
 
 def _stored_version(session: Session, id: str) -> int:
-    """Return the version of the revocation that the agent holds for an id; 0 if there is none."""
+    """Return the version of the agent's revocation of an ID, or 0 if there is none."""
     version = next((row.get("version") for row in _fetch_revocations(session) if row.get("id") == id), 0)
     if not (isinstance(version, int) and 0 <= version < VERSION_LIMIT):
-        raise ClientError("the response has no revocation version: is it an agent?")
+        raise ClientError("the response has no revocation version: is this a Shoal agent?")
     return version
 
 

@@ -1,4 +1,4 @@
-"""The top command: the table of commands, and how failures are reported."""
+"""The top-level command: the command table and error reporting."""
 
 import os
 import platform
@@ -41,7 +41,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "restore": ("shoal.node.cli.backup:restore", "Restore a node from a backup."),
     "version": ("shoal.node.cli.root:version", "Print the version."),
 }
-"""Name, where the command is, and its line in `shoal --help`; nothing is imported for that page."""
+"""The summaries are repeated here so that `shoal --help` imports no command."""
 
 HELP = """Shoal provides cluster membership, failure detection and service discovery without a central server.
 
@@ -69,7 +69,7 @@ To enable tab completion in bash (for zsh, use zsh_source):
 
 
 class Failure(click.ClickException):
-    """A command failed; the message is one sentence on stderr and the exit code 1."""
+    """A failed command. Click prints the message to standard error and exits with code 1."""
 
     exit_code = EXIT_FAILED
 
@@ -78,7 +78,7 @@ class Failure(click.ClickException):
 
 
 class Commands(LazyGroup):
-    """The commands of `shoal`."""
+    """The top-level group, which turns exceptions into messages and exit codes."""
 
     table = COMMANDS
 
@@ -88,7 +88,7 @@ class Commands(LazyGroup):
         except click.NoSuchOption as error:
             from shoal.node.config.suggestion import find_near
 
-            near = find_near(error.option_name, error.possibilities or ())  # click's own reach far
+            near = find_near(error.option_name, error.possibilities or ())  # click's own suggestions are too loose
             raise click.NoSuchOption(error.option_name, error.message, near, error.ctx) from None
         except InvalidRequest as error:
             raise Failure(str(error)) from None
@@ -112,7 +112,7 @@ def _print_version(ctx: click.Context, _parameter: click.Parameter, is_asked: bo
 @click.option("--version", is_flag=True, expose_value=False, is_eager=True, callback=_print_version,
               help="Print the version and exit.")  # fmt: skip
 def shoal() -> None:
-    """Hold the commands; `HELP` is what a reader sees."""
+    """The help text is in `HELP`."""
 
 
 @click.command()

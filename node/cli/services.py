@@ -1,4 +1,4 @@
-"""The command that shows the services of the cluster: services."""
+"""The `services` command."""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
@@ -23,15 +23,15 @@ from shoal.protocol.escape import escape
 
 SERVICES_PATH = "/v1/cluster/services"
 WAIT_S = 30
-"""How long an agent delays its answer while nothing changes."""
+"""The duration of each blocking query."""
 WATCH_TIMEOUT_S = 45.0
-"""A delayed answer may come a sixteenth of the wait later, and may be long."""
+"""Allows for the agent's jitter of up to a sixteenth of the wait, and for a large response."""
 CHANGE_PAUSE_S = 0.25
-"""Between two requests while the answer keeps changing: a person reads no faster."""
+"""Limits the refresh rate while the list keeps changing."""
 QUIET_PAUSE_S = 1.0
-"""After an answer without a change."""
+"""The pause after a response without changes."""
 OUTPUT_LENGTH_MAX = 160
-"""Characters of a check's output on the line of its instance; --json prints all of it."""
+"""Longer check output is truncated, except with --json."""
 UNAVAILABLE = "CATALOG_UNAVAILABLE"
 """The error code of an agent that is starting or shutting down."""
 PARTIAL = "this list may be incomplete: the agent has not synced its catalog with another member"
@@ -41,7 +41,7 @@ INSTANCE_HEADINGS = ("Node", "Address", "Id", "Tags", "Status", "Output")
 
 
 class ServiceItem(msgspec.Struct, frozen=True):
-    """One service in the agent's answer."""
+    """The displayed fields of a service."""
 
     name: str
     tags: list[str]
@@ -52,7 +52,7 @@ class ServiceItem(msgspec.Struct, frozen=True):
 
 
 class CheckItem(msgspec.Struct, frozen=True):
-    """One check of an instance; fields that are not shown are not read."""
+    """The displayed fields of a check."""
 
     id: str
     status: str
@@ -60,7 +60,7 @@ class CheckItem(msgspec.Struct, frozen=True):
 
 
 class InstanceItem(msgspec.Struct, frozen=True):
-    """One instance in the agent's answer."""
+    """The displayed fields of an instance."""
 
     node: str
     node_id: str
@@ -73,7 +73,7 @@ class InstanceItem(msgspec.Struct, frozen=True):
 
 
 class ServiceList(msgspec.Struct, frozen=True):
-    """The answer of /v1/cluster/services."""
+    """The response of /v1/cluster/services."""
 
     index: int
     services: list[ServiceItem]
@@ -81,7 +81,7 @@ class ServiceList(msgspec.Struct, frozen=True):
 
 
 class InstanceList(msgspec.Struct, frozen=True):
-    """The answer of /v1/cluster/services/NAME."""
+    """The response of /v1/cluster/services/NAME."""
 
     index: int
     instances: list[InstanceItem]
@@ -149,7 +149,7 @@ def services(session: Session, name: str | None, tags: tuple[str, ...], passing:
     if session.as_json:
         output.print_json(listing.items)
     if name is not None and not listing.rows and not _fetch_instances(session, name, (), False, None).rows:
-        raise Failure(f"no service is called {name!r}: `shoal services` lists them")
+        raise Failure(f"no service is named {name!r}: `shoal services` lists them")
     if session.as_json:
         return
     if listing.rows:
@@ -178,7 +178,7 @@ def _fetch_services(session: Session, tags: Sequence[str], passing: bool, index:
         if set(tags) <= set(item.tags) and (item.passing or not passing)
     ]
     rows = [_service_row(item) for _, item in kept]
-    empty = "no such service is known here" if tags or passing else "no service is known here"
+    empty = "no services match" if tags or passing else "no services are registered"
     return Listing(listed.index, "services", [raw for raw, _ in kept], SERVICE_HEADINGS, rows, empty, listed.partial)
 
 
@@ -187,7 +187,7 @@ def _fetch_instances(session: Session, name: str, tags: Sequence[str], passing: 
     response = _get(session, f"{SERVICES_PATH}/{segment(name)}", params, index)
     listed = expect(response, InstanceList, "a list of services")
     rows = [_instance_row(item) for item in listed.instances]
-    empty = f"no {'such ' if params else ''}instance of {escape(name)} is known here"
+    empty = f"no instances of {escape(name)} {'match' if params else 'are registered'}"
     return Listing(listed.index, "instances", response["instances"], INSTANCE_HEADINGS, rows, empty, listed.partial)
 
 
@@ -206,12 +206,12 @@ def _instance_row(item: InstanceItem) -> Row:
 
 
 def _join_address(host: str, port: int) -> str:
-    """Return where a service listens; port 0 means that it registered none."""
+    """Format a service's address. Port 0 means that it registered no port."""
     return format_host_port(host, port) if port else host
 
 
 def _worst_output(item: InstanceItem) -> str:
-    """Return on one line the output of the worst check, and how many others do not pass."""
+    """Return the worst check's output on one line, with the number of other failing checks."""
     failing = [check for check in item.checks if check.status != "passing"]
     if not failing:
         return ""

@@ -1,4 +1,4 @@
-"""What all commands for an agent share: the options, the token, reading lists, and reporting results and errors."""
+"""The options, credentials and output helpers shared by all commands that talk to an agent."""
 
 import functools
 import re
@@ -30,14 +30,14 @@ COMMANDS_BY_ROUTE = {
     "GET /v1/cluster/services": "`shoal services`",
     "DELETE /v1/peers/self": "`shoal peers remove-self`",
 }
-"""Routes that an agent names in its sentences, and the commands that do the same: nobody types a path here."""
+"""The agent's error messages suggest routes. On the command line, the equivalent command is shown instead."""
 
 _ROUTE = re.compile(r"(?:GET|POST|PUT|DELETE) /v1/[\w/-]+")
 
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """The agent that a command is for, and whether to print JSON."""
+    """A command's client for the agent, and its output format."""
 
     client: Client
     as_json: bool
@@ -54,7 +54,7 @@ class Session:
         cells: Callable[[dict[str, Any]], Sequence[str]],
         nothing: str = "",
     ) -> None:
-        """Print a list: as JSON for a program, for a person as a table, or as the sentence `nothing` if it is empty."""
+        """Print a list as JSON or as a table. For an empty table, print the message `nothing` if one is given."""
         if self.as_json:
             print_json(rows)
         elif not rows and nothing:
@@ -62,16 +62,16 @@ class Session:
         else:
             print_table(headings, [cells(row) for row in rows])
 
-    def report(self, answer: Any, sentence: str) -> None:
-        """Print the result of a change: the agent's answer as JSON for a program, a sentence for a person."""
+    def report(self, response: Any, message: str) -> None:
+        """Print the result of a change: the response with --json, and otherwise the message."""
         if self.as_json:
-            print_json(answer if answer is not None else {})
+            print_json(response if response is not None else {})
         else:
-            print_text(escape(sentence))
+            print_text(escape(message))
 
 
 def agent_command(function: Callable[..., None]) -> Callable[..., None]:
-    """Add the options that name an agent, and --json, to a command, and pass it `session`."""
+    """Add the connection options and --json to a command, which receives them as `session`."""
 
     @json_option
     @functools.wraps(function)
@@ -88,12 +88,7 @@ def agent_command(function: Callable[..., None]) -> Callable[..., None]:
 
 
 def connect(ctx: click.Context) -> Client:
-    """Return the client for a command's options.
-
-    Raises:
-        ClickException: the URL is none, or a token is given twice.
-        ClientError: the token's file cannot be used.
-    """
+    """Create the client from a command's options. Raises a usage error, or ClientError for an unusable token file."""
     given = ctx.params
     try:
         client = Client(
@@ -109,7 +104,7 @@ def connect(ctx: click.Context) -> Client:
 
 
 def _choose_token(ctx: click.Context, url: str) -> tuple[str, str]:
-    """Return the token, and where it is from; an option wins over a variable, and the token over its file."""
+    """Return the token and its origin. Flags override variables, and a token overrides a token file."""
     token, file = unquote(ctx.params["token"] or ""), ctx.params["token_file"]
     typed = {
         name
@@ -117,7 +112,7 @@ def _choose_token(ctx: click.Context, url: str) -> tuple[str, str]:
         if ctx.params[name] and ctx.get_parameter_source(name) is ParameterSource.COMMANDLINE
     }
     if typed >= {"token", "token_file"}:
-        raise click.UsageError("give --token or --token-file, not both")
+        raise click.UsageError("pass either --token or --token-file, not both")
     if token and ("token" in typed or not typed):
         return token, "given with --token" if typed else "in SHOAL_TOKEN"
     return find_token(url, file, ctx.params["data_dir"], is_directory_typed="data_dir" in typed)
@@ -139,11 +134,10 @@ _OPTIONS = (
     click.option("--client-key", metavar="FILE", envvar="SHOAL_CLIENT_KEY", type=PathParam(), show_envvar=True,
                  help="Private key (PEM) for --client-cert, if it is in a separate file."),
 )  # fmt: skip
-"""What names an agent, and who calls it."""
 AGENT_OPTIONS = frozenset({"url", "token", "token_file", "data_dir", "ca_file", "client_cert", "client_key"})
-"""Their names as parameters."""
+"""The parameter names of these options."""
 
 
-def name_commands(sentence: str) -> str:
-    """Replace the routes in a sentence of the agent by the commands that do the same."""
-    return _ROUTE.sub(lambda found: COMMANDS_BY_ROUTE.get(found[0], found[0]), sentence)
+def name_commands(message: str) -> str:
+    """Replace the routes in an error message with the equivalent commands."""
+    return _ROUTE.sub(lambda found: COMMANDS_BY_ROUTE.get(found[0], found[0]), message)

@@ -1,4 +1,4 @@
-"""Commands for who may call the agent: token create, list, revoke."""
+"""Commands for API tokens: token create, list, revoke."""
 
 from typing import Any
 
@@ -48,16 +48,16 @@ def create(session: Session, name: str, scopes: tuple[str, ...], expires: str) -
     body: dict[str, object] = {"name": name, "scopes": wanted}
     if (lifetime_ms := read_lifetime_ms(expires)) is not None:
         body["expires_in"] = f"{lifetime_ms}ms"
-    answer = session.client.send("POST", TOKENS_PATH, body=body)
-    secret = expect(answer, str, "a token", "token")
+    response = session.client.send("POST", TOKENS_PATH, body=body)
+    secret = expect(response, str, "a token", "token")
     if session.as_json:
-        print_json({key: answer.get(key) for key in ("token", "id", "scopes")})
+        print_json({key: response.get(key) for key in ("token", "id", "scopes")})
         return
     click.echo(escape(secret))
-    until = f"; it expires at {answer['expires_at']}" if answer.get("expires_at") else ""
+    until = f"; it expires at {response['expires_at']}" if response.get("expires_at") else ""
     note = (
         f"copy the secret now, because it will not be shown again{until}. Pass it in SHOAL_TOKEN or --token, "
-        f"and revoke it with `shoal token revoke {answer.get('id')}`"
+        f"and revoke it with `shoal token revoke {response.get('id')}`"
     )
     print_text(escape(note), err=True)
 
@@ -85,8 +85,8 @@ def revoke(session: Session, token_id: str) -> None:
     Example:
       shoal token revoke 1f2e3d4c5b6a7988
     """
-    answer = session.client.send("DELETE", f"{TOKENS_PATH}/{segment(token_id)}")
-    session.report(answer, f"token {token_id} is revoked")
+    response = session.client.send("DELETE", f"{TOKENS_PATH}/{segment(token_id)}")
+    session.report(response, f"token {token_id} is revoked")
 
 
 def _cells(row: dict[str, Any]) -> list[str]:

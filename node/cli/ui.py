@@ -1,4 +1,4 @@
-"""The command that leads to the page: ui."""
+"""The `ui` command."""
 
 import shutil
 import subprocess
@@ -27,8 +27,8 @@ def ui(session: Session, is_opened: bool) -> None:
     """
     url = f"{session.client.url}/ui/"
     if _requires_token(session):
-        answer = session.client.send("POST", "/v1/cluster/sign-in/codes")
-        url += "#code=" + expect(answer, str, "a sign-in code", "code")
+        response = session.client.send("POST", "/v1/cluster/sign-in/codes")
+        url += "#code=" + expect(response, str, "a sign-in code", "code")
     if session.as_json:
         print_json({"url": url})
     else:
@@ -38,7 +38,7 @@ def ui(session: Session, is_opened: bool) -> None:
 
 
 def _open(url: str) -> bool:
-    """Open an address in the desktop's browser; return whether there is one."""
+    """Open a URL in the desktop's browser, and return whether that worked."""
     opener = shutil.which("open" if sys.platform == "darwin" else "xdg-open")
     if opener is None:
         return False
@@ -47,7 +47,7 @@ def _open(url: str) -> bool:
 
 
 def _requires_token(session: Session) -> bool:
-    """Ask for what the page shows, as a browser without a token."""
+    """Return whether the dashboard's requests would be rejected without a token."""
     token, session.client.token = session.client.token, ""
     try:
         return session.client.exchange("GET", "/v1/cluster/tags").status in {401, 403}

@@ -1,4 +1,4 @@
-"""The screen of `shoal up`: a live table on a terminal, a line for each change elsewhere."""
+"""The display of `shoal up`: a live table on a terminal, and one line per change in a pipe."""
 
 import shutil
 from collections.abc import Sequence
@@ -12,17 +12,17 @@ from shoal.protocol.escape import escape
 
 HEADINGS = ("Name", "Id", "Gossip", "HTTP", "Process", "Seen as", "Awareness")
 LINE_WIDTHS = (4, 26, 15, 15, 7, 11, 0)
-"""Of the columns in a pipe, whose headings come before ids and ports are known: an id, loopback with a port, a pid."""
+"""Fixed column widths for a pipe, where the headings are printed before IDs and ports are known."""
 WIDE = 106
-"""Columns of a terminal on which the ids fit without folding."""
+"""The terminal width needed to show IDs."""
 FRAME_HEIGHT = 3
-"""Lines around rows and hints: the headings, a blank one, and the cursor's."""
+"""Lines besides rows and hints: the headings, a blank line and the cursor's line."""
 ROWS_MIN = 8
-"""Rows shown on a low terminal, whatever hints there are."""
+"""This many rows are shown even if the hints then do not fit."""
 
 
 class ClusterLines(ClusterScreen):
-    """For pipes and log files: a line for each node that changed, each hint once."""
+    """For pipes and log files: prints a line whenever a row changes, and each hint once."""
 
     def __init__(self) -> None:
         self._shown: dict[str, tuple[str, ...]] = {}
@@ -63,14 +63,14 @@ class FinalTable(ClusterScreen):
 
 
 def open_screen(*, is_silent: bool) -> ClusterScreen:
-    """Return the screen for standard output."""
+    """Choose the screen that suits standard output."""
     if is_silent:
         return FinalTable()
     return LiveCluster() if is_terminal() else ClusterLines()
 
 
 def choose_rows(rows: Sequence[ClusterRow], count_max: int) -> tuple[Sequence[ClusterRow], list[str]]:
-    """Return the rows that fit a terminal, those with trouble first, and a line about the others."""
+    """Return at most `count_max` rows, unhealthy nodes first, and a line that summarizes the rest."""
     if len(rows) <= count_max:
         return rows, []
     ordered = sorted(rows, key=lambda row: row.is_healthy)

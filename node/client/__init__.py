@@ -1,7 +1,6 @@
-"""The HTTP client of an agent, for programs (`shoal.client`) and for the command line.
+"""The HTTP client for an agent. `shoal.client` exports it, and the command line is built on it.
 
-Reading order: `http` (Client: typed answers), `async_client` (the same for asyncio and Trio), `exchange` (one request,
-with every bound set), `deadline`, `answer` and `error` (the sentences of refusals), `server_event` and `event_feed`
-(events, over as many connections as it takes), `token_file` and `tls` (who the client is, and whom it trusts),
-`members` (rows for tables).
+Reading order: `http` (`Client`, with a typed method for each route), `async_client`, `exchange` (one request and its
+limits), `deadline`, `response` and `error`, `server_event` and `event_feed` (streaming), `token_file` and `tls`
+(credentials), `members` (the fields that tables show).
 """

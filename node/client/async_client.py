@@ -1,12 +1,4 @@
-"""The client of an agent for asyncio and Trio.
-
-    async with aclosing(AsyncClient().member_events()) as events:
-        async for event in events:
-            print(event.index, event.change)
-
-Each request is made by `Client` in a worker thread of the running loop. One that is cancelled is abandoned: whether it
-had an effect is not known, and its thread ends with the request's time limit at the latest.
-"""
+"""`AsyncClient`, which runs the methods of `Client` in worker threads so that the two cannot drift apart."""
 
 import os
 import sys
@@ -23,7 +15,7 @@ T = TypeVar("T")
 
 
 class Options(TypedDict, total=False):
-    """The keywords of `Client`."""
+    """The keyword arguments of `Client`."""
 
     token: str
     timeout_s: float
@@ -33,7 +25,7 @@ class Options(TypedDict, total=False):
 
 
 async def run_in_thread(work: Callable[[], T]) -> T:
-    """Call a function in a worker thread of the running loop, Trio's or asyncio's."""
+    """Call a function in a worker thread of the running event loop, which may be Trio or asyncio."""
     trio = sys.modules.get("trio")
     if trio is not None and trio.lowlevel.in_trio_task():
         done: T = await trio.to_thread.run_sync(work, abandon_on_cancel=True)
@@ -54,17 +46,27 @@ def _in_thread(
 
 
 class AsyncClient:
-    """The agent at one URL: `Client`, with each method awaited, and `async for` over the events."""
+    """An async version of `Client`, with the same arguments, methods and exceptions. It works on asyncio and Trio.
+
+    Await each method, and iterate over events with `async for`:
+
+        async with aclosing(AsyncClient().member_events()) as events:
+            async for event in events:
+                print(event.index, event.change)
+
+    Each request runs in a worker thread. If you cancel one, the thread is abandoned and ends when the request completes
+    or times out, so the request may still take effect.
+    """
 
     def __init__(self, url: str = DEFAULT_URL, **options: Unpack[Options]) -> None:
         self.client = Client(url, **options)
 
     @classmethod
     def from_environ(cls, environ: Mapping[str, str] = os.environ) -> Self:
-        """Return the client that the command line uses without options; as `Client.from_environ`."""
-        made = cls()
-        made.client = Client.from_environ(environ)
-        return made
+        """The async version of `Client.from_environ`."""
+        instance = cls()
+        instance.client = Client.from_environ(environ)
+        return instance
 
     async def request(
         self,
@@ -76,9 +78,9 @@ class AsyncClient:
         answer: type[T],
         timeout_s: float = 0.0,
     ) -> T:
-        """Make a request, and decode the JSON of the answer as a type; as `Client.request`."""
-        asked = partial(self.client.request, method, path, params, body, answer=answer, timeout_s=timeout_s)
-        return await run_in_thread(asked)
+        """The async version of `Client.request`."""
+        send = partial(self.client.request, method, path, params, body, answer=answer, timeout_s=timeout_s)
+        return await run_in_thread(send)
 
     def member_events(self, index: int | None = None) -> AsyncGenerator[MemberEvent]:
         """The async version of `Client.member_events`."""

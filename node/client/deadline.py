@@ -1,4 +1,4 @@
-"""One time limit for a whole answer: a socket's own timeout starts again with every byte."""
+"""A deadline for a whole response. A socket timeout is not enough, because it restarts with every byte received."""
 
 import contextlib
 import http.client
@@ -9,7 +9,7 @@ from typing import Any
 
 
 class Deadline:
-    """A time by which an answer must have been read; `renew` sets it to `limit_s` from now."""
+    """A point in time `limit_s` seconds after creation, or after the last call to `renew`."""
 
     def __init__(self, limit_s: float) -> None:
         self.limit_s = limit_s
@@ -21,30 +21,26 @@ class Deadline:
         self._at = time.monotonic() + self.limit_s
 
     def remaining_s(self) -> float:
-        """Return the seconds left, more than 0.
-
-        Raises:
-            TimeoutError: there are none, or `end` was called.
-        """
+        """Return the seconds left. Raises TimeoutError if the deadline has passed or `end` was called."""
         remaining = self._at - time.monotonic()
         if remaining <= 0 or self._is_ended:
             raise TimeoutError
         return remaining
 
     def end(self) -> None:
-        """End the answer now; a thread that waits for it goes on at once. Any thread may call this."""
+        """Expire the deadline now, and wake any thread that is blocked on the socket. Thread-safe."""
         self._is_ended = True
         if self._socket is not None:
             with contextlib.suppress(OSError):  # it is closed
-                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # below TLS, which another thread uses
+                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # bypasses TLS, which is not thread-safe
 
     def watch(self, opened: socket.socket) -> None:
-        """Set the socket that the answer comes from."""
+        """Set the socket that `end` shuts down."""
         self._socket = opened
 
 
 class DeadlineReader(io.RawIOBase):
-    """Reads a socket under one deadline."""
+    """A socket reader whose reads share one deadline."""
 
     def __init__(self, sock: socket.socket, deadline: Deadline) -> None:
         self._sock = sock
@@ -65,7 +61,7 @@ class DeadlineReader(io.RawIOBase):
 
 
 class DeadlineResponse(http.client.HTTPResponse):
-    """An answer that is read under one deadline."""
+    """An HTTP response whose headers and body share one deadline."""
 
     def __init__(self, sock: socket.socket, deadline: Deadline, **options: Any) -> None:
         super().__init__(sock, **options)

@@ -1,18 +1,20 @@
-"""Why a request to an agent failed."""
+"""The client's exceptions."""
 
 
 class ClientError(Exception):
-    """A request failed; the text is one sentence for a person.
+    """The base class for failed requests. Its message is suitable for showing to a user.
 
-    It is of this class itself where a request cannot be made as it is, or something else than an agent answered.
+    It is raised directly if a request is invalid, or if the response did not come from a Shoal agent.
     """
 
 
 class RefusedError(ClientError):
-    """The agent refused a request, and changed nothing.
+    """The agent rejected the request, which therefore had no effect.
 
-    `status` is the HTTP status, `code` the agent's code for programs, empty if there is none, and `sentence` the
-    agent's reason alone. The text also names the agent.
+    Attributes:
+        status: the HTTP status code.
+        code: the machine-readable error code, or an empty string if the response had none.
+        sentence: the agent's own error message, without the URL that `str(error)` adds.
     """
 
     def __init__(self, text: str, status: int = 0, code: str = "", sentence: str = "") -> None:
@@ -23,8 +25,8 @@ class RefusedError(ClientError):
 
 
 class UnreachableError(ClientError):
-    """No HTTP answer came from the address; whether the request had an effect is not known."""
+    """No HTTP response arrived. The request may or may not have taken effect."""
 
 
 class StreamBrokenError(UnreachableError):
-    """A stream of events that had begun broke off."""
+    """An event stream was interrupted after it had started."""

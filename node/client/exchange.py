@@ -1,8 +1,4 @@
-"""One request and its answer over HTTP, with every bound set.
-
-Every failure is raised as a `ClientError` whose text is one sentence for a person at a terminal. Proxies of the
-environment are ignored: the client connects directly.
-"""
+"""HTTP requests with limits on time and size. Every failure becomes a `ClientError` with a message for the user."""
 
 import contextlib
 import http.client
@@ -16,7 +12,7 @@ import msgspec
 
 from shoal.node.client.deadline import Deadline, DeadlineResponse
 from shoal.node.client.error import ClientError, StreamBrokenError, UnreachableError
-from shoal.node.client.response import Response, refusal
+from shoal.node.client.response import Response, rejection_error
 from shoal.node.client.server_event import ServerEvent, read_events
 
 if TYPE_CHECKING:
@@ -24,23 +20,17 @@ if TYPE_CHECKING:
 
 DEFAULT_URL = "http://127.0.0.1:4646"
 REQUEST_TIMEOUT_S = 10.0
-"""For a whole request and its answer, however slowly it comes. A handshake never takes longer than this."""
+"""The default limit for a whole request, including reading the response."""
 EVENTS_SILENCE_MAX_S = 90.0
-"""A stream of events without even a comment for this long counts as broken."""
+"""An event stream counts as broken after this long without data. The agent sends comments as keepalives."""
 BODY_SIZE_MAX = 64 * 1024 * 1024
-"""10,000 members in full detail are about 15 MiB; what is larger is not an agent's answer."""
+"""A list of 10,000 members takes about 15 MiB."""
 
 Params = Mapping[str, str] | Sequence[tuple[str, str]]
 
 
 class HttpClient:
-    """Makes requests to the agent at one URL; answers are decoded JSON. A time of 0 means the default here and below.
-
-    It holds no connection, so threads can share it. TLS files are read for each request: renewed ones are used.
-
-    Raises:
-        ClientError: the URL is not http://host:port or https://host:port.
-    """
+    """The untyped methods of `Client`, which documents the arguments. A timeout of 0 always selects the default."""
 
     def __init__(
         self,
@@ -55,79 +45,66 @@ class HttpClient:
         self.url = f"{'https' if self._tls else 'http'}://{_bracket(self._host)}:{self._port}"
         self.token = token
         self.token_origin = "given with --token"
-        """Where the token is from, as words after "the token", for the sentence that it was refused."""
+        """Where the token came from. Error messages put this after "the token"."""
         self.timeout_s = timeout_s or REQUEST_TIMEOUT_S
         self._ca_file = ca_file
         self._client_cert = client_cert
         self._client_key = client_key
 
     def get(self, path: str, params: Params = ()) -> Any:
-        """Fetch a path and decode its JSON.
-
-        Raises:
-            ClientError: no answer, a status other than 2xx, or a body that is not JSON.
-        """
+        """Send a GET request and return its decoded JSON response."""
         return self.call("GET", path, params).json()
 
     def send(self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0) -> Any:
-        """Make a request that changes something, and return its decoded answer; None if it has no body.
-
-        Raises:
-            ClientError: as `get`.
-        """
-        answer = self.call(method, path, params, body, timeout_s)
-        return answer.json() if answer.body.strip() else None
+        """Send `body` as JSON, and return the decoded JSON response, or None if the response is empty."""
+        response = self.call(method, path, params, body, timeout_s)
+        return response.json() if response.body.strip() else None
 
     def call(
         self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0
     ) -> Response:
-        """Make a request and return the answer, if its status is 2xx.
-
-        Raises:
-            RefusedError: another status; its text has the agent's reason.
-            ClientError: as `exchange`.
-        """
-        answer = self.exchange(method, path, params, body, timeout_s)
-        if not 200 <= answer.status < 300:
-            self.refuse(answer)
-        return answer
+        """Send a request and return the raw response. Raises RefusedError unless its status is 2xx."""
+        response = self.exchange(method, path, params, body, timeout_s)
+        if not 200 <= response.status < 300:
+            self.refuse(response)
+        return response
 
     def exchange(
         self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0
     ) -> Response:
-        """Make a request and return the answer, whatever its status.
+        """Send a request and return the raw response, whatever its status.
 
         Raises:
-            UnreachableError: no answer within the time, no HTTP, or a body of over 64 MiB.
-            ClientError: the request cannot be made: a TLS file cannot be used, or a text cannot be sent.
+            UnreachableError: if there is no valid HTTP response in time, or its body exceeds 64 MiB.
+            ClientError: if a TLS file is unusable, or the request contains text that cannot be encoded.
         """
         deadline = Deadline(timeout_s or self.timeout_s)
-        with self._translated(deadline), contextlib.closing(self._connection(deadline)) as connection:
+        with self._translate_errors(deadline), contextlib.closing(self._connection(deadline)) as connection:
             response = self._request(connection, method, path, params, body)
             return Response(response.status, _read_body(response))
 
     def events(
         self, path: str, params: Params = (), silence_max_s: float = 0.0, deadline: Deadline | None = None
     ) -> Iterator[ServerEvent]:
-        """Yield server-sent events until the server ends the stream, or `deadline.end` is called.
+        """Yield server-sent events until the server closes the stream or `deadline.end` is called.
 
         Raises:
-            ClientError: as `call`; `StreamBrokenError` if it had begun, and broke off or fell silent.
+            StreamBrokenError: if the stream breaks, or stays silent for `silence_max_s` seconds.
         """
         silence_max_s = silence_max_s or EVENTS_SILENCE_MAX_S
         deadline = deadline or Deadline(min(silence_max_s, self.timeout_s))
-        with self._translated(deadline), contextlib.closing(self._connection(deadline)) as connection:
+        with self._translate_errors(deadline), contextlib.closing(self._connection(deadline)) as connection:
             response = self._request(connection, "GET", path, params, None, accept="text/event-stream")
             if response.status != 200:
                 self.refuse(Response(response.status, _read_body(response)))
             deadline.limit_s = silence_max_s
             deadline.renew()
-            with self._translated(deadline, StreamBrokenError):
+            with self._translate_errors(deadline, StreamBrokenError):
                 yield from read_events(response, deadline)
 
     def refuse(self, answer: Response) -> NoReturn:
-        """Raise a RefusedError with the agent's reason in the body of an answer."""
-        raise refusal(self.url, answer, self.token_origin if self.token else "")
+        """Raise the RefusedError that describes an error response."""
+        raise rejection_error(self.url, answer, self.token_origin if self.token else "")
 
     def _connection(self, deadline: Deadline) -> http.client.HTTPConnection:
         if self._tls:
@@ -144,7 +121,7 @@ class HttpClient:
         return connection
 
     def _trust(self) -> "SSLContext":
-        from shoal.node.client.tls import trust  # OpenSSL: only https pays for it
+        from shoal.node.client.tls import trust  # loads OpenSSL, which plain HTTP does not need
 
         return trust(self._ca_file, self._client_cert, self._client_key)
 
@@ -169,26 +146,26 @@ class HttpClient:
         return connection.getresponse()
 
     @contextlib.contextmanager
-    def _translated(self, deadline: Deadline, kind: type[UnreachableError] = UnreachableError) -> Iterator[None]:
-        """Raise exceptions of sockets and http.client as a ClientError of one sentence."""
+    def _translate_errors(self, deadline: Deadline, kind: type[UnreachableError] = UnreachableError) -> Iterator[None]:
+        """Convert the exceptions of `socket` and `http.client` to ClientError."""
         try:
             yield
         except ConnectionRefusedError:
             raise kind(
-                f"nothing listens at {self.url}: start an agent with `shoal agent`, "
-                "or name the one you mean with --http URL or SHOAL_HTTP_ADDR"
+                f"nothing is listening at {self.url}: start an agent with `shoal agent`, "
+                "or select another with --http URL or SHOAL_HTTP_ADDR"
             ) from None
         except TimeoutError:
-            raise kind(f"{self.url} did not answer within {deadline.limit_s:g} s") from None
+            raise kind(f"{self.url} did not respond within {deadline.limit_s:g} s") from None
         except socket.gaierror:
             raise kind(f"the host name in {self.url} cannot be resolved") from None
         except UnicodeEncodeError as error:
-            raise ClientError(_explain_letter(error)) from None
+            raise ClientError(_explain_character(error)) from None
         except (http.client.HTTPException, ConnectionError, OSError, ValueError) as error:
             raise kind(self._explain(error, spoke_http=kind is StreamBrokenError)) from None
 
     def _explain(self, error: Exception, *, spoke_http: bool) -> str:
-        """Return what is wrong with the server's answer, or why there was none."""
+        """Diagnose a failed exchange, such as one with a TLS port or a gossip port."""
         from ssl import SSLError
 
         from shoal.node.client.tls import explain_handshake, speaks_tls
@@ -198,33 +175,29 @@ class HttpClient:
         if isinstance(error, OSError) and not isinstance(error, ConnectionError):
             return f"{self.url} cannot be reached: {error.strerror or error}"
         if not self._tls and not spoke_http and speaks_tls(self._host, self._port):
-            return f"{self.url} speaks TLS: give https:// instead of http://"
+            return f"{self.url} speaks TLS: use https:// instead of http://"
         if isinstance(error, http.client.RemoteDisconnected):
-            return f"{self.url} gave no HTTP answer: is it an agent's gossip address? Give its HTTP address"
+            return f"{self.url} sent no HTTP response: if this is the gossip port, use the HTTP port instead"
         reason = type(error).__name__ if isinstance(error, http.client.HTTPException) else str(error)
-        return f"{self.url} did not give an HTTP answer ({reason}): is it an agent?"
+        return f"{self.url} sent an invalid HTTP response ({reason}): is this a Shoal agent?"
 
 
 def segment(text: str) -> str:
-    """Quote a path segment, slashes included.
-
-    Raises:
-        ClientError: it cannot be sent, or is empty: the path would be another one.
-    """
+    """Percent-encode one path segment. Raises ClientError for an empty one, which would select another route."""
     if not text:
         raise ClientError("the name or id is empty")
     try:
         return quote(text, safe="")
     except UnicodeEncodeError as error:
-        raise ClientError(_explain_letter(error)) from None
+        raise ClientError(_explain_character(error)) from None
 
 
-def _explain_letter(error: UnicodeEncodeError) -> str:
-    """Return which letter cannot be sent; bytes of a command line that are not UTF-8 come as surrogates."""
-    letter = error.object[error.start]
+def _explain_character(error: UnicodeEncodeError) -> str:
+    """Name the character that cannot be sent. Command-line bytes that are not UTF-8 arrive as surrogates."""
+    character = error.object[error.start]
     if error.encoding == "utf-8":
-        return f"text for an agent is UTF-8, and '{letter}' is not: does this terminal use another encoding?"
-    return f"'{letter}' cannot be in a token"
+        return f"text for an agent is UTF-8, and '{character}' is not: does this terminal use another encoding?"
+    return f"'{character}' cannot be in a token"
 
 
 def _split_url(url: str) -> tuple[bool, str, int]:
@@ -241,7 +214,7 @@ def _split_url(url: str) -> tuple[bool, str, int]:
         or parts.query
         or parts.username
     ):
-        raise ClientError(f"{url!r} is no HTTP address: give http://host:port, as in {DEFAULT_URL}")
+        raise ClientError(f"{url!r} is not an HTTP address: use http://host:port, as in {DEFAULT_URL}")
     tls = parts.scheme == "https"
     return tls, host, port if port is not None else (443 if tls else 4646)
 

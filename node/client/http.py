@@ -1,13 +1,4 @@
-"""The client of an agent: its native routes with typed answers, and any other route.
-
-    from shoal.client import Client
-
-    client = Client.from_environ()
-    for member in client.members({"status": "failed"})["members"]:
-        print(member["name"], member["changed_at"])
-
-Answers are checked against their types, so that a field is there, and of its type. `shoal.client` exports all of it.
-"""
+"""`Client`, with a typed method for each route of the native API."""
 
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -25,11 +16,11 @@ from shoal.node.client.token_file import find_token
 from shoal.node.config.text import read_path, unquote, unquote_path
 
 JOIN_TIMEOUT_S = 30.0
-"""A join may shake hands with each address of the request."""
+"""A join may need a handshake with each of the given addresses."""
 ROTATE_TIMEOUT_S = 60.0
-"""A rotation waits for the members to show the new key."""
+"""A rotation waits for all members to confirm the new key."""
 WAIT_S = 60.0
-"""How long an agent delays its answer while nothing changes."""
+"""The default duration of a blocking query."""
 
 _EVENT_TYPES: dict[str, Any] = {"service": answers.ServiceEventAnswer, "check": answers.CheckEventAnswer}
 
@@ -89,26 +80,41 @@ class MemberEvents(ClusterEvents[MemberEvent]):
 
 
 class Client(HttpClient):
-    """The agent at one URL. Threads can share a client: each request has its own connection.
+    """A synchronous client for one agent's HTTP API.
 
-    `request` asks any route for an answer of a given type; all other methods here are routes under /v1/cluster. A
-    member is given by name, `name.region` or id.
+        client = Client.from_environ()
+        for member in client.members({"status": "failed"})["members"]:
+            print(member["name"], member["changed_at"])
+
+    Responses are dicts that have been validated against the types in `shoal.client`. Methods that take a member accept
+    its name, `name.region` or ID. For routes without a method of their own, use `request`.
+
+    Each request opens its own connection, so threads can share a client and there is nothing to close. Proxy variables
+    are ignored. TLS files are read for every request, so renewed certificates take effect immediately.
+
+    Args:
+        url: the agent's address, as `http://host:port` or `https://host:port`.
+        token: the API token, if the agent requires one.
+        timeout_s: the time limit for each whole request, in seconds. The default is 10.
+        ca_file: a PEM file of CA certificates to trust instead of the system's.
+        client_cert: a PEM certificate to present, if the agent requires one.
+        client_key: its private key, if that is in a separate file.
 
     Raises:
-        ClientError: by the constructor, if the URL is not http://host:port or https://host:port. By each request, if it
-            cannot be made, or something else than an agent of this version answered; mostly as a subclass:
-            RefusedError, if the agent refused it, or UnreachableError, if no answer came.
+        RefusedError: from any request, if the agent rejects it.
+        UnreachableError: from any request, if no response arrives.
+        ClientError: if the URL or a request is invalid, or a response does not have the expected type.
     """
 
     @classmethod
     def from_environ(cls, environ: Mapping[str, str] = os.environ) -> Self:
-        """Return the client that the command line uses without options.
+        """Create a client from the environment variables that the `shoal` command reads.
 
-        The variables are SHOAL_HTTP_ADDR, SHOAL_TOKEN, SHOAL_TOKEN_FILE, SHOAL_DATA_DIR, SHOAL_CA_FILE,
-        SHOAL_CLIENT_CERT and SHOAL_CLIENT_KEY. Without a token, that of an agent on this machine is used.
+        These are SHOAL_HTTP_ADDR, SHOAL_TOKEN, SHOAL_TOKEN_FILE, SHOAL_DATA_DIR, SHOAL_CA_FILE, SHOAL_CLIENT_CERT and
+        SHOAL_CLIENT_KEY. If none of them provides a token, the admin token of an agent on this machine is used.
 
         Raises:
-            ClientError: the URL or the token's file cannot be used.
+            ClientError: if the URL, a path or the token file is unusable.
         """
 
         def path(variable: str) -> Path | None:
@@ -141,9 +147,10 @@ class Client(HttpClient):
         answer: type[T],
         timeout_s: float = 0.0,
     ) -> T:
-        """Make a request, and decode the JSON of the answer as a type; for `bytes` return the body as it is.
+        """Send a request to any route, with `body` as JSON, and decode the response as the type `answer`.
 
-        A type is what msgspec decodes: a TypedDict, a dataclass, `dict[str, object]`, `list[str]`.
+        `answer` can be any type that msgspec supports, such as a TypedDict, a dataclass or `list[str]`. Pass `bytes` to
+        get the body unchanged.
         """
         received = self.call(method, path, params, body, timeout_s).body
         return cast(T, received) if answer is bytes else _decode(received, answer)
@@ -151,15 +158,15 @@ class Client(HttpClient):
     # --- members ----------------------------------------------------------------------------------
 
     def identity(self) -> answers.IdentityAnswer:
-        """Return what a stranger needs to introduce itself to the agent; needs no token."""
+        """Return the agent's ID, public key and gossip address. This needs no token."""
         return self.request("GET", "/v1/cluster/identity", answer=answers.IdentityAnswer)
 
     def members(self, filters: Params = ()) -> answers.MembersAnswer:
-        """Return the members, all or filtered by `status`, `name` (with * and ?) and `tag` (key=value)."""
+        """Return the member list, optionally filtered by `status`, `name` (a glob) and `tag` (`key=value`)."""
         return self.request("GET", "/v1/cluster/members", filters, answer=answers.MembersAnswer)
 
     def member_events(self, index: int | None = None) -> MemberEvents:
-        """Return the changes of the list after an index: that of a list, a history or an event. None: from now on."""
+        """Iterate over changes to the member list, from now on or after the `index` of an earlier response or event."""
         return MemberEvents(EventFeed(self, index))
 
     def watch(self, index: int | None = None, *, kinds: str | Iterable[str] = "member") -> ClusterEvents[ClusterEvent]:
@@ -167,22 +174,22 @@ class Client(HttpClient):
         return ClusterEvents(EventFeed(self, index, kinds), ClusterEvent)
 
     def history(self, since: str = "1h") -> answers.HistoryAnswer:
-        """Return the changes since a time: how long ago (15m), or a moment (2026-11-21T02:28:23Z)."""
+        """Return the membership changes since a duration ago (`15m`) or a timestamp (`2026-11-21T02:28:23Z`)."""
         return self.request("GET", "/v1/cluster/history", {"since": since}, answer=answers.HistoryAnswer)
 
     def explain(self, member: str) -> answers.ExplanationAnswer:
-        """Return the evidence for the status of a member."""
+        """Return the evidence behind a member's status."""
         return self.request("GET", f"/v1/cluster/explain/{segment(member)}", answer=answers.ExplanationAnswer)
 
     def force_leave(self, member: str, *, prune: bool = False) -> answers.EvictionAnswer:
-        """List a failed member as left, or with `prune` remove it from the list."""
+        """Mark a failed member as left. With `prune`, also remove it from the member list."""
         body = {"node": member, "prune": prune}
         return self.request("POST", "/v1/cluster/force-leave", body=body, answer=answers.EvictionAnswer)
 
     # --- the agent itself -------------------------------------------------------------------------
 
     def leave(self, *, stay: bool = False) -> answers.LeaveAnswer:
-        """Make the agent leave the cluster, and exit unless it is to `stay`."""
+        """Make the agent leave the cluster gracefully. It then exits, unless `stay` is true."""
         params = {"stay": "true"} if stay else {}
         return self.request("POST", "/v1/cluster/leave", params, answer=answers.LeaveAnswer)
 
@@ -191,16 +198,16 @@ class Client(HttpClient):
         return self.request("GET", "/v1/cluster/tags", answer=answers.TagsAnswer)
 
     def change_tags(self, changed: Mapping[str, str], deleted: Sequence[str] = ()) -> answers.TagsAnswer:
-        """Set and delete tags of the agent, and return all."""
+        """Set and delete some of the agent's tags, and return the resulting tags."""
         body = {"set": dict(changed), "delete": list(deleted)}
         return self.request("PUT", "/v1/cluster/tags", body=body, answer=answers.TagsAnswer)
 
     def maintenance(self) -> answers.MaintenanceAnswer:
-        """Return whether the agent is in maintenance."""
+        """Return whether the agent is in maintenance mode, and why."""
         return self.request("GET", "/v1/cluster/maintenance", answer=answers.MaintenanceAnswer)
 
     def set_maintenance(self, enabled: bool, reason: str = "") -> answers.MaintenanceAnswer:
-        """Put the agent into maintenance, or out of it: clients then use other instances of its services."""
+        """Turn maintenance mode on or off. While it is on, all of the agent's services are critical."""
         body = {"enabled": enabled, "reason": reason}
         return self.request("PUT", "/v1/cluster/maintenance", body=body, answer=answers.MaintenanceAnswer)
 
@@ -212,13 +219,16 @@ class Client(HttpClient):
         return _decode(answer.body, answers.HealthAnswer)
 
     def metrics(self) -> str:
-        """Return all measurements in Prometheus' text format."""
+        """Return the agent's metrics in the Prometheus text format."""
         return self.request("GET", "/metrics", answer=bytes).decode()
 
     # --- services ---------------------------------------------------------------------------------
 
     def services(self, index: int | None = None, wait_s: float = WAIT_S) -> answers.ServicesAnswer:
-        """Return the services by name. With the index of an earlier answer, wait for a change, `wait_s` at most."""
+        """Return a summary of each service in the cluster.
+
+        Pass the `index` of an earlier response to block until something changes, for at most `wait_s` seconds.
+        """
         return self._wait("/v1/cluster/services", [], index, wait_s, answers.ServicesAnswer)
 
     def instances(
@@ -230,7 +240,10 @@ class Client(HttpClient):
         index: int | None = None,
         wait_s: float = WAIT_S,
     ) -> answers.InstancesAnswer:
-        """Return the instances of a service that have all the tags, or only those that pass; wait as in `services`."""
+        """Return the instances of a service that have all of `tags`, and with `passing` only the healthy ones.
+
+        `index` and `wait_s` work as in `services`.
+        """
         params = [("tag", tag) for tag in tags] + ([("passing", "true")] if passing else [])
         return self._wait(f"/v1/cluster/services/{segment(service)}", params, index, wait_s, answers.InstancesAnswer)
 
@@ -238,40 +251,40 @@ class Client(HttpClient):
         if index is None:
             return self.request("GET", path, params, answer=answer)
         params += [("index", str(index)), ("wait", f"{round(wait_s * 1000)}ms")]
-        timeout_s = wait_s * 17 / 16 + self.timeout_s  # an agent adds up to a sixteenth, so that not all ask at once
+        timeout_s = wait_s * 17 / 16 + self.timeout_s  # the agent adds up to a sixteenth as jitter
         return self.request("GET", path, params, answer=answer, timeout_s=timeout_s)
 
-    # --- who may be in the cluster, and who may call the agent ------------------------------------
+    # --- keys, revocations and tokens -------------------------------------------------------------
 
     def keys(self) -> answers.KeysAnswer:
-        """Return the cluster keys that the agent holds, never their bytes."""
+        """Return the IDs and states of the agent's cluster keys. The keys themselves are never returned."""
         return self.request("GET", "/v1/cluster/keys", answer=answers.KeysAnswer)
 
     def add_key(self) -> answers.KeyAnswer:
-        """Create a cluster key and send it to all members, who do not use it yet."""
+        """Create a cluster key and distribute it to all members. Call `use_key` to activate it."""
         return self.request("POST", "/v1/cluster/keys", answer=answers.KeyAnswer)
 
     def use_key(self, key_id: str, *, force: bool = False) -> answers.KeyAnswer:
-        """Encrypt the cluster's traffic with a key that all members have shown; with `force` even if some have not."""
+        """Switch the cluster to a key. Unless `force` is true, every live member must have confirmed it."""
         path, params = f"/v1/cluster/keys/{segment(key_id)}/use", {"force": "true"} if force else {}
         return self.request("POST", path, params, answer=answers.KeyAnswer)
 
     def retire_key(self, key_id: str, *, force: bool = False) -> answers.RetiredKeyAnswer:
-        """Remove a key from the whole cluster, once all members have shown the one in use; with `force` at once."""
+        """Remove a key everywhere. Unless `force` is true, every live member must have confirmed the active key."""
         path, params = f"/v1/cluster/keys/{segment(key_id)}/retire", {"force": "true"} if force else {}
         return self.request("POST", path, params, answer=answers.RetiredKeyAnswer)
 
     def rotate(self) -> answers.RotationAnswer:
-        """Replace the cluster key; a revoked node does not get the new one."""
+        """Replace the cluster key in one step. Revoked nodes do not receive the new key."""
         path = "/v1/cluster/keys/rotate"
         return self.request("POST", path, answer=answers.RotationAnswer, timeout_s=ROTATE_TIMEOUT_S)
 
     def revocations(self) -> answers.RevocationsAnswer:
-        """Return the revoked ids, and those that were reinstated."""
+        """Return the IDs that have been revoked or reinstated."""
         return self.request("GET", "/v1/cluster/revocations", answer=answers.RevocationsAnswer)
 
     def revoke(self, member_id: str, *, revoked: bool = True) -> answers.RevocationAnswer:
-        """Revoke an id in the whole cluster, or with `revoked=False` reinstate it."""
+        """Revoke a member ID throughout the cluster, or reinstate it with `revoked=False`."""
         body = {"id": member_id, "revoked": revoked}
         return self.request("POST", "/v1/cluster/revocations", body=body, answer=answers.RevocationAnswer)
 
@@ -282,14 +295,14 @@ class Client(HttpClient):
     def create_token(
         self, name: str, scopes: Sequence[str], expires_in_s: float | None = None
     ) -> answers.NewTokenAnswer:
-        """Create a token; this answer alone has its secret. None: it never expires."""
+        """Create a token, which by default never expires. Only this response contains its secret."""
         body: dict[str, object] = {"name": name, "scopes": list(scopes)}
         if expires_in_s is not None:
             body["expires_in"] = f"{round(expires_in_s * 1000)}ms"
         return self.request("POST", "/v1/cluster/tokens", body=body, answer=answers.NewTokenAnswer)
 
     def revoke_token(self, token_id: str) -> answers.RevokedTokenAnswer:
-        """Revoke a token, at once and for good."""
+        """Revoke a token immediately and permanently."""
         return self.request("DELETE", f"/v1/cluster/tokens/{segment(token_id)}", answer=answers.RevokedTokenAnswer)
 
 
@@ -297,15 +310,15 @@ def _decode(body: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(body, type=kind)
     except msgspec.DecodeError as error:
-        raise _foreign(error) from None
+        raise _unexpected(error) from None
 
 
 def _convert(value: object, kind: type[T]) -> T:
     try:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError as error:
-        raise _foreign(error) from None
+        raise _unexpected(error) from None
 
 
-def _foreign(error: Exception) -> ClientError:
-    return ClientError(f"the answer is not that of an agent of this version: {error}")
+def _unexpected(error: Exception) -> ClientError:
+    return ClientError(f"the response is not from an agent of this version: {error}")

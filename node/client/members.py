@@ -1,4 +1,4 @@
-"""The members in an agent's answer, as rows."""
+"""The fields of a member that `shoal members` and `shoal up` display. Most are optional, to allow for older agents."""
 
 import msgspec
 
@@ -8,7 +8,7 @@ MEMBERS_PATH = "/v1/cluster/members"
 
 
 class MemberProtocol(msgspec.Struct, frozen=True):
-    """The protocol versions that a member speaks, and the one that it uses."""
+    """The range of protocol versions that a member supports, and the one in use."""
 
     min: int
     max: int
@@ -16,7 +16,7 @@ class MemberProtocol(msgspec.Struct, frozen=True):
 
 
 class MemberRow(msgspec.Struct, frozen=True):
-    """One member in the answer of /v1/cluster/members; fields that are not shown are not read."""
+    """One member in the response of /v1/cluster/members."""
 
     id: str
     name: str

@@ -1,4 +1,4 @@
-"""Server-sent events, read from an answer as they come."""
+"""A parser for server-sent events."""
 
 import http.client
 from collections.abc import Iterator
@@ -10,7 +10,7 @@ import msgspec
 from shoal.node.client.deadline import Deadline
 
 EVENT_SIZE_MAX = 1024 * 1024
-"""One event carries one change; its line would not be longer than its member's record and evidence."""
+"""Far more than any one change needs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,14 +21,14 @@ class ServerEvent:
     index: int | None
     """The index to resume after; None if the event had no id."""
     data: Any
-    """None: the event has an index alone."""
+    """The decoded JSON, or None if the event has only an index."""
 
 
 def read_events(response: http.client.HTTPResponse, deadline: Deadline) -> Iterator[ServerEvent]:
-    """Yield events until the server ends the stream; each line, a comment too, renews the deadline.
+    """Yield events until the stream ends. Every line renews the deadline, including keepalive comments.
 
     Raises:
-        ValueError: an event is too large, or not JSON.
+        ValueError: if an event is too large or is not JSON.
     """
     kind, index, data, size = "message", None, [], 0  # type: str, int | None, list[str], int
     while line := response.readline(EVENT_SIZE_MAX):
@@ -49,7 +49,7 @@ def read_events(response: http.client.HTTPResponse, deadline: Deadline) -> Itera
                 yield _event(kind, index, "\n".join(data))
             kind, index, data, size = "message", None, [], 0
         elif not field:
-            size = 0  # a comment: the server is alive, without an event
+            size = 0  # a keepalive comment
 
 
 def _event(kind: str, index: int | None, data: str) -> ServerEvent:

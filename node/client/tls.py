@@ -1,4 +1,4 @@
-"""TLS for the client: which authorities it trusts, who it is itself, and why a handshake failed."""
+"""Client-side TLS: loading certificates, and explaining failed handshakes."""
 
 import ssl
 from pathlib import Path
@@ -9,28 +9,26 @@ from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_k
 from shoal.sockets import tls_context
 
 PEEK_TIMEOUT_S = 2.0
-"""For one handshake, made only to find out whether a port speaks TLS."""
+"""For the handshake that only tests whether a port speaks TLS."""
 
 _UNKNOWN_ISSUER = frozenset({2, 18, 19, 20, 21, 27})
 """X509_V_ERR_*: no issuer found, self-signed, or not trusted."""
 _NOT_YET, _EXPIRED, _WRONG_NAME = 9, 10, frozenset({62, 64})
-_ASKS_FOR_CERTIFICATE = "asks for a client certificate: give one with --client-cert FILE or SHOAL_CLIENT_CERT"
+_ASKS_FOR_CERTIFICATE = "requires a client certificate: pass one with --client-cert FILE or SHOAL_CLIENT_CERT"
 _REFUSALS = {
     "CERTIFICATE_REQUIRED": _ASKS_FOR_CERTIFICATE,
     "UNKNOWN_CA": "refuses the client certificate: an authority signed it that the agent does not trust",
     "CERTIFICATE_EXPIRED": "refuses the client certificate: it has expired, or is not valid yet",
     "PROTOCOL_VERSION": "asks for a later version of TLS than this machine has",
 }
-"""By the end of OpenSSL's reason: the alert that the server sent."""
+"""Keyed by the TLS alert that the server sent."""
 
 
 def trust(ca_file: Path | None, client_cert: Path | None = None, client_key: Path | None = None) -> ssl.SSLContext:
-    """Return a context that trusts the authorities in a file alone, or without one those of this machine.
-
-    It shows the client certificate where the server asks for one. The key may stand in the certificate's file.
+    """Return a context that trusts only the CAs in `ca_file`, or the system's CAs if that is None.
 
     Raises:
-        ClientError: a file cannot be read, or does not hold what it should; the text names its option.
+        ClientError: if a file is unreadable or invalid. The message names the corresponding option.
     """
     try:
         context = tls_context(authorities=None if ca_file is None else _read_authorities(ca_file))
@@ -39,7 +37,7 @@ def trust(ca_file: Path | None, client_cert: Path | None = None, client_key: Pat
     if client_cert is not None:
         _load_certificate(context, client_cert, client_key or client_cert)
     elif client_key is not None:
-        raise ClientError("--client-key goes with --client-cert: give both")
+        raise ClientError("--client-key requires --client-cert")
     return context
 
 
@@ -82,18 +80,18 @@ def explain_handshake(url: str, error: ssl.SSLError, *, has_certificate: bool = 
 
 
 def _explain_alert(error: ssl.SSLError, *, has_certificate: bool) -> str:
-    """Return what the server refused; one that sent no alert does not speak TLS."""
+    """Explain the server's TLS alert. A server that sent none does not speak TLS."""
     _, is_alert, alert = (error.reason or "").partition("ALERT_")
     if not is_alert:
-        return "does not speak TLS: give http:// instead of https://"
-    if not has_certificate and alert == "HANDSHAKE_FAILURE":  # so says TLS 1.2
+        return "does not speak TLS: use http:// instead of https://"
+    if not has_certificate and alert == "HANDSHAKE_FAILURE":  # TLS 1.2 has no specific alert for this
         return _ASKS_FOR_CERTIFICATE
     what = "the client certificate" if has_certificate else "the TLS handshake"
     return _REFUSALS.get(alert, f"refuses {what}: {alert.replace('_', ' ').lower()}")
 
 
 def speaks_tls(host: str, port: int) -> bool:
-    """Return whether a server that gave no HTTP answer completes or refuses a TLS handshake; nothing else is sent."""
+    """Return whether a server completes a TLS handshake or rejects it with an alert. No data is sent."""
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     try:

@@ -1,4 +1,4 @@
-"""The token for an agent: given, in a file, or found in the data directory of an agent on this machine."""
+"""Finds the API token in a token file or in the data directory of a local agent."""
 
 import os
 import re
@@ -13,21 +13,21 @@ from shoal.node.storage.file import decode_token
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, INNER_NAME, SECRET_SIZE_MAX, explain_exposure
 
 SERVICE_DATA_DIR = Path("/var/lib/shoal")
-"""Of the agent that systemd runs: root can read its token."""
+"""The data directory of the systemd unit."""
 TOKEN = re.compile(r"[A-Za-z0-9._~+/=-]+")
-"""What may stand behind "Bearer" in a request (RFC 6750)."""
+"""The syntax of a bearer token (RFC 6750)."""
 
 
 def find_token(
     url: str, token_file: Path | None, data_dir: Path | None, *, is_directory_typed: bool = False
 ) -> tuple[str, str]:
-    """Return the token for the agent at a URL, and where it is from, as words after "the token"; both may be empty.
+    """Return the token for an agent, and its origin for error messages ("in PATH"). Both may be empty.
 
-    A directory that is named by a variable may be without a token: services and images set that for all commands, also
-    for those that need none, and an operator may have revoked the token.
+    A data directory that comes from the environment need not contain a token: units and images set the variable for all
+    commands, including those that need none, and the operator may have revoked the token.
 
     Raises:
-        ClientError: a file or directory that the user named has no token that can be used.
+        ClientError: if a file or directory that the user named has no usable token.
     """
     if token_file is not None:
         return read_token(token_file, is_named=True), f"in {token_file}"
@@ -36,30 +36,24 @@ def find_token(
 
 
 def find_token_file(url: str, data_dir: Path | None) -> Path | None:
-    """Return where the admin token of an agent on this machine would be; None if none is to be used.
-
-    A token that the user did not name is sent to this machine alone.
-    """
+    """Return the path of the local admin token. Unless `data_dir` is given, it is only sent to loopback."""
     if data_dir is None and not _is_loopback(urlsplit(url).hostname or ""):
         return None
     return find_in_data_dir(ADMIN_TOKEN_FILE_NAME, data_dir)
 
 
 def find_in_data_dir(name: str, data_dir: Path | None) -> Path:
-    """Return where a file of an agent on this machine is, or would be.
-
-    Without a directory it is searched for in the default one, and then in that of the system's service.
-    """
+    """Return the path of a local agent's file. Without `data_dir`, try the default directory and then systemd's."""
     directories = [data_dir] if data_dir else [found for found in (default_data_dir(), SERVICE_DATA_DIR) if found]
     paths = [inner / name for directory in directories for inner in (directory, directory / INNER_NAME)]
     return next((path for path in paths if os.access(path, os.F_OK)), paths[0])  # `exists` may raise: no permission
 
 
 def read_token(path: Path, *, is_named: bool) -> str:
-    """Read a token's file; empty if the user did not name it and cannot read it.
+    """Read a token file. An unreadable file yields an empty string, unless the user named it.
 
     Raises:
-        ClientError: it was named and cannot be read, is open to other users, or holds no token.
+        ClientError: if a named file is unreadable, or the file is accessible to other users or contains no token.
     """
     try:
         with open_file(path) as file:
@@ -79,14 +73,14 @@ def read_token(path: Path, *, is_named: bool) -> str:
     try:
         token = decode_token(raw)
     except EncodingError as error:
-        raise ClientError(f"{path} does not hold a token: it is {error}") from None
+        raise ClientError(f"{path} does not contain a token: it is {error}") from None
     if len(raw) > SECRET_SIZE_MAX or not TOKEN.fullmatch(token):
-        raise ClientError(f"{path} does not hold a token")
+        raise ClientError(f"{path} does not contain a token")
     return token
 
 
 def default_data_dir() -> Path | None:
-    """Return the data directory of an agent without --data-dir; None if there is no home directory."""
+    """Return the agent's default data directory, or None if there is no home directory."""
     from shoal.node.config.config import default_data_dir as of_agent
     from shoal.node.config.parse import ConfigError
 

@@ -1,1 +1,6 @@
-"""The settings of a node: declared in `config`, read from flags, environment and file by `load`."""
+"""A node's configuration.
+
+Reading order: `config` (declares every setting), `schema`, `load` (precedence of sources), `parse` and `text` (single
+values), `flags`, `files` and `toml`. Services and checks in files: `definitions`, `definition_rules`, `hcl`,
+`duplicate_keys`. For output: `display` and `suggestion`.
+"""

@@ -1,10 +1,11 @@
-"""The settings of one node: declared, read and checked.
+"""`Config`, the single declaration of every setting.
 
-Config.lan(name="n1", bind="127.0.0.1:0", join=["10.0.0.1"])    in a program
-node.config.load.load_config(flags, os.environ)                 on the command line
+Programs create one with `Config.lan(...)`. The command line builds one with `node.config.load`.
 """
 
 import inspect
+import os
+import re
 import socket
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
@@ -15,7 +16,7 @@ from typing import Annotated, Any, Literal, Self, TypedDict, Unpack
 
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, DEFAULT_HTTP_PORT, Kind, Setting, show_value
-from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.text import unquote
 from shoal.node.deprecation import warn_deprecated
 from shoal.protocol.address import Address
@@ -39,17 +40,16 @@ REDACTED_KEYS = ("key_file", "license", "http_tls_key")
 
 
 def default_name() -> str:
-    """Return the host name with hyphens for what a member name cannot have; "node" if nothing is left."""
-    letters = (letter if letter.isascii() and (letter.isalnum() or letter in "._-") else "-" for letter in _host_name())
-    name = "".join(letters).strip("._-")[:NAME_LENGTH_MAX]
+    """Return the host name with invalid characters replaced by hyphens, or "node" if nothing is left."""
+    name = re.sub(r"[^A-Za-z0-9._-]", "-", socket.gethostname()).strip("._-")[:NAME_LENGTH_MAX]
     return name if NAME_PATTERN.match(name) else "node"
 
 
 def default_data_dir(environ: Mapping[str, str]) -> Path:
-    """Return the data directory where none is configured: $XDG_DATA_HOME/shoal, else ~/.local/share/shoal.
+    """Return $XDG_DATA_HOME/shoal, or else ~/.local/share/shoal.
 
-    It does not depend on the node's name, so that every command on the machine finds the admin token there. A second
-    node on one machine needs --data-dir, and is refused without it by the lock in the directory.
+    The path does not depend on the node's name, so that every command can find the admin token. A second node on the
+    same machine needs --data-dir; the directory's lock enforces that.
     """
     home = unquote(environ.get("HOME", ""))
     data_home = unquote(environ.get("XDG_DATA_HOME", ""))
@@ -60,17 +60,17 @@ def default_data_dir(environ: Mapping[str, str]) -> Path:
 
 @dataclass(frozen=True, slots=True)
 class Definitions:
-    """Services and checks that the files of a configuration define, named and within all bounds."""
+    """The validated services and checks that the configuration files define."""
 
     services: tuple[Service, ...] = ()
     checks: tuple[CheckDefinition, ...] = ()
-    """Of these services, and of the node."""
+    """Both service checks and node checks."""
     warnings: tuple[str, ...] = field(default=(), compare=False)
-    """What the files contain that has no effect; each names its file."""
+    """About content that has no effect. Each warning names its file."""
 
 
 class Given(TypedDict, total=False):
-    """The keywords of `Config.lan`, for type checkers: each setting as text or as a typed value."""
+    """The keyword arguments of `Config.lan`, for type checkers."""
 
     name: str
     bind: str | Address
@@ -163,7 +163,7 @@ class Config:
     tags: Annotated[Mapping[str, str], Setting(Kind.TAGS,
         "Key-value tag that all members can see. Repeatable; in TOML, use a table.",
         "none", "tag", is_reloaded=True)] = field(default_factory=lambda: MappingProxyType({}))
-    """The user's; `record_tags` adds `region` and `dc`."""
+    """The user's tags. `record_tags` adds `region` and `dc`."""
     region: Annotated[str, Setting(Kind.PLACE,
         "Region that the Nomad API reports for this node.")] = "global"
     datacenter: Annotated[str, Setting(Kind.PLACE,
@@ -232,15 +232,15 @@ class Config:
         "When responding to a ping, also send this node's next probe if it is due soon. This reduces idle CPU use.",
         )] = True
     definitions: Definitions = Definitions()
-    """No setting: the node registers them at its start and at each reload."""
+    """Not a setting. The node registers these at startup and on each reload."""
     files: tuple[Path, ...] = field(default=(), compare=False)
-    """No setting either: those that this was read from, in their order."""
+    """Not a setting. The files that were read, in order."""
     # fmt: on
 
     def __post_init__(self) -> None:
         """Check the settings that depend on each other."""
         if (self.http_tls_cert is None) != (self.http_tls_key is None):
-            raise ConfigError("http_tls_cert and http_tls_key go together: give both or neither")
+            raise ConfigError("http_tls_cert and http_tls_key must be set together")
         if self.http_tls_client_ca is not None and self.http_tls_cert is None:
             raise ConfigError("http_tls_client_ca needs http_tls_cert: without TLS no client shows a certificate")
 
@@ -267,19 +267,19 @@ class Config:
 
     @classmethod
     def from_values(cls, values: Mapping[str, Any], where: str) -> Self:
-        """Return a config of typed values, as in TOML or a program; None means the default.
+        """Create a configuration from typed values, as found in TOML. None selects the default.
 
         Raises:
-            ConfigError: an unknown setting, or a wrong value; `where` begins the sentence.
+            ConfigError: a setting is unknown or has an invalid value. The message starts with `where`.
         """
         return cls.from_read(read_values(values, where))
 
     @classmethod
     def from_read(cls, read: Mapping[str, Any], environ: Mapping[str, str] | None = None) -> Self:
-        """Return a config of values that `read_value` or `read_text` returned."""
+        """Create a configuration from values that `read_value` or `read_text` has already validated."""
         if "data_dir" in read:
             return cls(**read)
-        return cls(data_dir=default_data_dir(_process_environ() if environ is None else environ), **read)
+        return cls(data_dir=default_data_dir(os.environ if environ is None else environ), **read)
 
     def replace(self, **settings: Unpack[Given]) -> Self:
         """Return a copy with some settings changed, validated as in `lan`."""
@@ -291,31 +291,28 @@ class Config:
         return self.http is not None or self.consul_http is not None
 
     def record_tags(self) -> dict[str, str]:
-        """Return the tags that the node's record carries: the user's, with `region` and `dc`."""
+        """Return the tags to gossip: the user's, plus `region` and `dc`."""
         return {**self.tags, "region": self.region, "dc": self.datacenter}
 
     def engine_settings(self, **changes: Any) -> Settings:
-        """Return the engine's settings: the profile's, with this config's switches and further changes.
-
-        Each switch of the engine is a setting of the same name.
-        """
+        """Return the profile's engine settings, with this configuration's switches and `changes` applied."""
         profiles = {"lan": Settings.lan, "wan": Settings.wan, "local": Settings.local}
         switches = {one.name: getattr(self, one.name) for one in fields(Settings) if one.type is bool}
         return profiles[self.profile](**({"reap_after_s": self.reap_after} | switches | _rename_arguments(changes)))
 
     def public_view(self) -> dict[str, object]:
         """Return every setting as JSON values, with the paths of secrets redacted. Deprecated."""
-        from shoal.node.config.display import plain_value
+        from shoal.node.config.display import value_as_json
 
         warn_deprecated("Config.public_view", "the attributes of Config, or `shoal config show --json`")
         view: dict[str, object] = dict.fromkeys(BY_KEY)
         for key, setting in BY_KEY.items():
             if (value := getattr(self, key)) is not None:
-                view[key] = "<redacted>" if key in REDACTED_KEYS else plain_value(setting.kind, value)
+                view[key] = "<redacted>" if key in REDACTED_KEYS else value_as_json(setting.kind, value)
         return view | {old: view[new] for old, new in RENAMED.items()}
 
     def settings_for_restart(self, fresh: "Config") -> list[str]:
-        """Return the keys of settings that differ in a reloaded config and take effect at the next start only."""
+        """Return the keys of the settings that differ in `fresh` and cannot be applied without a restart."""
         begins_or_ends_tls = (self.http_tls_cert is None) is not (fresh.http_tls_cert is None)
         return [
             setting.key
@@ -326,7 +323,7 @@ class Config:
 
 
 def _read_declarations() -> Iterator[Setting]:
-    """Yield the settings that Config's annotations hold, complete."""
+    """Yield the settings in Config's annotations, with their keys and defaults filled in."""
     for one in fields(Config):
         if one.name in ("definitions", "files"):
             continue
@@ -392,23 +389,15 @@ _add_aliases()
 
 
 def read_values(values: Mapping[str, Any], where: str) -> dict[str, Any]:
-    """Read typed values by their settings, without those that are None.
-
-    Raises:
-        ConfigError: an unknown setting (the sentence names the nearest known one), or a wrong value.
-    """
+    """Validate typed values, skipping None. Raises ConfigError for an unknown setting or an invalid value."""
     known = BY_KEY | ALIASES
     for key in values:
         if key in ALIASES:
             warn_deprecated(key, RENAMED[key])
         elif key not in known:
-            raise ConfigError(f"{where}: {unknown_sentence('setting', key, BY_KEY)}")
+            raise ConfigError(f"{where}: {describe_unknown('setting', key, BY_KEY)}")
     given = {key: value for key, value in values.items() if value is not None}
     return merge_aliases({key: read_value(known[key], value, f"{where}: {key}") for key, value in given.items()}, where)
-
-
-def _host_name() -> str:
-    return socket.gethostname()
 
 
 def _home() -> Path:
@@ -416,9 +405,3 @@ def _home() -> Path:
         return Path.home()
     except RuntimeError:  # neither HOME nor an entry in the user database
         raise ConfigError("there is no home directory for the node's state: give --data-dir") from None
-
-
-def _process_environ() -> Mapping[str, str]:
-    from os import environ
-
-    return environ

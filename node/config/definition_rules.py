@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from shoal.node.config.config import ALIASES, BY_KEY
 from shoal.node.config.duplicate_keys import collect, occurrences
-from shoal.node.config.suggestion import find_typo, suggest, unknown_sentence
+from shoal.node.config.suggestion import describe_unknown, find_typo, suggest
 from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, format_duration
 from shoal.protocol.catalog.fields import Fields, Undecoded, fold_key
 from shoal.protocol.catalog.registration import (
@@ -184,7 +184,7 @@ class DefinitionRules:
         if self._is_toml and (key in BY_KEY or key in ALIASES):
             raise InvalidRequest(f"{key} is a setting of the agent: move it above the first table of the file")
         if self._is_toml and fold_key(key) == "serviceid":
-            raise InvalidRequest(unknown_sentence("field", key, known))
+            raise InvalidRequest(describe_unknown("field", key, known))
         self._warn(f"ignored the unknown field {quote(key)}{suggest(key, known)}")
 
 

@@ -60,7 +60,7 @@ def _refuse_constant(name: str) -> NoReturn:
 
 
 class DefinitionReader:
-    """Collects the definitions of several files; an id is defined once."""
+    """Collects the definitions in several files, and rejects duplicate IDs."""
 
     def __init__(self) -> None:
         self.files: dict[str, Path] = {}
@@ -72,11 +72,7 @@ class DefinitionReader:
         """A phrase for each file that has some."""
 
     def read(self, file: Path, values: Mapping[str, Any], *, is_ours: bool = False) -> None:
-        """Read the definitions of a file; with `is_ours` it is TOML.
-
-        Raises:
-            ConfigError: one sentence that names the file and the definition.
-        """
+        """Read a file's definitions. `is_ours` means TOML. Raises a ConfigError that names the file and definition."""
         self._skip_settings(file, values)
         for key, value in values.items():
             if key.lower() not in KEYS:
@@ -150,10 +146,10 @@ class DefinitionReader:
             raise InvalidRequest(f"the id {quote(id)} is defined twice" + (f", also in {earlier}" * (earlier != file)))
 
     def finish(self, *, scripts_enabled: bool) -> Definitions:
-        """Return all definitions, once every file was read.
+        """Validate the definitions as a whole, and return them.
 
         Raises:
-            ConfigError: a check belongs to a service that no file defines, or runs a program without permission.
+            ConfigError: a check's service is not defined, a script check is not allowed, or a quota is exceeded.
         """
         for check in self._checks.values():
             where = f"in {self.files[f'check {check.id}']}: check {quote(check.id)}"

@@ -1,4 +1,4 @@
-"""A configuration as `shoal config show` prints it: values as TOML has them, and secrets masked."""
+"""Formats settings and definitions for `shoal config show`, with secrets masked."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import fields
@@ -10,11 +10,11 @@ from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 
 MASK = "***"
-"""Stands for what may be a secret: headers, bodies and arguments of checks, passwords and queries of their URLs."""
+"""Replaces possible secrets: a check's headers, body and arguments, and the credentials and query of its URL."""
 
 
-def plain_value(kind: Kind, value: object) -> Any:
-    """Return a setting's value as TOML has it; None: there is none."""
+def value_as_json(kind: Kind, value: object) -> Any:
+    """Return a setting's value as a JSON type."""
     match value:
         case None:
             return OFF if kind is Kind.LISTENER else None
@@ -27,7 +27,7 @@ def plain_value(kind: Kind, value: object) -> Any:
     return str(value)
 
 
-def plain_definition(one: Service | CheckDefinition) -> dict[str, Any]:
+def definition_as_json(one: Service | CheckDefinition) -> dict[str, Any]:
     """Return the fields of a service or check that differ from their defaults."""
     values = {field.name: getattr(one, field.name) for field in fields(one)}
     shown = {field.name: values[field.name] for field in fields(one) if values[field.name] != field.default}
@@ -38,7 +38,7 @@ def plain_definition(one: Service | CheckDefinition) -> dict[str, Any]:
 
 
 def describe_definition(one: Service | CheckDefinition) -> str:
-    """Return in a few words what a service is, or how a check is run."""
+    """Summarize a service or check in a few words."""
     if isinstance(one, Service):
         return f"{one.name}, port {one.port}" if one.port else one.name
     target = _mask_url(one.http) or one.tcp or one.grpc or one.docker_container or "".join(one.args[:1])
@@ -46,7 +46,6 @@ def describe_definition(one: Service | CheckDefinition) -> str:
 
 
 def _mask_url(url: str) -> str:
-    """Return a URL without its password and its query."""
     parts = urlsplit(url)
     place = f"{MASK}@{parts.netloc.rpartition('@')[2]}" if "@" in parts.netloc else parts.netloc
     return urlunsplit(parts._replace(netloc=place, query=parts.query and MASK))
@@ -59,4 +58,4 @@ _MASKS: dict[str, Callable[[Any], Any]] = {
     "args": lambda args: [args[0], *[MASK] * (len(args) - 1)],
     "http": _mask_url,
 }
-"""How the fields of a definition are shown, where that is not as they are."""
+"""Converters for the fields that are not shown verbatim."""

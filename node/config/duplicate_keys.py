@@ -1,15 +1,15 @@
-"""Keys that occur more than once in an object. HCL lists blocks that way, and a JSON parser would keep only one."""
+"""Preserves duplicate keys. HCL uses them for repeated blocks, and a JSON parser would keep only the last."""
 
 from collections.abc import Iterable
 from typing import Any
 
 
 class Repeated(list[Any]):
-    """All values of such a key, in the order of the file."""
+    """All values of a duplicate key, in file order."""
 
 
 def collect(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
-    """Return an object that has a `Repeated` for each key with several values."""
+    """Build a dict in which each duplicate key maps to a `Repeated`."""
     found: dict[str, list[Any]] = {}
     for key, value in pairs:
         found.setdefault(key, []).extend(occurrences(value))

@@ -1,8 +1,8 @@
-"""The files of a configuration: found, read, and merged.
+"""Finds, reads and merges configuration files.
 
-`--config` names one, `--config-dir` directories, whose `*.toml`, `*.json` and `*.hcl` are read in order of name. A
-later file overrides an earlier one; lists are joined and tags merged, as by Serf and Consul. HCL files set
-nothing and are read last, so that a definition in another format takes precedence.
+The file in `--config` is read first, then the `*.toml` and `*.json` files of each `--config-dir` in name order. As in
+Serf and Consul, later files override earlier ones, lists are concatenated and tags are merged. HCL files contain no
+settings and are read last, so that a definition in another format takes precedence.
 """
 
 import os
@@ -17,41 +17,36 @@ from shoal.node.config.config import ALIASES, BY_KEY, SETTINGS, merge_aliases
 from shoal.node.config.definitions import CONSUL_SUFFIXES, KEYS, DefinitionReader, read_consul_file
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import MANY, Kind
-from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.toml import read_toml
 from shoal.node.process.regular_file import open_file
 
 FILE_SIZE_MAX = 1024 * 1024
-"""A thousand services with their checks; what is larger is another file."""
+"""Enough for a thousand services and their checks."""
 TABLE_DEPTH_MAX = 4
-"""No setting has more words; TOML's dotted names could go as deep as the file is long."""
+"""No setting's key has more words than this."""
 _TABLES = frozenset(setting.key for setting in SETTINGS if setting.kind is Kind.TAGS)
 """Settings whose value is a table."""
 _OWN_NAMES = {Kind.LISTENER: "bind", Kind.PATH: "file"}
-"""`http` and `[http]` cannot stand in one file, so inside the table the listener is `bind`, and a path is `file`."""
+"""TOML does not allow both `http` and `[http]`, so inside the table the value is called `bind` or `file`."""
 _SUFFIXES = (".toml", *CONSUL_SUFFIXES)
 _HCL_DEFINITION = re.compile(r'(?im)^(?:\{\s*)?"?(?:service|check)s?"?\s*[={:]')
 """An unindented, unlabeled block. Nomad's jobs indent their services, and Consul's policies label them."""
 
 
 class ConfigFiles:
-    """What all files of a configuration hold together."""
+    """The merged contents of the files read so far."""
 
     def __init__(self) -> None:
         self.settings: dict[str, Any] = {}
-        """Values by setting, as `read_value` returned them."""
+        """Validated values, by key."""
         self.sources: dict[str, str] = {}
-        """By setting: the file that it is from, or the files."""
+        """The file or files that each setting came from."""
         self.definitions = DefinitionReader()
         self.files: tuple[Path, ...] = ()
-        """All that were read, in their order."""
 
     def read_found(self, file: Path) -> None:
-        """Read a file from a directory, or skip it with a warning if it is not meant for the agent.
-
-        Raises:
-            ConfigError: as `read`.
-        """
+        """Like `read`, for a file found in a directory. One that is not meant for Shoal is skipped with a warning."""
         if file.suffix not in _SUFFIXES:
             self.definitions.warn(f"ignored {file}: only the lowercase extension {file.suffix.lower()} is read")
             return
@@ -63,11 +58,7 @@ class ConfigFiles:
             self.definitions.warn(f"ignored an HCL file in which no service or check was found: {error}")
 
     def read(self, file: Path) -> None:
-        """Read a file, which overrides those that were read before.
-
-        Raises:
-            ConfigError: one sentence that names it: unreadable, no TOML or JSON, or with unknown or wrong values.
-        """
+        """Read a file, overriding earlier ones. Raises ConfigError if it is unreadable or invalid."""
         text = _read_text(file)
         try:
             self._read_content(text, file)
@@ -96,13 +87,7 @@ class ConfigFiles:
 
 
 def find_files(file: str | None, directories: Iterable[str]) -> list[Path]:
-    """Return the files to read, in their order and each once: the one given, then those of the directories by name.
-
-    Hidden files and other endings are left out.
-
-    Raises:
-        ConfigError: a directory cannot be read.
-    """
+    """Return the files to read, in order and without duplicates, skipping hidden files and unknown extensions."""
     given = [Path(file).expanduser()] if file else []
     found: list[Path] = []
     for directory in map(Path, directories):
@@ -140,14 +125,14 @@ def _read_text(file: Path) -> str:
 
 
 def _read_tables(values: Mapping[str, Any], where: str) -> dict[str, Any]:
-    """Read the values of a file; `[http] allow_open` is `http_allow_open`, as tables only shorten names."""
+    """Validate a file's settings. Tables only abbreviate keys: `[http] allow_open` means `http_allow_open`."""
     read: dict[str, Any] = {}
     for path, value in _leaves(values):
         shown = ".".join(path)
         key = _key_of(path)
         setting = BY_KEY.get(key) or ALIASES.get(key)
         if setting is None:
-            raise ConfigError(f"{where}: {unknown_sentence('setting', shown, _known_names(path[:-1]))}")
+            raise ConfigError(f"{where}: {describe_unknown('setting', shown, _known_names(path[:-1]))}")
         if key in read:
             raise ConfigError(f"{where}: {key} is given twice, once as {shown}")
         read[key] = read_value(setting, value, f"{where}: {shown}")
@@ -155,7 +140,7 @@ def _read_tables(values: Mapping[str, Any], where: str) -> dict[str, Any]:
 
 
 def _leaves(values: Mapping[str, Any], path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
-    """Yield each value with the names of the tables around it; a table of tags is one value."""
+    """Yield each value with its path of table names. A table of tags counts as one value."""
     for name, value in values.items():
         below = (*path, name)
         joined = "_".join(below)
@@ -167,7 +152,7 @@ def _leaves(values: Mapping[str, Any], path: tuple[str, ...] = ()) -> Iterator[t
 
 
 def _key_of(path: tuple[str, ...]) -> str:
-    """Return the key of a value in tables; `http.bind` is the value of `http`."""
+    """Return the setting's key for a path. `http.bind` means `http`."""
     own = "_".join(path[:-1])
     if own in BY_KEY and _OWN_NAMES.get(BY_KEY[own].kind) == path[-1]:
         return own
@@ -175,7 +160,7 @@ def _key_of(path: tuple[str, ...]) -> str:
 
 
 def _known_names(tables: tuple[str, ...]) -> list[str]:
-    """Return every name that a value in some tables could have, as it would be written."""
+    """Return the valid names inside these tables, for suggestions."""
     if not tables:
         return [*BY_KEY, *KEYS]
     head, shown = "_".join(tables), ".".join(tables)

@@ -1,4 +1,4 @@
-"""The options of `shoal agent` and the table in docs/settings.md, both generated from the fields of Config."""
+"""The options of `shoal agent`, generated from the fields of Config."""
 
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
@@ -19,7 +19,7 @@ _DIRECTORY = (
 
 
 class SettingsCommand(click.Command):
-    """A command whose help has the settings in sections."""
+    """A command whose help groups the settings into sections."""
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         for name, records in self.option_sections(ctx).items():
@@ -27,7 +27,7 @@ class SettingsCommand(click.Command):
                 formatter.write_dl(records)
 
     def option_sections(self, ctx: click.Context) -> dict[str, list[tuple[str, str]]]:
-        """Return the sections that are not empty, each option with its help."""
+        """Return the help records of each nonempty section."""
         sections: dict[str, list[tuple[str, str]]] = {name: [] for name in ("Options", *GROUPS, UNGROUPED)}
         for parameter in self.get_params(ctx):
             record, setting = parameter.get_help_record(ctx), BY_KEY.get(parameter.name or "")
@@ -39,10 +39,10 @@ class SettingsCommand(click.Command):
 
 
 def config_flags(command: Command) -> Command:
-    """Add --config, --config-dir and one option per setting to a click command.
+    """Add --config, --config-dir and an option for each setting to a click command.
 
-    They are passed by the setting's key, `config` and `config_dir`: exactly what `load_config` takes. Values are not
-    converted here, and nothing is read from the environment, so that all sources are read in one place.
+    The command receives the keyword arguments that `load_config` expects. Click neither converts values nor reads the
+    environment, so that all sources are parsed in one place.
     """
     for old, alias in ALIASES.items():
         command = click.option(_switch(alias), RENAMED[old], default=None, hidden=True)(command)

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS, Config, Definitions, merge_aliases
-from shoal.node.config.parse import ConfigError, read_text
+from shoal.node.config.parse import ConfigError, read_text, reported_at
 from shoal.node.config.schema import MANY, Kind
-from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.text import BLANKS, QUOTES, read_path, reject_comment, split_list, unquote, unquote_path
 
 if TYPE_CHECKING:
@@ -19,14 +19,12 @@ if TYPE_CHECKING:
 
 PREFIX = "SHOAL_"
 CONFIG_VARIABLE = "SHOAL_CONFIG"
-"""The TOML file, where `--config` is not given."""
 DIRECTORY_VARIABLE = "SHOAL_CONFIG_DIR"
-"""The directories, separated by commas, where `--config-dir` is not given."""
 OTHER_VARIABLES = frozenset({
     CONFIG_VARIABLE, DIRECTORY_VARIABLE, "SHOAL_HTTP_ADDR", "SHOAL_TOKEN", "SHOAL_TOKEN_FILE", "SHOAL_CA_FILE",
     "SHOAL_CLIENT_CERT", "SHOAL_CLIENT_KEY", "SHOAL_DIE_WITH_PARENT",
 })  # fmt: skip
-"""SHOAL_* variables that are no settings of a node: the command-line client and `shoal up` read them."""
+"""Known SHOAL_* variables that are not node settings."""
 FOREIGN_PREFIXES = ("SHOAL_PORT", "SHOAL_SERVICE_")
 """Kubernetes sets such variables in every container beside a Service named "shoal"."""
 SERVICE_LINK = re.compile(
@@ -36,30 +34,29 @@ SERVICE_LINK = re.compile(
 SHOAL_HTTP_PORT=tcp://10.0.0.1:80 from a mistaken SHOAL_HTTP_PORT=80, which is still reported."""
 
 EMPTIED = MANY - {Kind.KEYS}
-"""Kinds of which an empty flag is none, also where a variable or a file has some. No key would be every key."""
+"""Kinds for which an empty flag clears the list. Issuer keys are exempt, because an empty list trusts everyone."""
 
 
 class Source(NamedTuple):
-    """Where a setting is from."""
+    """Where a setting's value came from."""
 
     kind: Literal["flag", "variable", "file", "default"]
     name: str = ""
-    """The flag, the variable or the path; of a list that several files have, all of them."""
+    """The flag, variable or file. For a merged list, all of its files."""
 
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """A configuration, and where each part of it is from."""
+    """A configuration, with the source of each setting and definition."""
 
     config: Config
     sources: Mapping[str, Source]
-    """By setting."""
     definition_files: Mapping[str, Path]
-    """The file of each definition: by `service ID` and `check ID`."""
+    """Keyed by `service ID` or `check ID`."""
 
 
 def load_config(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Config:
-    """Return the settings of a node from all sources, as `load`, and log the warnings about its definitions."""
+    """Like `load`, but return only the Config, and log any warnings about its definitions."""
     config = load(flags, environ).config
     log_warnings(config.definitions)
     return config
@@ -74,18 +71,16 @@ def log_warnings(definitions: Definitions) -> None:
 
 
 def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
-    """Return the configuration of a node from all sources; nothing but its own files is opened.
+    """Load a configuration from all sources. Only configuration files are opened, not the files that they name.
 
     Args:
-        flags: by setting, as `node.config.flags` passes them: text, a tuple of texts, or a bool; None or an empty
-            tuple: not given. The key `config` is a TOML file, `config_dir` a tuple of directories.
-        environ: the environment. An empty variable counts as not given.
+        flags: the keyword arguments from `config_flags`. None and an empty tuple mean that a flag was not given.
+        environ: the environment. Empty variables count as unset.
 
     Raises:
-        ConfigError: unknown settings, wrong values, or a file that cannot be read; one sentence that begins with the
-            source.
+        ConfigError: a setting is unknown or invalid, or a file is unreadable. The message names the source.
     """
-    environ = {name.strip(BLANKS): text for name, text in environ.items()}  # the first name of a file may have a BOM
+    environ = {name.strip(BLANKS): text for name, text in environ.items()}  # an env file's first name may have a BOM
     from_flags = _read_flags({key: value for key, value in flags.items() if key not in ("config", "config_dir")})
     variables = _read_environ(environ)
     from_environ = merge_aliases(variables, "in the environment")
@@ -112,14 +107,12 @@ def _locate_files(flags: Mapping[str, Any], environ: Mapping[str, str]) -> tuple
 
 
 def _read_paths(texts: Iterable[str], where: str) -> list[str]:
-    try:
+    with reported_at(where):
         return [str(read_path(path)) for path in map(unquote_path, texts) if path]
-    except ValueError as error:
-        raise ConfigError(f"{where}: {error}") from None
 
 
 def _read_files(file: str | None, directories: Iterable[str]) -> "ConfigFiles":
-    from shoal.node.config.files import ConfigFiles, find_files  # with all that reads definitions
+    from shoal.node.config.files import ConfigFiles, find_files  # slow to import
 
     files = ConfigFiles()
     for path in find_files(file, directories):
@@ -135,7 +128,7 @@ def _read_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
     for key, value in flags.items():
         setting = BY_KEY.get(key)
         if setting is None:
-            raise ConfigError(unknown_sentence("flag", key, BY_KEY))
+            raise ConfigError(describe_unknown("flag", key, BY_KEY))
         if value is None or value == ():
             continue
         if isinstance(value, bool):
@@ -157,23 +150,13 @@ def _read_environ(environ: Mapping[str, str]) -> dict[str, Any]:
             continue
         setting = known.get(variable) or deprecated.get(variable)
         if setting is None:
-            _refuse_unknown(variable, known.keys() | OTHER_VARIABLES)
+            is_ours = variable.startswith(PREFIX) and not variable.startswith(FOREIGN_PREFIXES)
+            if is_ours and variable not in OTHER_VARIABLES:
+                raise ConfigError(describe_unknown("variable", variable, known.keys() | OTHER_VARIABLES))
         elif unquote(text):
             if setting.kind is not Kind.TEXT:
-                _check_variable(variable, text)
+                with reported_at(variable):
+                    reject_comment(text)
             parts = tuple(split_list(text)) if setting.kind in MANY else (text,)
             read[setting.key] = read_text(setting, parts, variable)
     return read
-
-
-def _check_variable(variable: str, text: str) -> None:
-    try:
-        reject_comment(text)
-    except ValueError as error:
-        raise ConfigError(f"{variable}: {error}") from None
-
-
-def _refuse_unknown(variable: str, known: frozenset[str] | set[str]) -> None:
-    ours = variable.startswith(PREFIX) and not variable.startswith(FOREIGN_PREFIXES)
-    if ours and variable not in OTHER_VARIABLES:
-        raise ConfigError(unknown_sentence("variable", variable, known))

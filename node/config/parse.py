@@ -1,11 +1,12 @@
-"""Reading the value of a setting, by the setting's kind.
+"""Parses and validates a setting's value according to its kind.
 
-The command line and the environment hold text; TOML and an embedding program hold typed values. Both are refused with
-one sentence: what was found, and what is allowed.
+Flags and variables provide text, which is first converted to the typed value that TOML or a program would provide.
+Error messages say what was found and what is allowed.
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -35,12 +36,11 @@ from shoal.protocol.version import PROTOCOL
 from shoal.protocol.wire.statement import TAG_COUNT_MAX, check_display_name, check_name, check_tags
 
 SEEDS_MAX = 64
-"""Seeds are retried for ever, each with a dial; a cluster needs three."""
+"""Every seed is dialed until one responds. Most clusters need three."""
 HOSTS_MAX = 64
 ISSUERS_MAX = 64
-"""One or two are in use; more are a file that was generated wrongly."""
 OWN_TAGS = {"region": "--region", "dc": "--datacenter"}
-"""Tags that the node sets, and the flags that their values come from."""
+"""The reserved tags, and the flags that set them."""
 USER_TAGS_MAX = TAG_COUNT_MAX - len(OWN_TAGS)
 DURATION_MAX_S = 366 * 86_400.0
 
@@ -59,24 +59,27 @@ _LEVELS = {"debug": "debug", "info": "info", "warning": "warning", "warn": "warn
 
 
 class ConfigError(InvalidRequest):
-    """A setting is unknown or wrong; the text names the source, and what is allowed."""
+    """A setting is unknown or invalid. The message names its source and says what is allowed."""
+
+
+@contextmanager
+def reported_at(where: str) -> Iterator[None]:
+    """Convert a parser's exception to a ConfigError that names the source."""
+    try:
+        yield
+    except (ValueError, MalformedMessage) as error:
+        raise ConfigError(f"{where}: {error}") from None
 
 
 def read_text(setting: Setting, parts: tuple[str, ...], where: str) -> Any:
-    """Read the text of a variable, or of a flag that was given once or more; `where` begins the error.
-
-    Raises:
-        ConfigError: not a value of the setting's kind.
-    """
-    try:
+    """Parse a variable, or each occurrence of a flag. Raises a ConfigError whose message starts with `where`."""
+    with reported_at(where):
         value = _convert_text(setting, parts)
-    except ValueError as error:
-        raise ConfigError(f"{where}: {error}") from None
     return read_value(setting, value, where)
 
 
 def _convert_text(setting: Setting, parts: tuple[str, ...]) -> object:
-    """Return the text of a setting as the value that TOML would hold."""
+    """Convert text to the value that TOML would provide."""
     if setting.kind is Kind.TAGS:
         return _split_tags(parts)
     if setting.kind in MANY:
@@ -91,36 +94,22 @@ def _convert_text(setting: Setting, parts: tuple[str, ...]) -> object:
 
 
 def read_value(setting: Setting, value: Any, where: str) -> Any:
-    """Read a typed value, from TOML or from a program; `where` begins the error.
-
-    Raises:
-        ConfigError: another type, or not a value of the setting's kind.
-    """
+    """Validate a typed value from TOML or a program. Raises a ConfigError whose message starts with `where`."""
     has_shape, read = _READERS[setting.kind]
-    if isinstance(value, Path):
+    if isinstance(value, Path | Address):
         value = str(value)
-    elif isinstance(value, tuple) and not isinstance(value, Address):
+    elif isinstance(value, tuple):
         value = list(value)
     elif isinstance(value, Mapping):
         value = dict(value)
-    elif isinstance(value, Address):
-        value = str(value)
-    try:
+    with reported_at(where):
         if not has_shape(value):
-            raise ConfigError(f"{where}: {_explain_shape(setting, value)}")
+            raise ValueError(_explain_shape(setting, value))
         return read(setting, value)
-    except ConfigError:
-        raise
-    except (ValueError, MalformedMessage) as error:
-        raise ConfigError(f"{where}: {error}") from None
 
 
 def parse_duration(text: str) -> float:
-    """Read "24h", "1h30m", "250ms" or "90" (seconds).
-
-    Raises:
-        ValueError: not such a text.
-    """
+    """Parse "24h", "1h30m", "250ms" or "90" as seconds. Raises ValueError for anything else."""
     if re.fullmatch(r"\d{1,9}(\.\d{1,9})?", text):
         return float(text)
     parts = _DURATION.findall(text)
@@ -130,11 +119,7 @@ def parse_duration(text: str) -> float:
 
 
 def check_tag_count(count: int) -> None:
-    """Check the number of a user's tags, which excludes those that the node adds.
-
-    Raises:
-        InvalidRequest: there are too many.
-    """
+    """Raise InvalidRequest if there are too many user tags."""
     if count > USER_TAGS_MAX:
         raise InvalidRequest(f"{count} tags, at most {USER_TAGS_MAX}")
 
@@ -149,7 +134,7 @@ def _split_tags(parts: tuple[str, ...]) -> dict[str, str]:
 
 
 def _explain_shape(setting: Setting, value: Any) -> str:
-    """Return what is wrong with a value of another type, and how it is written where that is clear."""
+    """Explain a value of the wrong type, and suggest the correct spelling if that is clear."""
     match value:
         case dict() if setting.kind is Kind.TAGS:
             key, wrong = next((k, v) for k, v in value.items() if not (isinstance(k, str) and isinstance(v, str)))
@@ -175,7 +160,7 @@ def _quote_double(text: str) -> str:
     return f'"{shown}"'
 
 
-# --- one reader per kind: they raise ValueError (InvalidRequest is one) or MalformedMessage ---------
+# --- one parser for each kind; they raise ValueError or MalformedMessage ---------------------------
 
 
 def _read_matching(setting: Setting, text: str) -> str:
@@ -204,7 +189,7 @@ def _read_address(setting: Setting, text: str, default_port: int) -> Address:
 
 
 def _read_many(texts: list[str], read: Callable[[str], str], noun: str, count_max: int) -> tuple[str, ...]:
-    """Read each text, once if it is repeated. None of these values can have a comma, so one always separates two."""
+    """Parse a list and drop duplicates. No valid item contains a comma, so commas always separate items."""
     values = tuple(dict.fromkeys(read(item) for text in texts for item in split_list(text) or [text]))
     if len(values) > count_max:
         raise ValueError(f"{len(values)} {noun}, at most {count_max}")
@@ -223,12 +208,12 @@ def _read_host(text: str) -> str:
     host = text.strip().lower()
     check_one_address(host)
     if not _HOST.match(host):
-        raise ValueError(f"{quote_value(host)} is no host name: give it without scheme, port and path")
+        raise ValueError(f"{quote_value(host)} is not a host name: omit the scheme, port and path")
     return host
 
 
 def _read_key(text: str) -> str:
-    from shoal.protocol.license.signing_key import parse_public_key  # libsodium, which most commands do without
+    from shoal.protocol.license.signing_key import parse_public_key  # avoids loading libsodium in most commands
 
     parse_public_key(text.strip())
     return text.strip()
@@ -301,5 +286,4 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.TAGS: (_is_table, _read_tags),
     Kind.DURATION: (_is_time, _read_duration),
 }
-"""By kind: the check of a value's type, and the function that reads it. Written by hand, as msgspec would cost a
-node without HTTP 1.3 MiB for these five types."""
+"""Each kind's type check and parser. msgspec could do the type checks, but would add 1.3 MiB to a node without HTTP."""

@@ -1,8 +1,7 @@
-"""What a setting is: its kind, how it is written, and what it means.
+"""The metadata of a setting.
 
-`node.config.config.Config` declares each setting once: a field, whose annotation holds a `Setting`. The rest is derived
-from that: how flags, variables and TOML are read (`parse`, `load`), the options of `shoal agent` and the table
-of docs/settings.md (`flags`).
+Each field of `Config` is annotated with a `Setting`. Parsing, the options of `shoal agent` and docs/settings.md are all
+derived from these annotations.
 """
 
 from collections.abc import Mapping
@@ -13,17 +12,17 @@ from shoal.node.clock import HOUR_S, MINUTE_S
 from shoal.protocol.version import PROTOCOL
 
 DEFAULT_GOSSIP_PORT = 7946
-"""Serf's and Consul's, so that firewalls know it."""
+"""The same as Serf's, so that existing firewall rules apply."""
 DEFAULT_HTTP_PORT = 4646
-"""Nomad's."""
+"""The same as Nomad's."""
 DEFAULT_CONSUL_PORT = 8500
 OFF = "off"
-SPOKEN = ", ".join(map(str, range(PROTOCOL.lowest, PROTOCOL.highest + 1)))
-"""The protocol versions of this release."""
+SUPPORTED_VERSIONS = ", ".join(map(str, range(PROTOCOL.lowest, PROTOCOL.highest + 1)))
+"""The protocol versions that this release supports."""
 
 
 class Kind(Enum):
-    """What a value may be; the value of each member is what an error says is allowed."""
+    """The type of a setting. Each value describes what is allowed, for error messages."""
 
     NAME = "1 to 64 letters, digits, '.', '_' or '-', beginning with a letter or digit"
     PLACE = "1 to 64 letters, digits, '_' or '-'"
@@ -37,7 +36,7 @@ class Kind(Enum):
     KEYS = "public keys, once or more, each base64 of 32 bytes, 44 characters"
     PATH = "a path"
     PROFILE = "lan, wan or local"
-    PROTOCOL = f"a protocol version of this release: {SPOKEN}"
+    PROTOCOL = f"a protocol version of this release: {SUPPORTED_VERSIONS}"
     TLS_VERSION = "1.2 or 1.3"
     LEVEL = "debug, info, warning or error"
     TAGS = "key=value, once or more"
@@ -45,7 +44,7 @@ class Kind(Enum):
 
 
 MANY = frozenset({Kind.SEEDS, Kind.HOSTS, Kind.KEYS, Kind.TAGS})
-"""Kinds whose flag may be repeated; in the environment the parts are separated by commas."""
+"""Kinds whose flag is repeatable, and whose environment variable is a comma-separated list."""
 
 GROUPS = {
     "Identity": ("name", "display_name", "region", "datacenter", "tags", "data_dir"),
@@ -58,12 +57,12 @@ GROUPS = {
     ),
     "Logging": ("log",),
 }  # fmt: skip
-"""Sections of the help, with the first words of the keys of their settings."""
+"""The sections of --help, with the key prefixes of their settings."""
 UNGROUPED = "More"
 
 
 def show_value(kind: Kind, value: object) -> str:
-    """Return a value as a person writes it: "24h", "true", "a, b", "k=v"; "none" or "off" where there is none."""
+    """Format a value as a user would write it, such as "24h", "true", "a, b", "k=v", "none" or "off"."""
     match value:
         case None if kind is Kind.LISTENER:
             return OFF
@@ -81,31 +80,29 @@ def show_value(kind: Kind, value: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """What a field of Config does not say by itself. Flag and variable follow from its key."""
+    """A setting's type and documentation. The names of its flag and variable are derived from `key`."""
 
     kind: Kind
     meaning: str
     default: str = ""
     """The default as shown in --help and docs/settings.md. If empty, it is derived from the field's default."""
     flag_name: str = ""
-    """Where the flag is not the key: `--tag` for `tags`."""
+    """Set if the flag differs from the key, as `--tag` does from `tags`."""
     is_reloaded: bool = False
-    """Read again at SIGHUP."""
+    """Whether a reload applies a new value."""
     key: str = ""
-    """The field of Config and the TOML key. Empty in a declaration: the field has it."""
+    """The field's name, which is also the TOML key. It is filled in automatically."""
 
     @property
     def flag(self) -> str:
-        """The option of `shoal agent`."""
         return "--" + (self.flag_name or self.key).replace("_", "-")
 
     @property
     def variable(self) -> str:
-        """The environment variable."""
         return "SHOAL_" + self.key.upper()
 
     @property
     def group(self) -> str:
-        """The section of the help."""
+        """The section of --help."""
         found = (name for name, starts in GROUPS.items() if any(f"{self.key}_".startswith(f"{one}_") for one in starts))
         return next(found, UNGROUPED)

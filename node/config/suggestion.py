@@ -1,43 +1,40 @@
-"""Suggesting the known word that an unknown one is near."""
+"""Suggests similar known words for an unknown one."""
 
 import re
 from collections.abc import Iterable
 
-NEARNESS_MIN = 0.75
-"""By difflib's measure: one letter of four is another ("joim"), or left out ("nme")."""
-TYPO_NEARNESS_MIN = 0.82
-"""Stricter, because a typo is an error: "intrvl" is one for "interval", but "servers" is none for "services"."""
+SIMILARITY_MIN = 0.75
+"""A difflib ratio that allows one wrong ("joim") or missing ("nme") letter in four."""
+TYPO_SIMILARITY_MIN = 0.82
+"""Stricter, because a typo is an error: "intrvl" should match "interval", but "servers" not "services"."""
 LONG_WORD_MIN = 7
 """A shorter word is too similar to unrelated ones to allow for more than one mistake."""
 WORD_LENGTH_MAX = 64
 SUGGESTIONS_MAX = 2
 
 
-def unknown_sentence(what: str, word: str, known: Iterable[str]) -> str:
-    """Return that a word is not known, with the known one that is near, if any."""
+def describe_unknown(what: str, word: str, known: Iterable[str]) -> str:
+    """Return the error message for an unknown word, with a suggestion if there is one."""
     shown = word if len(word) <= WORD_LENGTH_MAX else word[:WORD_LENGTH_MAX] + "..."
     return f"unknown {what} {shown!r}{suggest(word, known)}"
 
 
 def suggest(word: str, known: Iterable[str]) -> str:
-    """Return "; did you mean 'x'?", or an empty text if no known word is near."""
+    """Return "; did you mean 'x'?", or an empty string if no known word is similar."""
     near = find_near(word, known)
     return f"; did you mean {' or '.join(map(repr, near))}?" if near else ""
 
 
 def find_near(word: str, known: Iterable[str]) -> list[str]:
-    """Return the known words that are near, at most two; none if that would be a guess.
-
-    Near is a typing error, else a whole word in common ("log" and "log_level", "bind_addr" and "bind").
-    """
-    from difflib import get_close_matches  # only a mistake pays for it
+    """Return up to two known words that differ by a typo, or else share a whole word ("bind_addr" and "bind")."""
+    from difflib import get_close_matches  # only needed after a mistake
 
     names = sorted(known)
-    shared = _shared_start([word, *names])  # else any SHOAL_x would be near any other
+    shared = _shared_start([word, *names])  # otherwise all SHOAL_* names would look similar
     rests = {name[len(shared) :]: name for name in names}
     wanted = word[len(shared) :][:WORD_LENGTH_MAX]
-    near = [rest for rest in rests if sorted(rest) == sorted(wanted)]  # letters exchanged: "rnu"
-    near = near or get_close_matches(wanted, rests, n=1, cutoff=NEARNESS_MIN)
+    near = [rest for rest in rests if sorted(rest) == sorted(wanted)]  # transposed letters: "rnu"
+    near = near or get_close_matches(wanted, rests, n=1, cutoff=SIMILARITY_MIN)
     if not near:
         parts = _parts(wanted)
         near = [rest for rest in rests if parts and (parts <= _parts(rest) or set() < _parts(rest) <= parts)]
@@ -59,7 +56,7 @@ def find_typo(word: str, known: Iterable[str]) -> str | None:
         return None
     near = [name for name in names if len(name) >= 3 and _is_one_edit(wanted, name)]
     long = [name for name in names if len(name) >= LONG_WORD_MIN]
-    best = get_close_matches(wanted, near or long, n=1, cutoff=0 if near else TYPO_NEARNESS_MIN)
+    best = get_close_matches(wanted, near or long, n=1, cutoff=0 if near else TYPO_SIMILARITY_MIN)
     return names[best[0]] if best else None
 
 
@@ -75,7 +72,7 @@ def _is_one_edit(a: str, b: str) -> bool:
 
 
 def _shared_start(words: list[str]) -> str:
-    """Return the whole words, such as SHOAL_, that all begin with."""
+    """Return the common prefix of whole words, such as SHOAL_."""
     first, last = min(words), max(words)
     length = next((at for at, (a, b) in enumerate(zip(first, last, strict=False)) if a != b), len(first))
     return first[: max(first.rfind(mark, 0, length) for mark in "_.-") + 1]

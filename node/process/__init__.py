@@ -1,1 +1,5 @@
-"""The process around a node: its parent, its signals, its log, and the service manager."""
+"""Process-wide concerns, on which the rest of `node` builds.
+
+Logging: `log`, `log_queue`, `repeat_limit`. Lifecycle: `stop_signal`, `parent_death`, `init`, `systemd`. Fork safety
+for embedding programs: `inherited`, `inherited_loop`, `green_threads`. The other modules are small helpers.
+"""

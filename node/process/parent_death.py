@@ -1,7 +1,7 @@
-"""Ending this process when its parent ends, however that ends.
+"""Makes a child process exit when its parent does, even if the parent is killed.
 
-`shoal up` starts its nodes with SHOAL_DIE_WITH_PARENT set to its process id, so that no node is left behind even if it
-is killed. Linux sends the signal (prctl, PR_SET_PDEATHSIG); elsewhere a thread polls the parent's process ID.
+The parent puts its PID in SHOAL_DIE_WITH_PARENT. On Linux the kernel then sends a signal (PR_SET_PDEATHSIG). Elsewhere,
+a thread polls the parent's PID.
 """
 
 import os
@@ -18,9 +18,9 @@ POLL_INTERVAL_S = 0.2
 
 
 def die_with_parent(environ: MutableMapping[str, str] = os.environ) -> None:
-    """Tie this process to the parent named in the environment, if there is one; remove the variable.
+    """Tie this process to the parent named in the environment, if any, and remove the variable.
 
-    The signal is SIGKILL, which also ends a stopped process; a killed node loses nothing that it acknowledged.
+    The signal is SIGKILL, which also ends a stopped process. A killed node loses no acknowledged write.
     """
     parent_id = environ.pop(VARIABLE, "")
     if not parent_id.isdecimal():
@@ -31,7 +31,7 @@ def die_with_parent(environ: MutableMapping[str, str] = os.environ) -> None:
         ctypes.CDLL(None, use_errno=True).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     else:
         threading.Thread(target=_watch, args=(int(parent_id),), name="parent-death", daemon=True).start()
-    if os.getppid() != int(parent_id):  # it ended before the line above
+    if os.getppid() != int(parent_id):  # the parent had already exited
         os._exit(1)
 
 

@@ -1,19 +1,18 @@
-"""When a node does its chores: looks at its disk, address, seeds and services, each every ten seconds or a few tens.
+"""Timer coalescing for periodic tasks, such as checking the disk, the address and the seeds.
 
-A wake-up of an idle process costs a third of a millisecond, nearly all of it for cold caches. So chores that are due in
-the same seconds share one. Trio's clock begins elsewhere in each process, so that nodes of one machine do not wake
-together.
+Waking an idle process costs about 0.3 ms, mostly in cold caches, so tasks are aligned to multiples of their period and
+share a wakeup. Trio's clock has a random offset in each process, so nodes on one machine do not wake together.
 """
 
 import trio
 
 
 def until_due_s(period_s: float) -> float:
-    """Return the seconds until a chore with this period is due, more than none and `period_s` at most."""
+    """Return the seconds until the next multiple of `period_s`, which is never zero."""
     now = trio.current_time()
     return (now // period_s + 1) * period_s - now
 
 
 async def sleep_until_due(period_s: float) -> None:
-    """Sleep until a chore with this period is due."""
+    """Sleep until the next multiple of `period_s`."""
     await trio.sleep(until_due_s(period_s))

@@ -1,15 +1,14 @@
-"""One limit for all warnings that can repeat: those that the network, the disk or a client can cause.
+"""Rate-limits the warnings that the network, the disk or a client can trigger repeatedly.
 
-A sentence is logged at once, and then once a minute for as long as it comes, with a count:
+A message is logged immediately, and then once a minute with a count for as long as it recurs:
 
     cannot accept a stream: Too many open files
     cannot accept a stream: Too many open files (repeated 312 times in 60 s)
 
-Sentences that differ only in their arguments (a member, an address) are of one kind, and of a kind at most 20 are
-logged a minute; the last of them then counts the others. So a flood causes some lines a minute, whatever its source,
-and no other code limits warnings: it logs each one.
+Messages that differ only in their arguments share a template. At most 20 per template are logged each minute, and one
+more line counts the rest. Other code therefore logs every warning, and needs no limit of its own.
 
-Events (`log_event`) and lower levels are never held back.
+Structured events (`log_event`) and levels below WARNING are never suppressed.
 """
 
 import logging
@@ -22,131 +21,128 @@ from shoal.node.process.log import FIELDS, LOGGERS
 from shoal.node.process.periodic import sleep_until_due
 
 PERIOD_S = 60.0
-"""Between two lines of one sentence."""
-SENTENCES_MAX = 20
-"""Of one kind within a period: enough to name each member behind a firewall, or each service that is dropped."""
+"""The minimum interval between identical messages."""
+MESSAGES_MAX = 20
+"""Per template and period. Enough to name each member behind a firewall, or each dropped service."""
 
 _COUNTED = "is_counted"
-"""The attribute of a record that this filter created."""
+"""Marks the summary records that this filter logs itself."""
 
-Kind = tuple[str, int, str]
-"""Logger, level, and the sentence without its arguments."""
+Template = tuple[str, int, str]
+"""A template: the logger's name, the level and the format string."""
 
 
 @dataclass(slots=True)
-class _Sentence:
-    """One sentence that was logged, or, for those beyond the bound, the last that was not."""
+class _Message:
+    """A message, and how often it has been suppressed."""
 
     text: str
     since: float
     """When it was last logged."""
     count: int = 0
-    """How often it was held back since."""
 
 
 @dataclass(slots=True)
 class _Repeated:
-    """What was logged of one kind."""
+    """The recent messages of one template. `others` holds the latest one that exceeded the limit."""
 
-    sentences: dict[str, _Sentence] = field(default_factory=dict)
-    others: _Sentence | None = None
+    messages: dict[str, _Message] = field(default_factory=dict)
+    others: _Message | None = None
 
 
 class RepeatLimit(logging.Filter):
-    """Holds back repeated warnings, and counts them. Safe for several threads."""
+    """A logging filter that suppresses and counts repeated warnings. Thread-safe."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__()
         self._clock = clock
-        self._kinds: dict[Kind, _Repeated] = {}
-        """As many as there are calls in the source."""
+        self._templates: dict[Template, _Repeated] = {}
+        """Bounded by the number of logging calls in the source."""
         self._lock = threading.Lock()
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Return whether a record is logged; one that was held back before gets a count."""
+        """Return whether to log a record, and append the count of its suppressed repeats."""
         if record.levelno < logging.WARNING or hasattr(record, FIELDS) or hasattr(record, _COUNTED):
             return True
         try:
             text, now = record.getMessage(), self._clock()
-        except (TypeError, ValueError):  # arguments that do not fit: the handler reports them
+        except (TypeError, ValueError):  # the arguments do not match the format; the handler reports that
             return True
         with self._lock:
-            repeated = self._kinds.setdefault((record.name, record.levelno, str(record.msg)), _Repeated())
+            repeated = self._templates.setdefault((record.name, record.levelno, str(record.msg)), _Repeated())
             key = text if record.exc_info is None else f"{text}: {record.exc_info[0]}"
-            held = repeated.sentences.get(key)
-            if held is None:
+            message = repeated.messages.get(key)
+            if message is None:
                 return self._admit(repeated, key, text, now)
-            if now < held.since + PERIOD_S:
-                held.count += 1
+            if now < message.since + PERIOD_S:
+                message.count += 1
                 return False
-            if held.count:
-                held.count += 1
-                record.msg, record.args = _count_repeats(held, now), ()
-            held.since, held.count = now, 0
+            if message.count:
+                message.count += 1
+                record.msg, record.args = _count_repeats(message, now), ()
+            message.since, message.count = now, 0
             return True
 
     def _admit(self, repeated: _Repeated, key: str, text: str, now: float) -> bool:
-        """Add a sentence that was not logged within the period, if there is room."""
-        if len(repeated.sentences) >= SENTENCES_MAX:
-            for old, held in list(repeated.sentences.items()):
-                if not held.count and now >= held.since + PERIOD_S:
-                    del repeated.sentences[old]
-        if len(repeated.sentences) < SENTENCES_MAX:
-            repeated.sentences[key] = _Sentence(text, now)
+        """Track a new message and return True, or count it among the others if its template is at the limit."""
+        if len(repeated.messages) >= MESSAGES_MAX:
+            for old, message in list(repeated.messages.items()):
+                if not message.count and now >= message.since + PERIOD_S:
+                    del repeated.messages[old]
+        if len(repeated.messages) < MESSAGES_MAX:
+            repeated.messages[key] = _Message(text, now)
             return True
         if repeated.others is None:
-            repeated.others = _Sentence(text, now)
+            repeated.others = _Message(text, now)
         repeated.others.text = text
         repeated.others.count += 1
         return False
 
-    # --- reports --------------------------------------------------------------------------------
-
     async def run(self) -> None:
-        """Log the counts of sentences that have stopped, once a minute, until cancelled."""
+        """Call `report` once a minute, so that the counts of messages that have stopped are logged too."""
         while True:
             await sleep_until_due(PERIOD_S)
             self.report()
 
     def report(self, *, is_last: bool = False) -> None:
-        """Log the counts whose period is over, or at the end all of them, and remove sentences that have stopped."""
+        """Log the counts whose period has ended, or all of them if `is_last`, and forget inactive messages."""
         now = self._clock()
-        lines: list[tuple[Kind, str]] = []
+        lines: list[tuple[Template, str]] = []
         with self._lock:
-            for kind, repeated in list(self._kinds.items()):
-                for key, held in list(repeated.sentences.items()):
-                    if not is_last and now < held.since + PERIOD_S:
+            for template, repeated in list(self._templates.items()):
+                for key, message in list(repeated.messages.items()):
+                    if not is_last and now < message.since + PERIOD_S:
                         continue
-                    if held.count:
-                        lines.append((kind, _count_repeats(held, now)))
-                        held.since, held.count = now, 0
+                    if message.count:
+                        lines.append((template, _count_repeats(message, now)))
+                        message.since, message.count = now, 0
                     else:
-                        del repeated.sentences[key]
+                        del repeated.messages[key]
                 if repeated.others is not None and (is_last or now >= repeated.others.since + PERIOD_S):
-                    lines.append((kind, _count_others(repeated.others, now)))
+                    lines.append((template, _count_others(repeated.others, now)))
                     repeated.others = None
-                if not repeated.sentences and repeated.others is None:
-                    del self._kinds[kind]
+                if not repeated.messages and repeated.others is None:
+                    del self._templates[template]
         for (name, level, _), text in lines:
             logging.getLogger(name).log(level, "%s", text, extra={_COUNTED: True})
 
     def forget(self) -> None:
-        """Remove all that was counted."""
+        """Reset all counts."""
         with self._lock:
-            self._kinds.clear()
+            self._templates.clear()
 
 
-def _count_repeats(held: _Sentence, now: float) -> str:
-    times = "once" if held.count == 1 else f"{held.count} times"
-    return f"{held.text} (repeated {times} in {now - held.since:.0f} s)"
+def _count_repeats(message: _Message, now: float) -> str:
+    times = "once" if message.count == 1 else f"{message.count} times"
+    return f"{message.text} (repeated {times} in {now - message.since:.0f} s)"
 
 
-def _count_others(others: _Sentence, now: float) -> str:
+def _count_others(others: _Message, now: float) -> str:
     more = "" if others.count == 1 else f" ({others.count - 1} others like it in {now - others.since:.0f} s)"
     return f"{others.text}{more}"
 
 
 REPEATS = RepeatLimit()
-"""The limit of this process: its nodes share one log."""
+"""Shared by all nodes in this process, because they share one log."""
 for _name in LOGGERS:
     logging.getLogger(_name).addFilter(REPEATS)

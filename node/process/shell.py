@@ -1,4 +1,4 @@
-"""Parts of commands that are printed for a person to paste into a shell."""
+"""Builds commands that a user can paste into a shell."""
 
 import shlex
 import shutil

@@ -1,4 +1,4 @@
-"""Signals that stop a synchronous program, as an event that it can wait for."""
+"""Lets a synchronous program wait for a termination signal."""
 
 import contextlib
 import os
@@ -9,19 +9,17 @@ from typing import Self
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 EXIT_INTERRUPTED = 128 + signal.SIGINT
-"""As shells report it."""
+"""The exit code that shells report for Ctrl-C."""
 
 
 class StopSignal:
-    """While entered, SIGINT, SIGTERM and SIGHUP raise nothing: `wait` returns early and `count` grows.
+    """A context manager in which SIGINT, SIGTERM and SIGHUP only increment `count` and wake `wait`.
 
-    The handler writes to a pipe, as it may run at any instruction, where the locks inside an Event must not be
-    acquired.
+    It uses a self-pipe, because a handler can run at any instruction and so must not take the lock inside an Event.
     """
 
     def __init__(self) -> None:
         self.count = 0
-        """How many of the signals have come."""
         self._reading = self._writing = -1
         self._before: dict[signal.Signals, object] = {}
 
@@ -39,7 +37,7 @@ class StopSignal:
         os.close(self._writing)
 
     def wait(self, timeout_s: float) -> bool:
-        """Wait for the time or a signal; return whether one has come since the last call."""
+        """Sleep until a signal or the timeout, and return whether a signal has arrived since the last call."""
         ready, _, _ = select.select([self._reading], [], [], max(0.0, timeout_s))
         if ready:
             os.read(self._reading, 64)

@@ -1,7 +1,7 @@
-"""Notifying the service manager: systemd's sd_notify protocol, without libsystemd.
+"""systemd's sd_notify protocol, without libsystemd. See sd_notify(3) and sd_watchdog_enabled(3).
 
-Messages are datagrams of KEY=VALUE lines to the unix socket in $NOTIFY_SOCKET; a name that begins with "@" is abstract
-(Linux), its first byte being zero. Without that variable nothing is sent. See sd_notify(3) and sd_watchdog_enabled(3).
+Each message is a datagram of KEY=VALUE lines to the Unix socket in $NOTIFY_SOCKET. A leading "@" selects Linux's
+abstract namespace. If the variable is unset, nothing is sent.
 """
 
 import logging
@@ -18,13 +18,12 @@ _log = logging.getLogger("shoal.agent")
 
 
 class Notifier:
-    """Notifies the service manager, if there is one. Errors are logged, not raised."""
+    """Notifies the service manager, if there is one. Each method returns whether it sent anything, and logs errors."""
 
     def __init__(self, socket_name: str, watchdog_interval_s: float | None = None) -> None:
-        """Send to the socket of this name; with an empty one nothing is sent."""
         self._path = "\0" + socket_name[1:] if socket_name.startswith("@") else socket_name
         self.watchdog_interval_s = watchdog_interval_s
-        """How often `watchdog` must be called, seconds: half of the manager's timeout. None: never."""
+        """How often to call `watchdog`: half of the manager's timeout, or None if it has none."""
 
     @classmethod
     def from_environ(cls, environ: Mapping[str, str] = os.environ) -> Self:
@@ -35,32 +34,25 @@ class Notifier:
         return cls(name, _watchdog_interval_s(environ))
 
     def ready(self, status: str = "") -> bool:
-        """Notify that the start is complete, or a reload."""
+        """Report that startup or a reload has finished."""
         return self._send("READY=1", status)
 
-    def status(self, status: str) -> bool:
-        """Set the line that `systemctl status` shows."""
-        return self._send("", status)
-
     def reloading(self) -> bool:
-        """Notify that a reload has begun; `ready` ends it."""
+        """Report that a reload has begun. Call `ready` when it ends."""
         return self._send(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
 
     def stopping(self, status: str = "") -> bool:
-        """Notify that the stop has begun."""
         return self._send("STOPPING=1", status)
 
     def watchdog(self) -> bool:
-        """Notify that the node still runs."""
         return self._send("WATCHDOG=1")
 
     def _send(self, lines: str, status: str = "") -> bool:
-        """Send; return whether the manager received it."""
         if not self._path:
             return False
         if status:
             line = " ".join(status.split())[:STATUS_LENGTH_MAX]
-            lines = f"{lines}\nSTATUS={line}" if lines else f"STATUS={line}"
+            lines += f"\nSTATUS={line}"
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
                 sender.setblocking(False)  # a manager that does not read must not hold up the node

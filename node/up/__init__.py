@@ -1,1 +1,5 @@
-"""`shoal up`: a local cluster of real processes."""
+"""Agents as child processes, and the local cluster behind `shoal up`.
+
+Reading order: `child` (one agent), `agent_log`, `cluster` (starting and stopping them all), `watch` (polling them),
+then `forked_process` and `fork_server`, which make starting an agent cheap.
+"""

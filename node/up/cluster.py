@@ -1,8 +1,7 @@
-"""A local cluster of real processes: started, watched, and ended without leaving anything behind.
+"""Runs a local cluster of agent processes, and cleans up after it.
 
-Each node is a `shoal agent` on loopback, with ports that the system chooses and a data directory below one base
-directory. The first is the seed of the others. When this process ends the nodes end: they leave, or, if it was killed,
-they die with it.
+Each node listens on loopback, on ports that the system picks, and has a data directory under one base directory. The
+first node is the seed. The nodes never outlive this process: they leave when it stops, and die if it is killed.
 """
 
 import contextlib
@@ -29,21 +28,21 @@ from shoal.node.up.watch import ClusterRow, ClusterWatch, describe_exit
 from shoal.protocol.error import InvalidRequest
 
 START_TIMEOUT_S = 60.0
-"""Until a node logs where it listens. A start takes a second; many at once on a busy machine take more."""
+"""A start takes about a second, but much longer if many nodes start on a busy machine."""
 ONCE_TIMEOUT_S = 60.0
-"""With `once`: until every node sees all."""
+"""How long `once` waits for convergence."""
 LEAVE_TIMEOUT_S = 8.0
-"""A leave takes at most 5 s; a node that has not ended by then is killed."""
+"""A leave takes at most 5 s. Nodes that are still running after this are killed."""
 REFRESH_S = 0.5
 POLL_S = 0.05
-"""Between two reads of a log, or checks of a process that is to end."""
+"""The interval for checking whether a node has started or exited."""
 
 COMMAND_WIDTH = 70
-"""Columns of a command's lines: with indentation and a backslash they fit a terminal of 80."""
+"""With its indent and backslash, a line of this width fits into 80 columns."""
 
 
 class UpError(InvalidRequest):
-    """The cluster could not be started; the text is one sentence."""
+    """The cluster could not be started."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,10 +52,10 @@ class ClusterPlan:
     node_count: int = 5
     profile: str = "local"
     base_dir: Path | None = None
-    """None: a temporary one, removed at the end."""
+    """None selects a temporary directory, which is removed on exit."""
     keeps_base_dir: bool = False
     once: bool = False
-    """Print the table when all see all, and end."""
+    """Exit as soon as the cluster has converged."""
     is_forked: bool = CAN_FORK
     command: tuple[str, ...] = COMMAND
 
@@ -78,10 +77,10 @@ class ClusterScreen:
 
 
 def run_up(plan: ClusterPlan, open_screen: Callable[[], ClusterScreen]) -> int:
-    """Run a local cluster until a signal, and return the exit code.
+    """Run a local cluster until a signal arrives, and return the exit code.
 
     Raises:
-        UpError: a node did not start, or with `once` not all saw all in time. All nodes are ended then too.
+        UpError: if a node fails to start or, with `once`, the cluster does not converge. All nodes are stopped first.
     """
     with (
         _base_dir(plan) as base_dir,
@@ -112,7 +111,7 @@ def _plan_children(plan: ClusterPlan, base_dir: Path) -> list[ChildAgent]:
 
 
 class LocalCluster:
-    """The nodes of one run, from start to end, and the screen that shows them."""
+    """Starts, displays and stops the nodes of one run."""
 
     def __init__(self, watch: ClusterWatch, signals: StopSignal, screen: ClusterScreen) -> None:
         self.children = watch.children
@@ -127,7 +126,7 @@ class LocalCluster:
         self._start_together(self.children[1:])
 
     def watch(self) -> int:
-        """Show the cluster until a signal comes; return the exit code."""
+        """Display the cluster until a signal arrives, and return the exit code."""
         while True:
             rows = self._watch.rows()
             self._screen.show(rows, list(self._hints(rows)))
@@ -148,7 +147,7 @@ class LocalCluster:
             self._pause(REFRESH_S)
 
     def stop(self) -> None:
-        """Make every node leave, for at most 8 s; kill the rest, or all of them at a further signal."""
+        """Make every node leave. Kill those that remain after the timeout, or on another signal."""
         deadline = time.monotonic() + LEAVE_TIMEOUT_S
         count = self._signals.count
         manual = [child for child in self.children if child.url and child.ended]
@@ -208,7 +207,7 @@ class LocalCluster:
                 )
 
     def _is_due(self) -> bool:
-        """Return whether to draw the screen again, and note that it is drawn now."""
+        """Limit redraws to one every REFRESH_S."""
         now = time.monotonic()
         if now - self._shown_at < REFRESH_S:
             return False
@@ -248,7 +247,7 @@ class LocalCluster:
 
 
 def _wrap_command(program: str, arguments: Sequence[str]) -> list[str]:
-    """Break a command before some of its flags, with backslashes: a terminal's folded line cannot be pasted."""
+    """Wrap a command between flags, with backslashes. A line that the terminal wraps cannot always be pasted."""
     parts = [program]
     for argument in arguments:
         if argument.startswith("--"):
@@ -266,7 +265,7 @@ def _wrap_command(program: str, arguments: Sequence[str]) -> list[str]:
 
 @contextlib.contextmanager
 def _base_dir(plan: ClusterPlan) -> Iterator[Path]:
-    """Yield a base directory; a temporary one is removed at the end unless it is to be kept."""
+    """Yield the base directory. A temporary one is removed afterward, unless the plan keeps it."""
     try:
         if plan.base_dir:
             plan.base_dir.mkdir(parents=True, exist_ok=True)

@@ -1,14 +1,14 @@
-"""A process that imports all of `shoal` once and forks command lines, which so start without their imports.
+"""A fork server: a process that imports Shoal once, and forks a child for each `shoal` command line.
 
-Imports are nine tenths of the cost of starting an agent; a program that starts many (`node.up.forked_process`)
-pays them once. Everything is imported before there is a thread, a loop or a descriptor that a child could share. Each
-child seeds its random generators again, and shows its command line in `ps`. Only the seed of Python's hashes is shared:
-an agent that strangers can reach should be started as a separate program.
+Imports make up nine tenths of an agent's startup time, so a program that starts many agents pays for them only once.
+The server has no threads, event loop or other descriptors for a child to inherit. Each child reseeds its random
+generators and shows its own command line in `ps`. Children do share Python's hash seed, so an agent that untrusted
+clients can reach should be executed instead.
 
-Run as `python -m shoal.node.cli.preload PADDING` on Linux, with a Unix socket that preserves message boundaries
-as standard input. Each message is a `StartRequest` as JSON, with three descriptors: standard output and error, and a
-pipe for reports. Reported are two lines, the child's process id and, at its end, its exit code, negative for a signal.
-The server ends when the socket is closed, and with it every child that is tied to its parent.
+The server runs on Linux as `python -m shoal.node.cli.preload PADDING`, with a SOCK_SEQPACKET socket as standard input.
+Each message is a `StartRequest` in JSON with three descriptors: standard output, standard error and a status pipe. The
+server writes two lines to that pipe: the child's PID and, later, its exit code (negative for a signal). It exits when
+the socket closes, which also ends the children that are tied to it.
 """
 
 import ctypes
@@ -29,10 +29,10 @@ from random import Random
 from shoal.node.process import parent_death
 
 REQUEST_SIZE_MAX = 256 * 1024
-"""More than such a socket accepts at once: an environment of some 200 KiB."""
+"""More than the socket accepts in one message, which is about 200 KiB."""
 DESCRIPTORS = 3
 COMMAND = (sys.executable, "-m", "shoal")
-"""How a child's command line begins."""
+"""The command that runs this installation of Shoal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,15 +40,14 @@ class StartRequest:
     """One command line to run."""
 
     arguments: list[str]
-    """What follows `shoal`."""
+    """The words after `shoal`."""
     environ: dict[str, str]
     directory: str
-    """The working directory."""
     files_max: tuple[int, int]
     """The soft and the hard limit of open files."""
 
     def apply(self) -> None:
-        """Turn this process, a fresh child, into the requested one."""
+        """Set up a newly forked child as requested."""
         os.setpgid(0, 0)
         resource.setrlimit(resource.RLIMIT_NOFILE, self.files_max)
         os.chdir(self.directory)
@@ -62,7 +61,7 @@ class StartRequest:
 
 
 def show_command_line(words: Iterable[str]) -> None:
-    """Replace this process's command line in `ps` by another, cut to the same length."""
+    """Overwrite the command line that `ps` shows, truncating it to the original's length."""
     fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
     start, end = int(fields[45]), int(fields[46])  # arg_start and arg_end of proc(5), the 48th and 49th field
     text = b"\0".join(map(os.fsencode, words))[: end - start - 1]
@@ -70,20 +69,20 @@ def show_command_line(words: Iterable[str]) -> None:
 
 
 def serve(control: socket.socket) -> StartRequest | None:
-    """Fork a child for each request; return its request in each child, and None here when the socket is closed."""
-    waking, woken = os.pipe()
-    os.set_blocking(woken, False)
-    signal.set_wakeup_fd(woken, warn_on_full_buffer=False)
+    """Fork a child for each request. Returns the request in the child, and None in the server when it should exit."""
+    wakeup_read, wakeup_write = os.pipe()
+    os.set_blocking(wakeup_write, False)
+    signal.set_wakeup_fd(wakeup_write, warn_on_full_buffer=False)
     signal.signal(signal.SIGCHLD, lambda *_: None)
     reports: dict[int, int] = {}
-    generators = [held for held in gc.get_objects() if isinstance(held, Random)]
+    generators = [found for found in gc.get_objects() if isinstance(found, Random)]
     gc.collect()
-    gc.freeze()  # a child that looked for garbage in what was imported would copy all of it
+    gc.freeze()  # otherwise a child's first collection would touch, and so copy, every page
     while True:
-        ready, _, _ = select.select([control.fileno(), waking], [], [])
-        if waking in ready:
-            os.read(waking, 4096)
-            _report_ends(reports)
+        ready, _, _ = select.select([control.fileno(), wakeup_read], [], [])
+        if wakeup_read in ready:
+            os.read(wakeup_read, 4096)
+            _report_exits(reports)
         if control.fileno() not in ready:
             continue
         text, descriptors, _, _ = socket.recv_fds(control, REQUEST_SIZE_MAX, DESCRIPTORS)
@@ -97,7 +96,7 @@ def serve(control: socket.socket) -> StartRequest | None:
             for number, source in enumerate((os.open(os.devnull, os.O_RDONLY), output, errors)):
                 os.dup2(source, number)
                 os.close(source)
-            for descriptor in (control.detach(), waking, woken, report, *reports.values()):
+            for descriptor in (control.detach(), wakeup_read, wakeup_write, report, *reports.values()):
                 os.close(descriptor)
             for generator in generators:
                 generator.seed()
@@ -109,7 +108,7 @@ def serve(control: socket.socket) -> StartRequest | None:
         _report(report, child)
 
 
-def _report_ends(reports: dict[int, int]) -> None:
+def _report_exits(reports: dict[int, int]) -> None:
     with suppress(ChildProcessError):  # there is no child any more
         while True:
             child, status = os.waitpid(-1, os.WNOHANG)

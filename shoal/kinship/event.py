@@ -1,4 +1,4 @@
-"""Members and events as kinship has them."""
+"""kinship's member and event types, and their conversion from Shoal's."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
@@ -54,15 +54,15 @@ class _OfMember:
 
 
 class MemberJoined(_OfMember):
-    """A member is alive that was unknown, dead or left."""
+    """A new member has joined, or one that was dead or had left is back."""
 
 
 class MemberSuspect(_OfMember):
-    """A member does not answer."""
+    """A member has failed a probe."""
 
 
 class MemberRecovered(_OfMember):
-    """A suspect is alive."""
+    """A suspect has refuted the suspicion."""
 
 
 class MemberDead(_OfMember):
@@ -82,7 +82,7 @@ class MemberUpdated(_OfMember):
 
 @dataclass(frozen=True, slots=True)
 class NameConflict(_OfMember):
-    """Two live members have one name."""
+    """Two live members have the same name."""
 
     other_addr: str
 
@@ -92,7 +92,7 @@ class NameConflict(_OfMember):
 
 @dataclass(frozen=True, slots=True)
 class UserMessage:
-    """A message of another member: there are none, but programs look for them."""
+    """Never emitted. It exists so that programs which match on it still run."""
 
     sender: Member
     data: bytes
@@ -101,7 +101,7 @@ class UserMessage:
 
 @dataclass(frozen=True, slots=True)
 class EventsLost:
-    """The reader was too slow: read the members again."""
+    """Events were dropped because the reader was too slow. Read the member list again."""
 
     count: int
 
@@ -123,7 +123,7 @@ PLAIN: Mapping[ChangeKind, Callable[[Member], Event]] = {
 
 
 def convert_member(member: ShoalMember) -> Member:
-    """Return a member as kinship has it."""
+    """Convert a Shoal member to kinship's type."""
     state = STATES[member.status]
     return Member(name_of(member), member.address, state, member.incarnation, from_tags(member.tags), member.begun)
 

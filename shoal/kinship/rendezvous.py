@@ -1,4 +1,4 @@
-"""Rendezvous hashing by name, as kinship does it: both agree on the owner of each key."""
+"""Rendezvous hashing by name. It assigns each key to the same owner as kinship does."""
 
 from collections.abc import Iterable
 from hashlib import blake2b
@@ -16,7 +16,7 @@ T = TypeVar("T", bound=_Named | str)
 
 
 def weight(key: str | bytes, name: str) -> int:
-    """Return the number that a member draws for a key: 64 bits."""
+    """Return a member's 64-bit score for a key."""
     encoded, data = (text.encode() if isinstance(text, str) else bytes(memoryview(text)) for text in (name, key))
     drawn = blake2b(len(encoded).to_bytes(4, "big") + encoded + data, digest_size=8, person=b"kinship-hrw-v1")
     return int.from_bytes(drawn.digest(), "big")
@@ -35,7 +35,7 @@ def owner(key: str | bytes, members: Iterable[T]) -> T:
 
 
 def owners(key: str | bytes, members: Iterable[T], n: int) -> list[T]:
-    """Return the owner of a key, and those that would follow it.
+    """Return a key's owner, followed by its successors.
 
     Raises:
         ValueError: `n` is negative.

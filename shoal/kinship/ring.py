@@ -1,4 +1,4 @@
-"""kinship's ring over a cluster."""
+"""kinship's hash ring, which assigns keys to a cluster's live members."""
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
@@ -20,7 +20,7 @@ K = TypeVar("K", str, bytes)
 
 @dataclass(frozen=True, slots=True)
 class RingChanged:
-    """What changed on the ring, and its members now, each by name."""
+    """A change to the ring, and the names of its current members."""
 
     added: tuple[Member, ...]
     removed: tuple[Member, ...]
@@ -47,7 +47,7 @@ def read_where(where: Where) -> Where:
 
 
 class Ring(Generic[C]):
-    """The live members whose metadata fit `where`."""
+    """A hash ring of the live members whose metadata matches `where`."""
 
     def __init__(self, cluster: C, *, where: Where = None) -> None:
         self._cluster: C = cluster
@@ -58,7 +58,7 @@ class Ring(Generic[C]):
 
     @property
     def cluster(self) -> C:
-        """The cluster that it reads."""
+        """The underlying cluster."""
         return self._cluster
 
     def matches(self, member: Member) -> bool:
@@ -75,10 +75,10 @@ class Ring(Generic[C]):
         return tuple(sorted(filter(self.matches, self._cluster.members()), key=lambda member: member.name))
 
     def owner(self, key: str | bytes, *, new_work: bool = False) -> Member:
-        """Return the member that owns a key; with `new_work` the next one where that is a suspect.
+        """Return the member that owns a key. With `new_work`, a suspect is passed over for its successor.
 
         Raises:
-            LookupError: there is none.
+            LookupError: the ring is empty.
         """
         found = self.replicas(key, 1, new_work=new_work)
         if not found:
@@ -86,19 +86,19 @@ class Ring(Generic[C]):
         return found[0]
 
     def replicas(self, key: str | bytes, n: int, *, new_work: bool = False) -> list[Member]:
-        """Return the owner of a key, and those that would follow it."""
+        """Return a key's owner, followed by its successors."""
         members = (member for member in self.members() if member.state is State.ALIVE or not new_work)
         return rendezvous.owners(key, members, n)
 
     def fence(self, key: str | bytes, *, new_work: bool = False) -> tuple[str, int]:
-        """Return the owner's name and the number of its run; raises as `owner`."""
+        """Return a fencing token: the owner's name, and a number that identifies its process. Raises like `owner`."""
         owner = self.owner(key, new_work=new_work)
         return owner.name, owner.epoch
 
     def moved(
         self, keys: Iterable[K], before: Iterable[Member], after: Iterable[Member]
     ) -> dict[K, tuple[Member | None, Member | None]]:
-        """Return the keys that have another owner, or another run of it, with the old and the new one."""
+        """Return the keys whose owner has changed or restarted, each with its old and new owner."""
         lists = [[member for member in members if self.matches(member)] for members in (before, after)]
         found = {}
         for key in keys:
@@ -116,7 +116,7 @@ class Ring(Generic[C]):
     def changes(
         self, timeout: float | timedelta | None = None
     ) -> AsyncIterator[RingChanged] | Iterator[RingChanged | None]:
-        """Return the changes of the ring from now on; on a blocking cluster also None, after each quiet `timeout`."""
+        """Iterate over future changes. On a blocking cluster, this yields None after `timeout` without a change."""
         cluster = self._cluster
         if isinstance(cluster, blocking.Cluster):
             return self._changes(cluster.events(timeout), self._by_name(), read_timeout(timeout))

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.config.suggestion import describe_unknown
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.plan import Plan, decode_plan
 from shoal.simulations.scenario import Scenario
@@ -29,7 +29,7 @@ def find_scenario(name: str) -> Scenario:
     """
     scenario = SCENARIOS.get(name)
     if scenario is None:
-        raise InvalidRequest(f"{unknown_sentence('scenario', name, SCENARIOS)} (see `list`)")
+        raise InvalidRequest(f"{describe_unknown('scenario', name, SCENARIOS)} (see `list`)")
     return scenario
 
 

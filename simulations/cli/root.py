@@ -71,9 +71,9 @@ class SimulationCommands(LazyGroup):
     table = COMMANDS
 
     def refuse(self, ctx: click.Context, name: str) -> None:
-        from shoal.node.config.suggestion import unknown_sentence
+        from shoal.node.config.suggestion import describe_unknown
 
-        raise Mistake(unknown_sentence("command", name, COMMANDS))
+        raise Mistake(describe_unknown("command", name, COMMANDS))
 
     def invoke(self, ctx: click.Context) -> Any:
         try:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from shoal.node.client.error import ClientError
-from shoal.node.config.suggestion import unknown_sentence
+from shoal.node.config.suggestion import describe_unknown
 from shoal.simulations.processes import (
     disk,
     full_disk,
@@ -78,7 +78,7 @@ def why_not(scenario: RealScenario, directory: Path) -> str:
 
 def _what_is_wrong(name: str, nodes: int | None, duration_s: float | None) -> str:
     if name not in REAL_SCENARIOS:
-        return f"{unknown_sentence('scenario', name, REAL_SCENARIOS)}; there are {', '.join(REAL_SCENARIOS)}"
+        return f"{describe_unknown('scenario', name, REAL_SCENARIOS)}; there are {', '.join(REAL_SCENARIOS)}"
     nodes_min = REAL_SCENARIOS[name].nodes_min
     if nodes is not None and not nodes_min <= nodes <= NODES_MAX:
         return f"{nodes} nodes: {name} takes {nodes_min} to {NODES_MAX}"

@@ -93,9 +93,9 @@ def test_client_refusal_has_status_code_and_sentence(client: Client, agent: Agen
     )  # fmt: skip
     with pytest.raises(RefusedError, match="does not know the token given with --token"):
         Client(agent.url, "wrong").keys()
-    with pytest.raises(UnreachableError, match="nothing listens"):
+    with pytest.raises(UnreachableError, match="nothing is listening"):
         Client(free_address()).members()
-    with pytest.raises(ClientError, match="not that of an agent of this version"):
+    with pytest.raises(ClientError, match="not from an agent of this version"):
         client.request("GET", "/v1/cluster/members", answer=list[str])
 
 

@@ -138,7 +138,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory, request: pytest.Fixtu
     ("served", "ca", "client", "sentence"),
     [
         ("server", "own", "client", ""),
-        ("server", "own", "", "URL asks for a client certificate: give one with --client-cert FILE"),
+        ("server", "own", "", "URL requires a client certificate: pass one with --client-cert FILE"),
         ("server", "own", "stranger", "URL refuses the client certificate: an authority signed it that the agent does"),
         ("server", "own", "expired", "URL refuses the client certificate: it has expired"),
         ("server", "", "client", "the certificate of URL is signed by an authority that this machine does not trust"),

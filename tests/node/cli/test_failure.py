@@ -91,7 +91,7 @@ def test_silence_ends_within_the_time(
     result = run(*arguments, "--http", silent_server)
 
     assert result.exit_code == 1
-    assert "did not answer within 0.05 s" in result.stderr
+    assert "did not respond within 0.05 s" in result.stderr
     assert one_sentence(result.stderr)
 
 
@@ -182,7 +182,7 @@ def test_token_given_twice_is_a_usage_error(agent: FakeAgent, run: Run) -> None:
     result = run("keys", "list", "--token", "a", "--token-file", "b")
 
     assert (result.exit_code, agent.asked) == (2, [])
-    assert "give --token or --token-file, not both" in result.stderr
+    assert "pass either --token or --token-file, not both" in result.stderr
 
 
 def test_named_data_directory_without_token_is_one_sentence(run: Run, agent: FakeAgent, tmp_path: Path) -> None:
@@ -235,7 +235,7 @@ def test_file_that_holds_no_token_is_refused(tmp_path: Path, content: bytes) -> 
     path.write_bytes(content)
     path.chmod(0o600)
 
-    with pytest.raises(ClientError, match="does not hold a token"):
+    with pytest.raises(ClientError, match="does not contain a token"):
         read_token(path, is_named=False)
 
 
@@ -243,9 +243,9 @@ def test_file_that_holds_no_token_is_refused(tmp_path: Path, content: bytes) -> 
     ("status", "reason", "given", "sentence"),
     [
         (401, "this route needs a token: send `Authorization: Bearer TOKEN`", "",
-         "asks for a token: give --token or SHOAL_TOKEN, or on its own machine --data-dir DIR, its data directory"),
+         "requires a token: pass --token, set SHOAL_TOKEN, or on its machine pass --data-dir DIR"),
         (401, "this token is not known here, or has expired", "file",
-         "does not know the token in {path}: give one that it issued, with --token or --data-dir"),
+         "does not know the token in {path}: pass one that it issued, with --token or --data-dir"),
         (401, "this token is not known here, or has expired", "flag", "does not know the token given with --token: "),
         (403, "ACL token not found", "variable", "does not know the token in SHOAL_TOKEN: "),
         (403, "this token does not carry the right peers.read", "file",

@@ -23,7 +23,7 @@ def test_join_sends_each_address(agent: FakeAgent, run: Run) -> None:
 
 
 def test_join_without_an_answer_exits_1(agent: FakeAgent, run: Run) -> None:
-    """If no address answered, the exit code is 1, although the agent answers 200."""
+    """If no address responded, the exit code is 1, although the agent answers 200."""
     agent.answer("POST /v1/agent/join", {"num_joined": 0, "error": "x:1: connection refused"})
 
     result = run("join", "x:1")
@@ -54,7 +54,7 @@ def test_join_of_the_agents_own_address_is_no_success(
 
 
 def test_join_json_prints_the_answer_of_a_failure(agent: FakeAgent, run: Run) -> None:
-    """With --json the answer is printed even if no address answered."""
+    """With --json the answer is printed even if no address responded."""
     answer = {"num_joined": 0, "error": "refused"}
     agent.answer("POST /v1/agent/join", answer)
 
@@ -91,7 +91,7 @@ def test_leave_refused_names_the_token_options(agent: FakeAgent, run: Run) -> No
 
     assert result.exit_code == 1
     assert result.stderr.count("\n") == 1
-    assert "asks for a token" in result.stderr
+    assert "requires a token" in result.stderr
     assert "--token" in result.stderr
 
 
@@ -114,7 +114,7 @@ def test_force_leave_of_an_unknown_member_exits_1(agent: FakeAgent, run: Run) ->
     result = run("force-leave", "n9")
 
     assert result.exit_code == 1
-    assert "no member is called 'n9'" in result.stderr
+    assert "no member is named 'n9'" in result.stderr
     assert [asked.method for asked in agent.asked] == ["GET"]
 
 

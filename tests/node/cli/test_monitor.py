@@ -77,7 +77,7 @@ def test_monitor_prints_why_the_agent_ended_the_stream(agent: FakeAgent, run: Ru
 
     assert result.exit_code == 1
     assert result.stdout.splitlines()[1].split(maxsplit=1) == ["end", "it was revoked"]
-    assert "asks for a token" in result.stderr
+    assert "requires a token" in result.stderr
 
 
 def test_monitor_goes_on_where_the_stream_broke(agent: FakeAgent, run: Run) -> None:
@@ -106,7 +106,7 @@ def test_monitor_ends_when_the_agent_refuses(agent: FakeAgent, run: Run) -> None
     result = run("monitor")
 
     assert result.exit_code == 1
-    assert "asks for a token" in result.stderr
+    assert "requires a token" in result.stderr
 
 
 @pytest.mark.parametrize("broken", [b"id: 1\ndata: {\n\n", b"data: " + b"x" * (1 << 20) + b"\n\n"])

@@ -168,5 +168,5 @@ def test_operators_revocation_without_a_cluster_is_not_signed(
     agent.answer("GET /v1/cluster/identity", identity)
     result = run("peers", "revoke", ID_3, "--operator-key", str(operator_key))
     assert result.exit_code == 1
-    assert "is it an agent?" in result.stderr
+    assert "is this a Shoal agent?" in result.stderr
     assert all(asked.method == "GET" for asked in agent.asked)

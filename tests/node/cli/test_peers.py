@@ -85,7 +85,7 @@ def test_peers_unknown_name_changes_nothing(agent: FakeAgent, run: Run, command:
     _listing(agent, member(ID_2, "n2"))
     result = run("peers", *command, name)
     assert (result.exit_code, result.stdout) == (1, "")
-    assert result.stderr == f"shoal: no peer is called {name!r}: `shoal peers list` lists them\n"
+    assert result.stderr == f"shoal: no peer is named {name!r}: `shoal peers list` lists them\n"
     assert {(asked.method, asked.path) for asked in agent.asked} == {("GET", MEMBERS), ("GET", PEERS)}
 
 
@@ -119,7 +119,7 @@ def test_peers_of_one_name_need_an_id(agent: FakeAgent, run: Run) -> None:
     _listing(agent, member(ID_2, "n2"), member(ID_3, "n3"), shown={ID_3: "n2"})
     result = run("peers", "get", "n2")
     assert result.exit_code == 1
-    assert f"2 peers are called 'n2': give the id ({ID_2} at 127.0.0.1:7942, {ID_3} at 127.0.0.1:7943)" in result.stderr
+    assert f"2 peers are named 'n2': pass an ID ({ID_2} at 127.0.0.1:7942, {ID_3} at 127.0.0.1:7943)" in result.stderr
 
 
 def test_peers_delete_by_name_is_confirmed_by_id(agent: FakeAgent, run: Run) -> None:
@@ -156,7 +156,7 @@ def test_peers_delete_refuses_a_name_that_changed_hands_within_a_day(agent: Fake
     """A name that another node had within a day is refused, even if that node is off all lists."""
     hour_ago = time.time() - 3_600
     event = f'id: 1\nevent: member-leave\ndata: {{"id": "{ID_3}", "name": "n2", "time": "{moment(hour_ago)}"}}\n\n'
-    sentence = f"shoal: n2 was {ID_3} until 1 h ago, and is {ID_2} now: give the id that you mean\n"
+    sentence = f"shoal: n2 was {ID_3} until 1 h ago, and is {ID_2} now: pass the ID that you mean\n"
     for former, events in (([member(ID_3, "n2~8X41", "left", changed_at=moment(hour_ago))], ""), ([], event)):
         _listing(agent, member(ID_2, "n2"), *former, events=events)
         result = run("peers", "delete", "n2", "--yes", ID_2)
@@ -170,7 +170,7 @@ def test_peers_invalid_id_in_an_answer_becomes_no_path(agent: FakeAgent, run: Ru
     """An answer whose peer has the id `self` is refused, as its path would make the agent leave."""
     _listing(agent, member("self", "n2"))
     result = run("peers", "delete", "n2", "--yes", "self")
-    assert "is it an agent?" in result.stderr
+    assert "is this a Shoal agent?" in result.stderr
     assert {asked.method for asked in agent.asked} == {"GET"}
 
 
@@ -398,4 +398,4 @@ def test_peers_one_answer_of_something_else_is_a_sentence(
     agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
     result = run("peers", *arguments)
     assert result.exit_code == 1
-    assert "is it an agent?" in result.stderr
+    assert "is this a Shoal agent?" in result.stderr

@@ -177,9 +177,9 @@ def test_services_of_a_name_lets_the_agent_filter(agent: FakeAgent, run: Run) ->
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [
-        ([], "no service is known here"),
-        (["--passing"], "no such service is known here"),
-        (["web", "--tag", "a"], "no such instance of web is known here"),
+        ([], "no services are registered"),
+        (["--passing"], "no services match"),
+        (["web", "--tag", "a"], "no instances of web match"),
     ],
 )
 def test_services_without_a_row_is_a_sentence(agent: FakeAgent, run: Run, arguments: list[str], sentence: str) -> None:
@@ -203,7 +203,7 @@ def test_services_of_an_unknown_name_is_a_failure(agent: FakeAgent, run: Run, fl
     plain, as_json = run("services", "web", *flags), run("services", "web", *flags, "--json")
 
     assert (plain.exit_code, plain.stdout) == (1, "")
-    assert plain.stderr == as_json.stderr == "shoal: no service is called 'web': `shoal services` lists them\n"
+    assert plain.stderr == as_json.stderr == "shoal: no service is named 'web': `shoal services` lists them\n"
     assert (as_json.exit_code, json.loads(as_json.stdout)) == (1, [])
 
 
@@ -260,7 +260,7 @@ def test_watch_prints_rows_that_changed(agent: FakeAgent, run: Run, monkeypatch:
         "x  1 instance  0 passing  1 warning  0 critical  v2  gone",
         "db  1 instance  1 passing  0 warning  0 critical  gone",
         "web  3 instances  3 passing  0 warning  0 critical  v1  gone",
-        "no service is known here",
+        "no services are registered",
     ]
     assert (result.exit_code, result.stderr) == (130, "")
 
@@ -331,7 +331,7 @@ def test_watch_ends_where_nothing_listens(run: Run) -> None:
     result = run("services", "--watch", "--http", "127.0.0.1:1")
 
     assert result.exit_code == 1
-    assert "nothing listens" in result.stderr
+    assert "nothing is listening" in result.stderr
 
 
 def test_watch_ends_when_the_agent_refuses(agent: FakeAgent, run: Run, pauses: list[float]) -> None:
@@ -341,7 +341,7 @@ def test_watch_ends_when_the_agent_refuses(agent: FakeAgent, run: Run, pauses: l
     result = run("services", "--watch")
 
     assert result.exit_code == 1
-    assert "asks for a token" in result.stderr
+    assert "requires a token" in result.stderr
     assert pauses == [0.25]
 
 

@@ -53,10 +53,10 @@ def test_tls_wrong_scheme_is_refused(run: Run, secure: tuple[str, str], agent: F
     """http:// to a TLS port, and https:// to a plain one, are refused with the scheme to use."""
     url, _ = secure
     plain = url.replace("https", "http")
-    assert run("members", "--http", plain).stderr == f"shoal: {plain} speaks TLS: give https:// instead of http://\n"
+    assert run("members", "--http", plain).stderr == f"shoal: {plain} speaks TLS: use https:// instead of http://\n"
     wrong = agent.url.replace("http", "https")
     assert run("members", "--http", wrong).stderr == (
-        f"shoal: {wrong} does not speak TLS: give http:// instead of https://\n"
+        f"shoal: {wrong} does not speak TLS: use http:// instead of https://\n"
     )
 
 
@@ -87,4 +87,4 @@ def test_tls_client_certificate_is_shown(run: Run, tmp_path: Path, monkeypatch: 
 def test_tls_client_key_alone_is_refused(run: Run, secure: tuple[str, str]) -> None:
     """--client-key without --client-cert is refused before a request is made."""
     result = run("members", "--http", secure[0], "--client-key", "key.pem")
-    assert result.stderr == "shoal: --client-key goes with --client-cert: give both\n"
+    assert result.stderr == "shoal: --client-key requires --client-cert\n"

@@ -151,4 +151,4 @@ def test_token_answer_of_something_else_is_a_sentence(agent: FakeAgent, run: Run
     result = run("token", *arguments)
 
     assert result.exit_code == 1
-    assert "is it an agent?" in result.stderr
+    assert "is this a Shoal agent?" in result.stderr

@@ -60,7 +60,7 @@ def drip(head: bytes) -> Callable[[socket.socket, Event], None]:
 @pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\nX-Slow: ", HEAD + b"Content-Length: 1000000\r\n\r\n"])
 def test_answer_that_drips_ends_at_the_deadline(head: bytes) -> None:
     """The timeout covers the whole answer, even if head or body come one byte at a time."""
-    with raw_server(drip(head)) as url, pytest.raises(UnreachableError, match=r"did not answer within 0\.2 s"):
+    with raw_server(drip(head)) as url, pytest.raises(UnreachableError, match=r"did not respond within 0\.2 s"):
         Client(url, timeout_s=0.2).get("/x")
 
 
@@ -79,7 +79,7 @@ def test_answer_that_drips_ends_at_the_deadline(head: bytes) -> None:
 )
 def test_answer_that_is_not_http_is_one_sentence(data: bytes) -> None:
     """An answer that is not HTTP is a ClientError, and no exception of http.client or of a socket."""
-    with raw_server(send(data)) as url, pytest.raises(UnreachableError, match="is it an agent"):
+    with raw_server(send(data)) as url, pytest.raises(UnreachableError, match="HTTP response"):
         Client(url, timeout_s=5).get("/x")
 
 

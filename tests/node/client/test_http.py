@@ -59,7 +59,7 @@ def test_event_of_another_shape_is_one_sentence(
 ) -> None:
     """An event whose fields are of other types raises a ClientError that names the field."""
     stream(_event(41, **change))
-    with pytest.raises(ClientError, match=rf"not that of an agent of this version: .*{next(iter(change))}"):
+    with pytest.raises(ClientError, match=rf"not from an agent of this version: .*{next(iter(change))}"):
         next(Client(agent.url).member_events())
 
 
@@ -78,5 +78,5 @@ def test_client_of_the_environment_is_that_of_the_command_line(agent: FakeAgent,
     ):
         Client.from_environ(variables).tags()
         assert agent.last().headers["Authorization"] == f"Bearer {token}"
-    with pytest.raises(ClientError, match="is no HTTP address"):
+    with pytest.raises(ClientError, match="is not an HTTP address"):
         Client.from_environ({"SHOAL_HTTP_ADDR": "ftp://x"})

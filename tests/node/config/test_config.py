@@ -9,7 +9,6 @@ from typing import Any, get_args, get_type_hints
 
 import pytest
 
-from shoal.node.config import config as config_module
 from shoal.node.config.config import BY_KEY, Config, Given, default_data_dir, default_name
 from shoal.node.config.parse import ConfigError
 from shoal.protocol.address import Address
@@ -65,8 +64,8 @@ def test_config_profile_reaches_the_engine(profile: str, tmp_path: Path) -> None
         ({"reap_after": 0.5}, "reap_after: 0.5 is not between 1s and 366d"),
         ({"reap_after": float("nan")}, "reap_after: nan is not between"),
         ({"data_dir": ""}, "data_dir: '' is not a path"),
-        ({"http_allowed_hosts": ["http://x"]}, "http_allowed_hosts: 'http://x' is no host name"),
-        ({"http_tls_cert": "c.pem"}, "http_tls_cert and http_tls_key go together"),
+        ({"http_allowed_hosts": ["http://x"]}, "http_allowed_hosts: 'http://x' is not a host name"),
+        ({"http_tls_cert": "c.pem"}, "http_tls_cert and http_tls_key must be set together"),
         ({"http_tls_client_ca": "c.pem"}, "http_tls_client_ca needs http_tls_cert"),
         ({"http_tls_min_version": "1.1"}, "http_tls_min_version: '1.1' is not 1.2 or 1.3"),
         ({"http_tls_min_version": 1.3}, "http_tls_min_version: 1.3 is not text: write it in quotes"),
@@ -134,7 +133,7 @@ def test_config_unknown_keyword_is_refused_by_mypy_and_by_name() -> None:
 )
 def test_config_default_name_is_the_host_name_made_valid(host: str, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The default name is the host name with invalid letters replaced."""
-    monkeypatch.setattr(config_module, "_host_name", lambda: host)
+    monkeypatch.setattr("socket.gethostname", lambda: host)
     assert default_name() == name
 
 

@@ -62,7 +62,7 @@ def test_files_of_other_kinds_are_left_out(tmp_path: Path) -> None:
             {"a.toml": "tags = {a='1'}", "b.toml": "[tags]\n" + "\n".join(f"k{n}='1'" for n in range(30))},
             "in DIR/b.toml: tags, with that of DIR/a.toml: 31 tags, at most 30",
         ),
-        ({"a.toml": "http_tls_cert = '/c'"}, "http_tls_cert and http_tls_key go together"),
+        ({"a.toml": "http_tls_cert = '/c'"}, "http_tls_cert and http_tls_key must be set together"),
         ({"a.json": "{"}, "in DIR/a.json: not JSON: "),
         ({"a.json": "[]"}, "in DIR/a.json: not an object with service, services, check or checks"),
         ({"a.json": "[" * 100_000}, "in DIR/a.json: its values are nested too deeply"),

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from shoal.node.process.log import log_event
-from shoal.node.process.repeat_limit import LOGGERS, PERIOD_S, REPEATS, SENTENCES_MAX, RepeatLimit
+from shoal.node.process.repeat_limit import LOGGERS, MESSAGES_MAX, PERIOD_S, REPEATS, RepeatLimit
 
 ROOT = Path(__file__).resolve().parent.parent.parent.parent
 METHODS = {"warning": logging.WARNING, "error": logging.ERROR, "exception": logging.ERROR}
@@ -103,8 +103,8 @@ def test_many_sentences_of_one_kind_are_counted_together(log: Log) -> None:
     log.clock.now += PERIOD_S
     log.limit.report()
     assert log.lines == [
-        *(f"n{number} is muted" for number in range(SENTENCES_MAX)),
-        f"n999 is muted ({1_000 - SENTENCES_MAX - 1} others like it in 60 s)",
+        *(f"n{number} is muted" for number in range(MESSAGES_MAX)),
+        f"n999 is muted ({1_000 - MESSAGES_MAX - 1} others like it in 60 s)",
     ]
 
 
@@ -170,7 +170,7 @@ def test_no_warning_in_the_source_can_flood_the_log(log: Log, changing: bool) ->
             if number % 120 == 0:
                 log.limit.report()
         log.limit.report(is_last=True)
-        assert len(log.lines) <= 5 * (SENTENCES_MAX + 1 if changing else 1), where
+        assert len(log.lines) <= 5 * (MESSAGES_MAX + 1 if changing else 1), where
 
 
 def test_event_is_no_warning_to_be_limited(caplog: pytest.LogCaptureFixture) -> None:

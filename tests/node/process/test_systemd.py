@@ -30,11 +30,11 @@ def test_notifier_sends_what_systemd_expects(manager: socket.socket) -> None:
     """Each notification is one datagram of KEY=VALUE lines."""
     notifier = _notifier(manager)
     assert notifier.ready("5 members")
-    assert notifier.status("two\nlines " + "x" * 999)
+    assert notifier.ready("two\nlines " + "x" * 999)
     assert notifier.watchdog()
     assert notifier.stopping()
     assert manager.recv(4096) == b"READY=1\nSTATUS=5 members"
-    assert manager.recv(4096) == b"STATUS=" + ("two lines " + "x" * 999)[:STATUS_LENGTH_MAX].encode()
+    assert manager.recv(4096) == b"READY=1\nSTATUS=" + ("two lines " + "x" * 999)[:STATUS_LENGTH_MAX].encode()
     assert [manager.recv(4096), manager.recv(4096)] == [b"WATCHDOG=1", b"STOPPING=1"]
 
 
