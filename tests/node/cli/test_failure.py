@@ -133,7 +133,7 @@ def test_invalid_url_is_a_usage_error(run: Run, url: str) -> None:
     result = run("members", "--http", url)
 
     assert result.exit_code == 2
-    assert "give http://host:port" in result.stderr
+    assert "use http://host:port" in result.stderr
 
 
 def test_token_is_found_in_the_data_directory(agent: FakeAgent, run: Run, tmp_path: Path) -> None:
