@@ -108,7 +108,8 @@ class Engine(Components):
 
     def check_stall(self, now: float) -> None:
         """Notice a stall of this process, at the head of every input; after a long one the probe begins anew."""
-        if self.stall_detector.check(now):
+        due = self.context.timers.next_at()
+        if due is not None and due <= now and self.stall_detector.check(now, due):
             self.prober.begin_anew(now)
 
     # --- lifecycle ------------------------------------------------------------------------------

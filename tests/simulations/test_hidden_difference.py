@@ -32,14 +32,14 @@ def digest_by_sum(marks: Sequence[bytes]) -> bytes:
 
 def marks_in(node: Node, bucket: int) -> Sequence[bytes]:
     """Return what a node's view hash holds in a bucket."""
-    return node.engine.membership.hash.share().marks[bucket]
+    return node.engine.membership.hash.share().fingerprints[bucket]
 
 
 def mark_of(fact: Fact) -> int:
     """Return a fact's part in such a sum."""
     view = ViewHash()
     Facts(view).merge(fact)
-    return add_up(view.share().marks[fact_id(fact.owner, fact.key)[-1]])
+    return add_up(view.share().fingerprints[fact_id(fact.owner, fact.key)[-1]])
 
 
 def make_up_for(world: World, insider: Node, difference: int, bucket: int) -> list[Fact]:

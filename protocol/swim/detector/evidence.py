@@ -60,7 +60,10 @@ class Evidence:
     at: float
     """Seconds of the engine's clock."""
     event: str
-    """The change's kind, or `accused`, `confirmed`, `probe-failed`, `hearsay`, `corroborated`, `evicted`."""
+    """The change's kind, or `accused`, `confirmed`, `probe-failed`, `hearsay`, `corroborated`, `evicted`.
+
+    `hearsay` means that the member responded only through a relay, and did not provide a fresh record.
+    """
     incarnation: int
     status: Status
     """The member's status after the event."""

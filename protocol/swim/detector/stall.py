@@ -19,19 +19,16 @@ GRACE_PAUSE = 2
 
 
 class StallDetector:
-    """Runs at the start of every engine input, before any timeout is acted on."""
+    """Consulted whenever an engine input finds a timer overdue, before any timeout is acted on."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._shortest_s = context.settings.probe_timeout_s * STALL_SHARE
         self._last_grace_at = float("-inf")
 
-    def check(self, now: float) -> bool:
-        """Postpone all deadlines if the process has just stalled. Return whether the stall could have hidden an ack."""
+    def check(self, now: float, due: float) -> bool:
+        """Postpone all deadlines if the earliest, `due`, is late enough. Return whether an ack could have been lost."""
         context = self._context
-        due = context.timers.next_at()
-        if due is None or now < due:
-            return False
         if now - context.timers.cut_at <= context.settings.probe_timeout_s * DOUBT_SHARE:
             return False  # a backlog of timers, with datagrams read between batches
         context.late_s += LATE_WEIGHT * (now - due - context.late_s)

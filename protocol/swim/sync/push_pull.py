@@ -216,15 +216,15 @@ class PushPullSync:
             MalformedMessage: the page breaks one of these rules.
         """
         if not self._until <= message.after < message.until:
-            raise MalformedMessage("a stretch of a listing that does not follow the last")
+            raise MalformedMessage("a page of a listing does not follow the previous one")
         if message.until not in (MEMBERS_END, END) and len(message.summaries) < SUMMARIES_MAX:
-            raise MalformedMessage(f"a stretch that ends early, with {len(message.summaries)} lines")
+            raise MalformedMessage(f"a page ends early, with {len(message.summaries)} entries")
         self.knows_members = self.knows_members or message.after >= MEMBERS_END
         last = message.after
         for summary in message.summaries:
             position = position_of((summary.topic, summary.id))
             if not last < position <= message.until or summary.id[-1] not in message.buckets:
-                raise MalformedMessage("a line that is out of order, or of no bucket that was named")
+                raise MalformedMessage("an entry is out of order, or outside the named buckets")
             last = position
         self._until = message.until
         return {(summary.topic, summary.id): summary for summary in message.summaries}
@@ -317,7 +317,7 @@ class PushPullSync:
         self._beaten |= dict.fromkeys(self._find_beaten(message))
         self._wanted |= dict.fromkeys(message.wanted)
         if len(self._wanted) > SUMMARIES_MAX:
-            raise MalformedMessage(f"over {SUMMARIES_MAX} lines wanted, which is more than were listed")
+            raise MalformedMessage(f"over {SUMMARIES_MAX} entries wanted, which is more than were listed")
         if message.last:
             self._queue(self._continue())
 

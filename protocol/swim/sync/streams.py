@@ -161,7 +161,7 @@ class Streams:
             self._dial_sync(now, peer, pair)
 
     def handle_alive(self, now: float, id: MemberId) -> None:
-        """Arm the slow sync: there is somebody to sync with."""
+        """Schedule the periodic sync, now that there is a member to sync with."""
         del id
         self.arm_slow_sync(now)
 
@@ -197,7 +197,7 @@ class Streams:
             now - self._agreed_at < AGREED_INTERVALS * settings.probe_interval_s and now - self._disagreed_at > calm_s
         )
 
-    # --- events from the shell ------------------------------------------------------------------
+    # --- events from the transport --------------------------------------------------------------
 
     def record_peer(self, stream: int, peer: MemberId) -> None:
         """Record which peer authenticated on a stream that this node dialed."""
@@ -275,7 +275,7 @@ class Streams:
         """Handle a message of an open stream.
 
         Raises:
-            MalformedMessage: out of turn; the shell closes the stream and reports it closed.
+            MalformedMessage: the message is not expected. The transport then closes the stream.
         """
         state = self._streams.get(stream)
         if state is None or state.peer is None:

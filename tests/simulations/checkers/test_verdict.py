@@ -41,7 +41,7 @@ def test_stalled_judge_reports_an_engine_that_blames_others_for_its_own_stall(mo
 
     harness = CheckerHarness()
     node = harness.nodes[0]
-    monkeypatch.setattr(StallDetector, "check", lambda self, now: False)
+    monkeypatch.setattr(StallDetector, "check", lambda self, now, due: False)
     monkeypatch.setattr(Prober, "handle_ack", late_is_never)
     monkeypatch.setattr(Prober, "handle_pong", lambda self, sender, number: None)
     harness.world.run(10.0)

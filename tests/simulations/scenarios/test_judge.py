@@ -304,7 +304,7 @@ def test_judge_sees_an_engine_that_ignores_its_lateness(name: str, monkeypatch: 
         return verdict(carry_out(name, seed, 8, settings=settings, typical_s=0.15, longest_s=0.3))
 
     with monkeypatch.context() as broken:
-        broken.setattr(StallDetector, "check", lambda self, now: False)
+        broken.setattr(StallDetector, "check", lambda self, now, due: False)
         broken.setattr(Node, "enqueue", lambda self, queue, arrival: None)
         caught = next(filter(judge, range(1, 17)), None)
     assert caught is not None
