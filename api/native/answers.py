@@ -8,10 +8,11 @@ from typing import Annotated, Literal, NotRequired, TypedDict
 
 from msgspec import Meta
 
-from shoal.api.http.encoding import Moment
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.status import Status
 
+Moment = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
+"""Not imported from `api.http.encoding`, which would make every client load Trio."""
 Deprecated = {"deprecated": True}
 UnixTime = Annotated[float, Meta(extra_json_schema=Deprecated)]
 UnixMilliseconds = Annotated[int, Meta(extra_json_schema=Deprecated)]
