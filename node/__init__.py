@@ -1,9 +1,9 @@
-"""The Trio shell around the protocol: sockets, files, configuration, command line.
+"""The Trio shell around the protocol: sockets, files, configuration and the command line.
 
-Reading order: `config` (the settings), `storage` (what is on disk), `transport` (sockets, and the engine on Trio),
-`cluster` (join, invite, revoke, keys, license), `services` (the catalog and its checks), `catalog_sync` (when
-it may be read), `node` and `startup` (the whole), `agent` (the process with HTTP and signals), `cli` (the command
-`shoal`).
+Start with `node`, which connects the components, and `startup`, which creates and runs them. The components are
+`config`, `storage`, `transport` (sockets and the engine's driver), `events` (the event bus), `cluster` (joining, tags,
+revocations, keys, license), `services` (the catalog and health checks) and `catalog_sync`. On top of a node sit `agent`
+(the daemon), `embedding` (a node in another program) and `cli`.
 """
 
 if __name__ == "node":  # imported by its deprecated top-level name

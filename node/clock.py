@@ -1,4 +1,4 @@
-"""The wall clock, as ids, keys and statements have it, and the units that people read."""
+"""Wall-clock time in the units that IDs and signed statements use."""
 
 import time
 

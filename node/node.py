@@ -17,8 +17,8 @@ from typing import get_args
 import trio
 
 from shoal.node.catalog_sync import CatalogSync
-from shoal.node.cluster.attempt import Attempt, Dialler
-from shoal.node.cluster.caller import Caller
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.dialer import Caller, Dialer
 from shoal.node.cluster.display_names import PeerNames
 from shoal.node.cluster.invitation import Inviter
 from shoal.node.cluster.keyring import ClusterKeys
@@ -128,15 +128,15 @@ class Node:
         self._connect()
 
         self.caller = Caller(driver, streams)
-        self.dialler = Dialler(self.caller.join)
-        self.presence = Presence(driver, state, config.join, self.resolve, self.dialler, self.catalog_sync)
+        self.dialer = self.dialler = Dialer(self.resolve, self.caller.join)
+        self.presence = Presence(driver, state, config.join, self.dialer, self.catalog_sync)
         self.seeds = self.presence.seeds
         self._tags = Tags(driver, state, self.record_lock)
         self.address_watch = AddressWatch(driver, config.advertise, self.record_lock)
         self.peer_names = PeerNames(driver, events, state, self.record_lock)
         self.revoker = Revoker(driver, state, operator_key(config))
         flush = partial(state.flush, "the peer is in the cluster")
-        self.inviter = Inviter(driver, self.caller, self.dialler, self.resolve, self.revoker, events, flush)
+        self.inviter = Inviter(driver, self.caller, self.dialer, self.revoker, events, flush)
         self.follow_log_level()
 
     def _connect(self) -> None:

@@ -1,4 +1,4 @@
-"""Starting a node and stopping it: files first, then sockets, then the engine, then tasks."""
+"""Starts and stops a node. The order is files, sockets, engine, tasks."""
 
 import logging
 import os
@@ -53,18 +53,23 @@ class StartFailed(InvalidRequest):
 
 @asynccontextmanager
 async def open_node(config: Config) -> AsyncIterator[Node]:
-    """Run a node for as long as the block lasts; it stops without a leave unless `Node.leave` was called.
+    """Run a cluster member for the duration of an `async with` block.
 
-    It joins through the seeds of the configuration, or those of its former run, while the block runs.
+    The node joins in the background, through the configured seeds or the members that it remembers from its last run.
+    Exiting the block stops the node without announcing it, so others will declare it failed. Call `Node.leave` first
+    for a graceful exit.
 
-    An exception of the block is raised as it is, not in a group: Ctrl-C is a KeyboardInterrupt.
+    An exception from the block propagates as it is, not wrapped in an `ExceptionGroup`.
+
+    Args:
+        config: The node's settings. See `Config.lan`, `Config.wan` and `Config.local`.
 
     Raises:
-        InvalidRequest: an address cannot be bound or advertised, or the record would be too large.
-        StoreError: the data directory cannot be used.
-        JoinRefused: every seed refused this node for good, and no member is known.
-        NodeEnded: the node cannot go on; a copy of its data directory is in use.
-        RuntimeError: gevent or eventlet has patched the standard library.
+        InvalidRequest: if an address cannot be bound or advertised, or the name and tags are too large.
+        StoreError: if the data directory cannot be used.
+        JoinRefused: if every seed permanently rejects this node and it knows no other member.
+        NodeEnded: if the node cannot continue, for example because a copy of its data directory is in use.
+        RuntimeError: if gevent or eventlet has patched the standard library.
     """
     reject_green_threads()
     close_event_loop_in_children()
@@ -87,7 +92,7 @@ async def open_node(config: Config) -> AsyncIterator[Node]:
 
 @asynccontextmanager
 async def bring_up(config: Config) -> AsyncIterator[Node]:
-    """Run a node that does not join its seeds: the agent begins that once its HTTP listens.
+    """Like `open_node`, but without joining the seeds. The agent does that once its listeners are up.
 
     A first start leaves no files behind if it fails, either here or with `StartFailed` in the block.
 
@@ -143,7 +148,7 @@ async def _start_tasks(nursery: trio.Nursery, node: Node, state: State, stream_l
 
 
 async def _make_node(config: Config, state: State, datagrams: DatagramSocket, advertised: Address) -> Node:
-    """Connect the parts, and start the engine once its incarnation is reserved on disk."""
+    """Create the components, and start the engine once its incarnation is reserved on disk."""
     identity, keyring = state.identity, state.keyring
     licensing, services = open_licensing(config, state.store), await open_services(config, state.store)
     license_id = licensing.current.identity if licensing.current is not None else ""
@@ -223,7 +228,7 @@ def _follow_license(licensing: ClusterLicense, engine: Engine) -> None:
 
 
 def _open_revocations(state: State, verifier: Verifier) -> list[Revocation]:
-    """Read the stored revocations; those without effect here any more (of another operator's key) stay on disk.
+    """Load the stored revocations. Those signed by a former operator key are skipped but stay on disk.
 
     Raises:
         StoreError: one of them is damaged.

@@ -21,7 +21,7 @@ from shoal.node.storage.key_file import read_key_file
 from shoal.node.storage.preview import preview_store
 from shoal.node.storage.state import check_cluster, read_stored_keyring
 from shoal.node.storage.store import Store
-from shoal.node.transport.resolver import advertise_address, is_own_host, is_wildcard, versions_heard
+from shoal.node.transport.resolver import advertise_address, ip_versions, is_own_host, is_wildcard
 from shoal.node.version import VERSION
 from shoal.protocol.address import PORT_MAX, Address
 from shoal.protocol.error import InvalidRequest
@@ -103,7 +103,7 @@ def _check_listeners(config: Config) -> None:
         if not is_own_host(address.host):
             raise InvalidRequest(f"{flag}: cannot listen on {address}: this machine has no such address")
     for (flag, first), (other_flag, second) in combinations(listeners.items(), 2):
-        versions = versions_heard(first) if flag == "--bind" else (ip_address(first.host).version,)
+        versions = ip_versions(first) if flag == "--bind" else (ip_address(first.host).version,)
         overlap = first.host == second.host or is_wildcard(first) or is_wildcard(second)
         if first.port == second.port != 0 and overlap and ip_address(second.host).version in versions:
             raise InvalidRequest(f"{flag} and {other_flag} both use port {first.port}: give each its own")

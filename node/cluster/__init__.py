@@ -1,1 +1,7 @@
-"""Operations on the cluster through a node: join, invite, revoke, change keys, renew the license."""
+"""Operations on the cluster through one node.
+
+* Joining and leaving: `presence`, then `seeds` (automatic retries), `dialer` (one join) and `attempt` (its result).
+* This node's record: `tags` and `display_names`.
+* Admitting and removing peers: `invitation` (with `arrivals` and `identity_lookup`), `revoker` and `operator_key`.
+* Cluster keys: `keyring`. Licensing: `license` and `license_file`.
+"""

@@ -1,90 +1,78 @@
-"""Members that arrived during invitations, and which invitation counts as the one that brought each.
+"""Decides which of several concurrent invitations gets credit for a peer's arrival.
 
-Of the invitations that see one arrival exactly one may claim it. If this node itself returned to its cluster, one may
-claim that for each peer. A claim keeps the record, as the peer may be gone again by then.
+Exactly one invitation can claim each arrival. If this node itself rejoins its cluster, one invitation per peer can
+claim that instead. The peer's record is kept, because the peer may be gone again by the time of the claim.
 """
 
-from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TypeVar
 
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Record
 
 ARRIVALS_MAX = 1_024
-"""Latest arrivals kept: invitations last 10 s at most, and no cluster gains so many members in that time."""
+"""Peers tracked at once. An invitation lasts at most 10 s, and no cluster grows that fast."""
 
 
-V = TypeVar("V")
-
-
-@dataclass(frozen=True, slots=True)
-class _Arrival:
-    number: int
-    record: Record
+@dataclass(slots=True)
+class _Peer:
+    record: Record | None = None
+    arrived: int = 0
+    claimed: int = 0
 
 
 class Arrivals:
-    """Arrivals by peer, numbered from 1; cleared once no invitation is under way."""
+    """A sequence-numbered log of arrivals, kept only while invitations are in progress."""
 
     def __init__(self) -> None:
-        self._number = 0
-        self._watcher_count = 0
-        self._arrivals: OrderedDict[MemberId, _Arrival] = OrderedDict()
-        self._claims: OrderedDict[MemberId, int] = OrderedDict()
-        self._returned_at = 0
+        self._sequence = self._returned = self._watcher_count = 0
+        self._peers: dict[MemberId, _Peer] = {}
 
     def __len__(self) -> int:
-        return len(self._arrivals) + len(self._claims)
+        return len(self._peers)
 
     @contextmanager
     def watch(self) -> Iterator[int]:
-        """Note arrivals from now on; yield the number after which those of this watcher begin."""
+        """Track arrivals for the duration of the block. Yields the sequence number to pass as `since`."""
         self._watcher_count += 1
         try:
-            yield self._number
+            yield self._sequence
         finally:
             self._watcher_count -= 1
             if not self._watcher_count:
-                self._arrivals.clear()
-                self._claims.clear()
+                self._peers.clear()
 
-    def note(self, record: Record) -> None:
-        """Note that a member that was failed, gone or unknown is live."""
+    def record(self, record: Record) -> None:
+        """Record that a failed, departed or unknown peer is now live."""
         if self._watcher_count:
-            self._number += 1
-            _put(self._arrivals, record.id, _Arrival(self._number, record))
+            self._sequence += 1
+            peer = self._touch(record.id)
+            peer.record, peer.arrived = record, self._sequence
 
-    def note_return(self) -> None:
-        """Note that this node itself is a member again."""
-        if self._watcher_count:
-            self._number += 1
-            self._returned_at = self._number
+    def record_return(self) -> None:
+        """Record that this node is a member again."""
+        self._returned = self._sequence = self._sequence + 1
 
     def came(self, id: MemberId, since: int) -> bool:
-        """Return whether a peer arrived after a number, whether claimed or gone again."""
-        arrival = self._arrivals.get(id)
-        return arrival is not None and arrival.number > since
+        """Return whether a peer arrived after `since`, even if it was claimed or has gone again."""
+        return self._peers.get(id, _Peer()).arrived > since
 
     def find(self, id: MemberId) -> Record | None:
-        """Return the record with which a peer arrived last."""
-        arrival = self._arrivals.get(id)
-        return None if arrival is None else arrival.record
+        """Return the record with which a peer last arrived."""
+        return self._peers.get(id, _Peer()).record
 
     def claim(self, id: MemberId, since: int) -> bool:
-        """Claim the arrival of a peer, or this node's return, after a number; False if none is left to claim."""
-        arrival = self._arrivals.get(id)
-        newest = max(self._returned_at, 0 if arrival is None else arrival.number)
-        if newest <= since or newest <= self._claims.get(id, 0):
+        """Claim a peer's arrival, or this node's return, after `since`. Returns False if there is none left."""
+        peer = self._touch(id)
+        newest = max(self._returned, peer.arrived)
+        if newest <= max(since, peer.claimed):
             return False
-        _put(self._claims, id, newest)
+        peer.claimed = newest
         return True
 
-
-def _put(held: OrderedDict[MemberId, V], id: MemberId, value: V) -> None:
-    held.pop(id, None)
-    held[id] = value
-    if len(held) > ARRIVALS_MAX:
-        held.popitem(last=False)
+    def _touch(self, id: MemberId) -> _Peer:
+        peer = self._peers[id] = self._peers.pop(id, _Peer())
+        if len(self._peers) > ARRIVALS_MAX:
+            del self._peers[next(iter(self._peers))]
+        return peer

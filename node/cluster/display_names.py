@@ -1,4 +1,4 @@
-"""Display names of peers: those that this node's operator set, else those that the peers publish."""
+"""Display names. Each node publishes its own, and its operator can override those of peers locally."""
 
 from dataclasses import dataclass
 
@@ -16,34 +16,34 @@ from shoal.protocol.wire.statement import check_display_name
 
 
 @dataclass(slots=True)
-class _Note:
+class _Rename:
     id: MemberId
     name: str
     was_listed: bool
-    is_void: bool = False
-    """Whether its peer was removed from the list for good since the change was requested."""
+    is_canceled: bool = False
+    """Set if the peer is removed while the rename is in progress."""
 
 
 class PeerNames:
-    """The display names that this node sets for peers, in memory and on disk. Created with its node."""
+    """Stores this node's display name and its local overrides for peers."""
 
     def __init__(self, driver: Driver, events: EventBus, state: State, record_lock: trio.Lock) -> None:
         self._driver = driver
         self._membership = driver.engine.membership
         self._record_lock = record_lock
         self._state = state
-        self._notes = state.store.load_display_names()
+        self._overrides = state.store.load_display_names()
         self._lock = trio.Lock()
-        self._under_way: list[_Note] = []
+        self._pending: list[_Rename] = []
         self.version = 0
         """Incremented with each change."""
         events.subscribe(lambda change: self.forget(change.id), ChangeKind.REAP)
         driver.subscribe(self._on_revocation, RevocationMerged)
 
     def shown(self, member: Member) -> str:
-        """Return the name that this node set, else the display name that the peer publishes, else its member name."""
-        note = self._notes.get(member.id) if member.id != self._membership.own_id else None
-        return note or member.record.display_name or member.record.name
+        """Return the local override, or else the peer's published display name, or else its member name."""
+        override = self._overrides.get(member.id) if member.id != self._membership.own_id else None
+        return override or member.record.display_name or member.record.name
 
     async def change(self, id: MemberId, name: str) -> bool:
         """Set the display name of a peer or of this node itself; an empty name removes it.
@@ -61,48 +61,48 @@ class PeerNames:
         if id == self._membership.own_id:
             await self._change_own(name)
             return True
-        note = _Note(id, name, self._is_listed(id))
-        self._under_way.append(note)
+        rename = _Rename(id, name, self._is_listed(id))
+        self._pending.append(rename)
         try:
-            return await self._save(note)
+            return await self._save(rename)
         finally:
-            self._under_way.remove(note)
+            self._pending.remove(rename)
 
     async def _change_own(self, name: str) -> None:
         engine = self._driver.engine
-        async with self._record_lock:  # what was checked holds until it is done
+        async with self._record_lock:  # keeps the validation true until the change is applied
             engine.local.check(engine.local.renamed(name))
-            with trio.CancelScope(shield=True):  # else it could be on the disk, and not published
+            with trio.CancelScope(shield=True):  # otherwise the name could be stored but never published
                 await self._state.store.save_own_display_name(name)
             self._driver.perform(engine.set_display_name(self._driver.now, name))
 
-    async def _save(self, note: _Note) -> bool:
+    async def _save(self, rename: _Rename) -> bool:
         async with self._lock:
-            if self._is_void(note):
+            if self._is_canceled(rename):
                 return False
             with trio.CancelScope(shield=True):
-                await self._state.save_display_name(note.id, note.name)
-            if self._is_void(note):
+                await self._state.save_display_name(rename.id, rename.name)
+            if self._is_canceled(rename):
                 with trio.CancelScope(shield=True):
-                    await self._restore(note.id)
+                    await self._restore(rename.id)
                 return False
-            if note.name:
-                self._notes[note.id] = note.name
+            if rename.name:
+                self._overrides[rename.id] = rename.name
             else:
-                self._notes.pop(note.id, None)
+                self._overrides.pop(rename.id, None)
             self.version += 1
             return True
 
     async def _restore(self, id: MemberId) -> None:
-        """Write to the disk what is in memory: the former name, or none."""
-        if id in self._notes:
-            await self._state.save_display_name(id, self._notes[id])
+        """Roll the stored name back to the one in memory."""
+        if id in self._overrides:
+            await self._state.save_display_name(id, self._overrides[id])
         else:
             self._state.put_forgotten_name(id)
 
-    def _is_void(self, note: _Note) -> bool:
+    def _is_canceled(self, rename: _Rename) -> bool:
         """Return whether the peer was removed since, even if it is back."""
-        return note.is_void or (note.was_listed and not self._is_listed(note.id))
+        return rename.is_canceled or (rename.was_listed and not self._is_listed(rename.id))
 
     def _is_listed(self, id: MemberId) -> bool:
         member = self._membership.get(id)
@@ -113,9 +113,9 @@ class PeerNames:
             self.forget(effect.revocation.subject)
 
     def forget(self, id: MemberId) -> None:
-        """Delete the name of a member that was removed for good, and cancel changes of it that are being stored."""
-        for note in self._under_way:
-            note.is_void = note.is_void or note.id == id
-        if self._notes.pop(id, None) is not None:
+        """Delete a removed member's override, and cancel renames of it that are in progress."""
+        for rename in self._pending:
+            rename.is_canceled = rename.is_canceled or rename.id == id
+        if self._overrides.pop(id, None) is not None:
             self.version += 1
             self._state.put_forgotten_name(id)

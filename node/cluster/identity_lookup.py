@@ -1,6 +1,6 @@
-"""Asking a peer's HTTP address for its gossip address: a bounded GET of /v1/cluster/identity, else the same by HTTPS.
+"""Finds a peer's gossip address from its HTTP address, with a GET of /v1/cluster/identity over HTTP or HTTPS.
 
-Only the address in the answer is used: the handshake there proves the peer's identity. So no certificate is checked.
+Certificates are not verified. Only the address is used, and the gossip handshake there authenticates the peer.
 """
 
 import msgspec
@@ -13,19 +13,19 @@ from shoal.protocol.address import PORT_MAX, Address, parse_address
 
 PATH = "/v1/cluster/identity"
 LOOKUP_TIMEOUT_S = 4.0
-"""For connection, request and answer together, however slowly it comes."""
+"""The deadline for the whole lookup."""
 HEAD_SIZE_MAX = 16_384
 BODY_SIZE_MAX = 16_384
-"""An identity takes some 300 bytes."""
+"""A real response has about 300 bytes."""
 RECEIVE_SIZE = 4_096
 
 
 class LookupFailed(Exception):
-    """No identity was found there; the text is one sentence."""
+    """No Shoal node responded at the address."""
 
 
-class _TlsWanted(LookupFailed):
-    """A request was answered as a port of HTTPS does without TLS: by nothing, or by 400."""
+class _MaybeTls(LookupFailed):
+    """The server closed the connection or responded with 400, as HTTPS servers do for plain HTTP."""
 
 
 class _Identity(msgspec.Struct, frozen=True):
@@ -40,7 +40,7 @@ async def look_up_gossip_address(address: Address) -> Address:
     """
     try:
         with trio.fail_after(LOOKUP_TIMEOUT_S):
-            body = await _ask(address)
+            body = await _fetch(address)
     except trio.TooSlowError:
         raise LookupFailed(f"{address} did not give an HTTP answer within {LOOKUP_TIMEOUT_S:g} s") from None
     except (OSError, trio.BrokenResourceError, trio.ClosedResourceError):
@@ -56,12 +56,12 @@ async def look_up_gossip_address(address: Address) -> Address:
     return found
 
 
-async def _ask(address: Address) -> bytes:
-    """Return the body of the answer, by HTTPS where there is none by HTTP."""
+async def _fetch(address: Address) -> bytes:
+    """Return the response body, falling back to HTTPS."""
     try:
         async with await connect(address, LOOKUP_TIMEOUT_S) as stream:
             return await _get(stream, address)
-    except (_TlsWanted, trio.BrokenResourceError) as without_tls:
+    except (_MaybeTls, trio.BrokenResourceError) as without_tls:
         try:
             async with _encrypt(await connect(address, LOOKUP_TIMEOUT_S)) as stream:
                 return await _get(stream, address)
@@ -70,7 +70,7 @@ async def _ask(address: Address) -> bytes:
 
 
 def _encrypt(stream: trio.SocketStream) -> trio.SSLStream[trio.SocketStream]:
-    import ssl  # OpenSSL takes megabytes, which a node without HTTPS is spared
+    import ssl  # imported late: OpenSSL takes megabytes of memory
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -88,10 +88,10 @@ async def _get(stream: trio.abc.Stream, address: Address) -> bytes:
         if event is h11.NEED_DATA:
             data = bytes(await stream.receive_some(RECEIVE_SIZE))
             if not data and connection.their_state is h11.SEND_RESPONSE and not connection.trailing_data[0]:
-                raise _TlsWanted(f"{address} does not answer HTTP")
+                raise _MaybeTls(f"{address} does not answer HTTP")
             connection.receive_data(data)
         elif isinstance(event, h11.Response) and event.status_code != 200:
-            failure = _TlsWanted if event.status_code == 400 else LookupFailed
+            failure = _MaybeTls if event.status_code == 400 else LookupFailed
             raise failure(f"{address} answers HTTP with {event.status_code}, and is no node of Shoal's")
         elif isinstance(event, h11.Data):
             body += event.data

@@ -1,26 +1,25 @@
-"""Inviting a peer: the node at an address is brought into the cluster, and each invitation returns its result.
+"""Invitations: this node dials a peer and brings it into the cluster.
 
-Any number of invitations, deletions and renamings of one peer may be under way. Their answers, and the state they
-leave, are as if they had been made one after the other:
+Concurrent invitations, deletions and renames of one peer are serializable: their results and the final state match some
+sequential order.
 
-* Invitations of one gossip address wait in one queue, whatever name or HTTP address led to it.
-* A peer counts as brought by the first invitation that claims its arrival (`Arrivals`), even if it was revoked again
-  since. To all others it was a member already, if it was one while they ran.
-* An invitation that was refused because the peer was revoked at that moment shakes hands once more, if this node has
-  reinstated it meanwhile, or may do so now. The peer is reinstated on trial until it is a member (`Revoker.on_trial`).
+* Invitations to one gossip address share a FIFO queue, whichever name or HTTP address led there.
+* The first invitation to claim a peer's arrival (`Arrivals`) reports that it brought the peer, even if the peer has
+  been revoked again since. The others report that it was already a member.
+* A handshake that failed because the peer was revoked is retried if this node has reinstated the peer since, or is
+  allowed to. The reinstatement is provisional until the peer joins (`Revoker.on_trial`).
 """
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from weakref import WeakValueDictionary
 
 import trio
 
-from shoal.node.cluster.address_queue import QUEUE_LENGTH_MAX, AddressQueues, QueueFull
 from shoal.node.cluster.arrivals import Arrivals
-from shoal.node.cluster.attempt import Attempt, Dialler
-from shoal.node.cluster.caller import Caller
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.dialer import Caller, Dialer
 from shoal.node.cluster.revoker import Revoker
-from shoal.node.cluster.seeds import Resolve
 from shoal.node.events.bus import EventBus
 from shoal.node.storage.error import StoreError
 from shoal.node.transport.driver import Driver
@@ -32,47 +31,48 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Record
 
 ADDRESS_LENGTH_MAX = 300
-"""Characters: a DNS name has 253 at most, a port five more."""
+"""Characters: enough for the longest DNS name and a port."""
 INVITE_LONGEST_S = 9.0
-"""An invitation is answered within 10 s, whatever is at the address."""
+"""Keeps every invitation within the documented 10 s."""
 HTTP_HEAD_START_S = 1.5
-"""How long the address is tried as a gossip address before it is asked by HTTP as well."""
+"""How long to try the address as a gossip address before also trying it over HTTP."""
 LISTED_LONGEST_S = 5.0
-"""How long a peer may take from the handshake until it is on the list: it may need a higher incarnation first."""
+"""How long to wait after the handshake for the peer to be listed. It may first have to raise its incarnation."""
+QUEUE_LENGTH_MAX = 64
+"""Concurrent invitations per address. If handshakes are slow, any more would time out in the queue."""
 HANDSHAKES_MAX = 16
-"""Of one invitation with one address: each after the first follows a change of a revocation, and others may go on
-with those without end."""
+"""Per invitation and address. Each retry follows a change to a revocation, which others could repeat forever."""
 
 
 @dataclass(frozen=True, slots=True)
 class Invitation:
-    """The result of an invitation; `peer` is the new member, or the one that was a member already."""
+    """The result of an invitation. `peer` is set if the peer is now a member, or already was."""
 
     peer: MemberId | None = None
     was_member: bool = False
     refusal: Refusal | None = None
     reason: str = ""
     record: Record | None = field(default=None, compare=False)
-    """The new member's record when it arrived: it may be gone again."""
+    """The peer's record when it joined. It may have left since."""
 
     @property
     def is_conclusive(self) -> bool:
-        """Whether a node was found there that speaks this protocol, whatever it answered."""
+        """Whether a Shoal node responded, even with a rejection."""
         return self.peer is not None or self.refusal is not None
 
 
 @dataclass(slots=True)
 class _Search:
-    """One invitation under way: where it looks for the peer, and what it found."""
+    """The state of one invitation, which tries its address both for gossip and over HTTP."""
 
     text: str
     since: int
     gossip: Invitation | None = None
     http: Invitation | None = None
     error: InvalidRequest | StoreError | None = None
-    dialled: set[Address] = field(default_factory=set)
+    dialed: set[Address] = field(default_factory=set)
     waits: set[Address] = field(default_factory=set)
-    """Addresses in whose queues it waits, or waited until its time was up."""
+    """Addresses for which it is still queued."""
 
     def found(self) -> Invitation | None:
         """Return the more conclusive result."""
@@ -88,8 +88,7 @@ class Inviter:
         self,
         driver: Driver,
         caller: Caller,
-        dialler: Dialler,
-        resolve: Resolve,
+        dialer: Dialer,
         revoker: Revoker,
         event_log: EventBus,
         flush: Callable[[], Awaitable[None]],
@@ -97,13 +96,12 @@ class Inviter:
         self._engine = driver.engine
         self._membership = driver.engine.membership
         self._caller = caller
-        self._dialler = dialler
-        self._resolve = resolve
+        self._dialer = dialer
         self._revoker = revoker
         self._event_log = event_log
         self._flush = flush
         self.arrivals = Arrivals()
-        self._queues = AddressQueues()
+        self._queues: WeakValueDictionary[Address, trio.Lock] = WeakValueDictionary()
         event_log.subscribe(self._on_join, ChangeKind.JOIN)
         driver.subscribe(self._on_presence, PersistPresence)
 
@@ -127,7 +125,7 @@ class Inviter:
                 raise search.error
             found = search.found()
             if limit.cancelled_caught and (found is None or not found.is_conclusive):
-                found = self._judge_unfinished(search) or _too_late(search)
+                found = self._result_at_timeout(search) or _too_late(search)
             if found is not None and found.peer is not None:
                 with trio.CancelScope(shield=True):
                     await self._flush()
@@ -135,28 +133,28 @@ class Inviter:
 
     def _on_join(self, change: Change) -> None:
         if (member := self._membership.get(change.id)) is not None:
-            self.arrivals.note(member.record)
+            self.arrivals.record(member.record)
 
     def _on_presence(self, effect: PersistPresence) -> None:
         if not effect.left:
-            self.arrivals.note_return()
+            self.arrivals.record_return()
 
     # --- finding the peer -----------------------------------------------------------------------
 
     async def _find_peer(self, search: _Search) -> None:
         """Try an address as a gossip address, and if that is not conclusive, as an HTTP address."""
         try:
-            found = await self._resolve(search.text)
+            found = await self._dialer.resolve(search.text)
         except InvalidRequest as error:
             search.gossip = Invitation(reason=str(error))
             return
         others = [address for address in found if not self._caller.is_own_address(address)]
-        addresses = self._dialler.choose(others or found)  # a name may lead to this node, too
+        addresses = self._dialer.choose(others or found)  # a name may lead to this node, too
         gossip_tried = trio.Event()
 
         async def try_gossip() -> None:
             for address in addresses:
-                self._dialler.note(address)
+                self._dialer.record_attempt(address)
                 search.gossip = await self._invite_at(search, address)
                 if search.gossip.is_conclusive:
                     nursery.cancel_scope.cancel()
@@ -166,7 +164,7 @@ class Inviter:
         async def try_http() -> None:
             with trio.move_on_after(HTTP_HEAD_START_S):
                 await gossip_tried.wait()
-            gossip_address = await _ask_by_http(addresses)
+            gossip_address = await _look_up_over_http(addresses)
             if gossip_address is not None:
                 search.http = await self._invite_at(search, gossip_address)
                 if search.http.is_conclusive:
@@ -183,21 +181,20 @@ class Inviter:
             nursery.start_soon(keep_error, try_gossip)
             nursery.start_soon(keep_error, try_http)
 
-    # --- shaking hands --------------------------------------------------------------------------
+    # --- handshakes -----------------------------------------------------------------------------
 
     async def _invite_at(self, search: _Search, address: Address) -> Invitation:
-        """Wait in the queue of a gossip address, then shake hands there until the result is clear."""
-        search.waits.add(address)
-        try:
-            async with self._queues.wait(address):
-                search.waits.discard(address)
-                return await self._invite_in_turn(search, address)
-        except QueueFull:
-            search.waits.discard(address)
+        """Queue for a gossip address, then invite the node there."""
+        queue = self._queues.setdefault(address, trio.Lock())
+        if queue.statistics().tasks_waiting + queue.locked() >= QUEUE_LENGTH_MAX:
             return Invitation(reason=f"{address}: {QUEUE_LENGTH_MAX} invitations to this address are under way already")
+        search.waits.add(address)
+        async with queue:
+            search.waits.discard(address)
+            return await self._handshake(search, address)
 
-    async def _invite_in_turn(self, search: _Search, address: Address) -> Invitation:
-        search.dialled.add(address)
+    async def _handshake(self, search: _Search, address: Address) -> Invitation:
+        search.dialed.add(address)
         attempt = await self._caller.invite(address)
         met = attempt.peer or attempt.met
         if attempt.is_self:
@@ -205,20 +202,20 @@ class Inviter:
         if met is None:
             return Invitation(refusal=attempt.refusal, reason=self._explain(address, attempt))
         async with self._revoker.on_trial(met):
-            return await self._shake_until_clear(search.since, address, met, attempt)
+            return await self._retry_while_revoked(search.since, address, met, attempt)
 
-    async def _shake_until_clear(self, since: int, address: Address, met: MemberId, attempt: Attempt) -> Invitation:
-        """Judge an attempt, and repeat it as long as it was refused for a revocation that no longer holds."""
+    async def _retry_while_revoked(self, since: int, address: Address, met: MemberId, attempt: Attempt) -> Invitation:
+        """Repeat the handshake for as long as it fails on a revocation that we have lifted or can lift."""
         revocations = self._membership.revocations
         tried = None
         for count in range(1, HANDSHAKES_MAX + 1):
-            if (judged := self._judge(met, since, attempt)) is not None:
-                return judged
+            if (result := self._result(met, since, attempt)) is not None:
+                return result
             if attempt.refusal is not Refusal.REVOKED or count == HANDSHAKES_MAX:
                 break
             if revocations.is_revoked(met):
                 await self._revoker.reinstate_on_trial(met)
-            elif revocations.get(met) is tried:  # nothing was changed here since: it is the peer that refuses
+            elif revocations.get(met) is tried:  # nothing changed here, so it is the peer that rejects us
                 break
             tried = revocations.get(met)
             attempt = await self._caller.invite(address)
@@ -227,23 +224,23 @@ class Inviter:
         return await self._wait_listed(attempt.peer, since, attempt)
 
     async def _wait_listed(self, peer: MemberId, since: int, attempt: Attempt) -> Invitation:
-        """Wait until a peer that shook hands is on the list, and return the result."""
+        """Wait for a peer to be listed after a successful handshake."""
         with trio.move_on_after(LISTED_LONGEST_S):
             while not self._membership.is_live(peer) and not self.arrivals.came(peer, since):
                 await self._event_log.wait_above(self._event_log.index)
-        judged = self._judge(peer, since, attempt)
-        if judged is not None:
-            return judged
+        result = self._result(peer, since, attempt)
+        if result is not None:
+            return result
         if self._engine.local.has_left and self._membership.is_live(peer):
             return self.unseated("this node was let in, and had to leave again")
         return self.unseated("it shook hands, but is no member")
 
-    def _judge(self, peer: MemberId, since: int, attempt: Attempt) -> Invitation | None:
-        """Return the result if the peer is or was a member during the invitation; None if it was not.
+    def _result(self, peer: MemberId, since: int, attempt: Attempt) -> Invitation | None:
+        """Return the result if the peer was a member at any point during the invitation, otherwise None.
 
-        A handshake that was refused brought no peer, unless the peer was revoked during it.
+        A rejected handshake cannot have brought the peer, unless the peer was revoked in the middle of it.
         """
-        if self._engine.local.has_left:  # this node's list is an old one
+        if self._engine.local.has_left:  # our member list is stale
             return None
         member = self._membership.get(peer)
         is_live = member is not None and member.is_live
@@ -255,15 +252,15 @@ class Inviter:
             return Invitation(peer, record=record)
         return Invitation(peer, was_member=True) if is_live or attempt.was_live or came else None
 
-    def _judge_unfinished(self, search: _Search) -> Invitation | None:
-        """Return what is known of an invitation whose time is up: the peer may be on the list already."""
+    def _result_at_timeout(self, search: _Search) -> Invitation | None:
+        """Return the result for a peer that was listed although the invitation timed out."""
         for member in list(self._membership):
-            if member.address in search.dialled and member.id != self._membership.own_id and member.is_live:
-                return self._judge(member.id, search.since, Attempt())
+            if member.address in search.dialed and member.id != self._membership.own_id and member.is_live:
+                return self._result(member.id, search.since, Attempt())
         return None
 
     def _explain(self, address: Address, attempt: Attempt) -> str:
-        """Return why an invited node is no member; a missing key is missing there, not here."""
+        """Explain a failed attempt from the point of view of the inviting side."""
         if attempt.refusal is not Refusal.UNKNOWN_KEY:
             return attempt.reason
         if self._membership.revocations.is_revoked(self._membership.own_id):  # the key may have been changed since
@@ -274,13 +271,13 @@ class Inviter:
         )
 
     def unseated(self, reason: str) -> Invitation:
-        """Return the refusal of a peer that shook hands, and got no seat on the list."""
+        """Return the result for a peer that completed the handshake but did not stay a member."""
         if self._membership.admission.is_full:
             return Invitation(refusal=Refusal.NODE_LIMIT, reason=f"{reason}: another took the license's last seat")
         return Invitation(reason=reason)
 
 
-async def _ask_by_http(addresses: Sequence[Address]) -> Address | None:
+async def _look_up_over_http(addresses: Sequence[Address]) -> Address | None:
     """Return the gossip address that a node reports by HTTP; None if no node answers HTTP there."""
     from shoal.node.cluster.identity_lookup import (  # not imported by a node without HTTP
         LookupFailed,
@@ -304,7 +301,7 @@ def _too_late(search: _Search) -> Invitation:
 
 
 def _check_address(text: str) -> None:
-    """Refuse an address at which no node can listen, before it is resolved or repeated in a sentence."""
+    """Reject a malformed address before it is resolved or quoted in a message."""
     if len(text) > ADDRESS_LENGTH_MAX:
         raise InvalidRequest(f"an address of {len(text)} characters, at most {ADDRESS_LENGTH_MAX}")
     if text != text.strip():  # a person may type them elsewhere; here a program must be exact

@@ -1,9 +1,9 @@
-"""The license a node runs under: its file, renewals at runtime, and warnings about it.
+"""The license that a node runs under, its renewals, and warnings about it.
 
-The file decides which license it is. Renewals (later issues of the same identity) come as a new file at SIGHUP, or by
-HTTP; the database stores the latter. Of the file and the stored renewal the later one is in force, so neither an old
-file nor a lost database undoes a renewal. To change to another license takes a restart: the members under the old one
-would refuse the node.
+The license file fixes the license's identity. A renewal is a later issue with the same identity. It arrives as a new
+file on reload, or over HTTP, in which case the database stores it. The later of the two is in effect, so neither an old
+file nor a lost database undoes a renewal. Switching to a different license requires a restart, because the members
+under the old one would reject the node.
 """
 
 import logging
@@ -24,13 +24,13 @@ from shoal.protocol.license.utc_time import DAY_S, format_utc
 
 WARN_BEFORE_S = 30 * DAY_S
 CHECK_INTERVAL_S = 3_600.0
-"""How often `run` checks the clock at least: wall time may be set, and a warning may be due."""
+"""The longest time between checks. The wall clock can jump, so one timer for the expiry is not enough."""
 
 _log = logging.getLogger("shoal.license")
 
 
 class ClusterLicense:
-    """Holds the license in force. Created by `open_licensing`."""
+    """Holds the license in effect. Created by `open_licensing`."""
 
     def __init__(
         self,
@@ -41,39 +41,38 @@ class ClusterLicense:
         *,
         file: License | None = None,
     ) -> None:
-        """Start with a license; `file` is the one that was read from the file, if that is another."""
+        """`file` is the license from the file, if a stored renewal has replaced it."""
         self._current = current
         self._file = file if file is not None else current
         self._trusted = frozenset(trusted)
         self._store = store
         self.lock = trio.Lock()
-        """Held from check to change by a renewal and by a reload."""
+        """Held while a renewal or a reload is validated and applied."""
         self._logged: tuple[str, ...] = ()
         self._renewed = trio.Event()
         self._reported_expired = False
-        self.on_change: Callable[[License], None] = on_change if on_change is not None else _nothing
-        """Called when a renewal takes effect, and when the license expires, or is valid again as the clock was set
-        back."""
+        self.on_change: Callable[[License], None] = on_change or (lambda _: None)
+        """Called after a renewal, on expiry, and if a clock change makes the license valid again."""
 
     # --- reading ---------------------------------------------------------------------------------
 
     @property
     def current(self) -> License | None:
-        """The license in force; None: the open license."""
+        """The license in effect, or None for the open license."""
         return self._current
 
     def has_expired(self, now: float) -> bool:
-        """Return whether the license has expired; unix seconds."""
+        """Return whether the license has expired at a Unix time."""
         return self._current is not None and _seconds_left(self._current, now) <= 0
 
     def warnings(self, now: float, seats_taken: int) -> tuple[str, ...]:
-        """Return warnings for an operator, one sentence each; unix seconds, and members that hold seats."""
+        """Return the warnings for an operator at a Unix time."""
         return () if self._current is None else tuple(_warnings(self._current, now, seats_taken))
 
     # --- changing -------------------------------------------------------------------------------
 
     async def apply(self, text: str) -> License:
-        """Put a renewal in force, passed as the text of its file; it is on disk when this returns.
+        """Store and activate a renewal, given the text of its file.
 
         Raises:
             InvalidRequest: no license, damaged, of an untrusted issuer, of another identity, or not issued later than
@@ -82,10 +81,10 @@ class ClusterLicense:
         """
         async with self.lock:
             self._check_renewal(fresh := open_license(text, self._trusted))
-            with trio.CancelScope(shield=True):  # else it could be on the disk, and not in force
+            with trio.CancelScope(shield=True):  # otherwise it could be stored but not in effect
                 await self._store.save_license(fresh.text)
             self._check_renewal(fresh)  # a reload meanwhile may have brought one that is later still
-            self._put_in_force(fresh)
+            self._activate(fresh)
             return fresh
 
     def prepare_reload(self, config: Config) -> Callable[[], None]:
@@ -104,16 +103,16 @@ class ClusterLicense:
             return lambda: None
         trusted = trusted_issuers(config)
         fresh = read_license_file(config.license, trusted)
-        is_news = fresh not in (self._file, self._current)
-        if is_news:
+        is_new = fresh not in (self._file, self._current)
+        if is_new:
             try:
                 self._check_renewal(fresh)
             except InvalidRequest as error:
                 raise InvalidRequest(f"the license in {config.license} is not taken: {error}") from None
 
         def apply() -> None:
-            if is_news:
-                self._put_in_force(fresh)
+            if is_new:
+                self._activate(fresh)
             self._file = fresh
             self._trusted = trusted
 
@@ -124,7 +123,7 @@ class ClusterLicense:
             raise InvalidRequest("this node runs under the open license: start it with --license to have it renewed")
         renews(self._current, fresh)
 
-    def _put_in_force(self, fresh: License) -> None:
+    def _activate(self, fresh: License) -> None:
         self._current, self._reported_expired = fresh, False
         _log.info("license %s was renewed: %d nodes, %s", fresh.license_id, fresh.max_nodes, describe_expiry(fresh))
         self._renewed.set()
@@ -133,7 +132,7 @@ class ClusterLicense:
     # --- warnings -------------------------------------------------------------------------------
 
     async def run(self, seats_taken: Callable[[], int], now: Callable[[], float] = time.time) -> None:
-        """Log new warnings, and call `on_change` when the license expires, until cancelled."""
+        """Log new warnings, and call `on_change` when the license expires, until canceled."""
         while True:
             self.check(now(), seats_taken())
             left_s = 0.0 if self._current is None else _seconds_left(self._current, now())
@@ -142,7 +141,7 @@ class ClusterLicense:
                 await self._renewed.wait()
 
     def check(self, now: float, seats_taken: int) -> None:
-        """Log each warning that is new since the last check (a count of days changes each day); report an expiry."""
+        """Log the warnings that are new since the last check, and report an expiry."""
         warnings = self.warnings(now, seats_taken)
         for warning in warnings:
             if warning not in self._logged:
@@ -170,7 +169,7 @@ def open_licensing(config: Config, store: Store) -> ClusterLicense:
 
 
 def trusted_issuers(config: Config) -> frozenset[bytes]:
-    """Return the public keys of the trusted issuers; none: every issuer is trusted."""
+    """Return the public keys of the trusted issuers. An empty set trusts every issuer."""
     return frozenset(parse_public_key(key) for key in config.license_issuers)
 
 
@@ -207,7 +206,3 @@ def _count_down(left_s: float) -> str:
 
 def _seconds_left(license: License, now: float) -> float:
     return float("inf") if license.expires_at_ms is None else license.expires_at_ms / 1000 - now
-
-
-def _nothing(_license: License) -> None:
-    pass

@@ -1,4 +1,4 @@
-"""Reading a license file, and describing a license, without the parts that only a running node needs."""
+"""License file helpers that the command line can use without importing a whole node."""
 
 from collections.abc import Collection
 from pathlib import Path

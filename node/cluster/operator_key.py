@@ -1,4 +1,4 @@
-"""The operator's key: if one is configured, it alone revokes and reinstates members, and changes the cluster's keys."""
+"""The optional operator key. If one is configured, only it can sign revocations and cluster key changes."""
 
 from shoal.node.config.config import Config
 from shoal.protocol.error import InvalidRequest
@@ -6,10 +6,10 @@ from shoal.protocol.license.signing_key import parse_public_key
 
 
 class OperatorKeyRequired(InvalidRequest):
-    """Only the operator's key may sign this, and no node holds it."""
+    """The change must be signed with the operator key, which no node holds."""
 
 
 def operator_key(config: Config) -> bytes | None:
-    """Return the operator's public key; None: every member may sign."""
+    """Return the operator's public key, or None if any member may sign."""
     text = config.revocation_operator_key
     return None if text is None else parse_public_key(text)

@@ -10,8 +10,9 @@ from collections.abc import Sequence
 import trio
 
 from shoal.node.catalog_sync import CatalogSync
-from shoal.node.cluster.attempt import Attempt, Dialler
-from shoal.node.cluster.seeds import Resolve, Seeds, try_seed
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.dialer import Dialer
+from shoal.node.cluster.seeds import Seeds
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.address import Address
@@ -28,25 +29,18 @@ class Presence:
     """Joins and leaves on behalf of a `Node`, whose methods document the contract."""
 
     def __init__(
-        self,
-        driver: Driver,
-        state: State,
-        configured_seeds: tuple[str, ...],
-        resolve: Resolve,
-        dialler: Dialler,
-        catalog_sync: CatalogSync,
+        self, driver: Driver, state: State, configured_seeds: tuple[str, ...], dialer: Dialer, catalog_sync: CatalogSync
     ) -> None:
         self._driver = driver
         self._engine = driver.engine
         self._membership = driver.engine.membership
         self._state = state
         self._configured_seeds = configured_seeds
-        self._resolve = resolve
-        self._dialler = dialler
+        self._dialer = dialer
         self._catalog_sync = catalog_sync
         self._leave_ended = trio.Event()
         # A failed member counts as known, so that a node keeps running through a network outage.
-        self.seeds = Seeds(resolve, dialler, self._live_addresses, lambda: len(self._membership) > 1)
+        self.seeds = Seeds(dialer, self._live_addresses, lambda: len(self._membership) > 1)
         self.seeds.on_first = self._on_only_own_seeds
         driver.subscribe(lambda _: self._leave_ended.set(), LeaveEnded)
         driver.subscribe(self._on_presence, PersistPresence)
@@ -83,7 +77,7 @@ class Presence:
         async def run() -> None:
             for index, text in waiting:
                 attempts[index] = Attempt(reason=f"{text} did not answer within {timeout_s:g} s")
-                attempts[index] = await try_seed(text, self._resolve, self._dialler)
+                attempts[index] = await self._dialer.try_seed(text)
 
         with trio.move_on_after(timeout_s):
             async with trio.open_nursery() as nursery:

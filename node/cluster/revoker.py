@@ -1,4 +1,4 @@
-"""Revoking and reinstating members through this node: a revocation is signed, stored, and only then sent."""
+"""Revoking and reinstating members. A revocation is signed, then stored, and only then gossiped."""
 
 import logging
 from collections import Counter
@@ -20,7 +20,7 @@ from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.statement import Revocation
 
 INVITED_S = 1.0
-"""How long a member that invites a revoked node may take to reinstate it."""
+"""How long to wait for a reinstatement before logging that this node was revoked."""
 
 _log = logging.getLogger("shoal.node")
 
@@ -30,11 +30,11 @@ class NotActive(InvalidRequest):
 
 
 class NotKept(InvalidRequest):
-    """The cluster holds the maximum of revocations, and all of them rank before this one."""
+    """The cluster's revocation table is full, and every entry outranks this one."""
 
 
 class Revoker:
-    """Revokes and reinstates; an id can be reinstated on trial, for the invitations of it that are under way."""
+    """Revokes and reinstates members. A reinstatement "on trial" is undone if the invitations that need it fail."""
 
     def __init__(self, driver: Driver, state: State, operator_key: bytes | None) -> None:
         self._driver = driver
@@ -43,9 +43,9 @@ class Revoker:
         self._membership = driver.engine.membership
         self._lock = trio.Lock()
         self._invitation_counts: Counter[MemberId] = Counter()
-        """How many invitations of an id are under way."""
+        """Invitations in progress, by peer."""
         self._trial_ids: set[MemberId] = set()
-        """Revoked ids that were reinstated for their invitations alone."""
+        """Peers that are only provisionally reinstated."""
         self.expelled = trio.Event()
         """Set when this node itself was revoked."""
         driver.subscribe(lambda _: self.expelled.set(), Expelled)
@@ -60,26 +60,25 @@ class Revoker:
                 self._state.put_keyring(driver.keyring)
 
     async def run(self) -> None:
-        """Log that this node itself was revoked, until cancelled.
+        """Log an error when this node is revoked. Runs until canceled.
 
-        One that was away learns it from the member that invites it, which reinstates it next: that is no error.
+        A node that was offline learns of its revocation from the member that invites it and is about to reinstate it,
+        so the error is delayed.
         """
         while True:
             await self.expelled.wait()
             await trio.sleep(INVITED_S)
             self.expelled = trio.Event()
-            held = self._held(self._membership.own_id)
-            if held is not None and held.revoked:
-                _log.error("%s revoked this node: an operator must reinstate it", format_ulid(held.issuer))
+            stored = self._stored(self._membership.own_id)
+            if stored is not None and stored.revoked:
+                _log.error("%s revoked this node: an operator must reinstate it", format_ulid(stored.issuer))
 
     @asynccontextmanager
     async def on_trial(self, id: MemberId) -> AsyncIterator[None]:
-        """Count an invitation of an id while the block runs.
-
-        After the last one revoke an id that was reinstated on trial again, unless it joined.
+        """Mark an invitation as in progress. When the last one ends, revoke a peer on trial again unless it joined.
 
         Raises:
-            StoreError: the disk is full or failing. Here and in the cluster the id is revoked again all the same.
+            StoreError: if the revocation cannot be stored. It still takes effect and is gossiped.
         """
         self._invitation_counts[id] += 1
         try:
@@ -93,7 +92,7 @@ class Revoker:
                         await self._end_failed_trial(id)
 
     async def reinstate_on_trial(self, id: MemberId) -> None:
-        """Reinstate an id for the invitations that are under way; raises as `revoke`."""
+        """Provisionally reinstate a peer that is being invited. Raises the same errors as `revoke`."""
         self._check_may_revoke()
         async with self._lock:
             self.check_active()
@@ -106,14 +105,14 @@ class Revoker:
                     self._trial_ids.add(id)
 
     def end_trial(self, id: MemberId) -> None:
-        """Leave an id reinstated: an invitation brought it."""
+        """Make a provisional reinstatement permanent, because the peer has joined."""
         self._trial_ids.discard(id)
 
     async def _end_failed_trial(self, id: MemberId) -> None:
-        """Revoke an id again that this node reinstated for invitations, even if this node has left since.
+        """Undo a provisional reinstatement, even if this node has left since.
 
-        There is no await between the last check and the revocation, so that a peer that joins meanwhile by another
-        address stays. So it is sent first, and stored then.
+        This revocation is gossiped before it is stored. An await between the check and the revocation could expel a
+        peer that has just joined through another address.
         """
         async with self._lock:
             if id in self._invitation_counts or id not in self._trial_ids:  # invited again, or revoked meanwhile
@@ -135,7 +134,7 @@ class Revoker:
         return self._membership.revocations.is_revoked(id)
 
     async def revoke(self, id: MemberId, *, revoked: bool) -> Revocation:
-        """Sign, store and spread that an id is revoked or reinstated; return the revocation that holds now.
+        """Revoke or reinstate a member, and return the revocation that is now in effect.
 
         Raises:
             NotActive: this node has left.
@@ -150,7 +149,7 @@ class Revoker:
             return await self._set_revoked(id, revoked=revoked)
 
     async def delete(self, id: MemberId) -> bool:
-        """Revoke a peer as `revoke`; False, and nothing changed, if it is no peer any more by then."""
+        """Revoke a listed peer. Returns False, and changes nothing, if it is no longer listed."""
         self._check_may_revoke()
         async with self._lock:
             self.check_active()
@@ -169,13 +168,13 @@ class Revoker:
 
     async def _set_revoked(self, id: MemberId, *, revoked: bool) -> Revocation:
         self._trial_ids.discard(id)
-        held = self._held(id)
-        if held is not None and held.revoked is revoked:
-            return await self._confirm(held)
+        stored = self._stored(id)
+        if stored is not None and stored.revoked is revoked:
+            return await self._confirm(stored)
         return await self._store_and_spread(self._sign(id, revoked=revoked))
 
     async def apply_statement(self, raw: bytes) -> Revocation:
-        """Apply a revocation that was signed elsewhere; return the one that holds now, which may be a newer one.
+        """Apply a revocation that was signed elsewhere. Returns the one now in effect, which may be newer.
 
         Raises:
             NotActive: this node has left.
@@ -189,21 +188,17 @@ class Revoker:
             revocation = self._open(raw)
             if revocation.subject == self._membership.own_id:
                 raise InvalidRequest("this is about the node itself: give it to another member")
-            held = self._held(revocation.subject)
-            if held is not None and revocation_rank(revocation) <= revocation_rank(held):
-                return await self._confirm(held)
+            stored = self._stored(revocation.subject)
+            if stored is not None and revocation_rank(revocation) <= revocation_rank(stored):
+                return await self._confirm(stored)
             return await self._store_and_spread(revocation)
 
     def check_active(self) -> None:
-        """Raise an error if this node is no member.
-
-        Raises:
-            NotActive: this node has left.
-        """
+        """Raise `NotActive` if this node has left."""
         if self._driver.engine.local.has_left:
             raise NotActive("this node has left the cluster: join it first")
 
-    def _held(self, id: MemberId) -> Revocation | None:
+    def _stored(self, id: MemberId) -> Revocation | None:
         return self._membership.revocations.get(id)
 
     def _sign(self, id: MemberId, *, revoked: bool) -> Revocation:
@@ -226,17 +221,17 @@ class Revoker:
         with trio.CancelScope(shield=True):
             await self._state.store.save_revocations([RevocationMerged(revocation)])
             self._driver.perform(self._driver.engine.merge_revocation(self._driver.now, revocation))
-            await self._state.flush()  # if a newer one came meanwhile, the disk has that
-        held = self._held(revocation.subject)
-        if held is None:
+            await self._state.flush()  # a newer revocation may have arrived in the meantime
+        stored = self._stored(revocation.subject)
+        if stored is None:
             raise NotKept(
                 f"this revocation is not kept: {REVOCATIONS_MAX:,} are held, which is the most, and its subject was "
                 "never a member here"
             )
-        return held
+        return stored
 
-    async def _confirm(self, held: Revocation) -> Revocation:
-        """Return a revocation once it is on the disk: it may have come by gossip a moment ago."""
+    async def _confirm(self, stored: Revocation) -> Revocation:
+        """Return a revocation once it is on disk. It may have only just arrived by gossip."""
         with trio.CancelScope(shield=True):
             await self._state.flush()
-        return held
+        return stored

@@ -1,58 +1,54 @@
-"""Joining through seeds: all at once at the start, and again and again those that do not answer.
+"""Joining through seeds: all of them at startup, then retries with exponential backoff.
 
-A seed is a name with any number of addresses. This node's address is among them if all nodes use one name. Joined means
-that another node answered. A seed is settled once each of its addresses is a member's or was tried: so two halves that
-began with different addresses find each other.
+A seed is a name with any number of addresses, which include this node's own if all nodes share one DNS name. A seed is
+settled once each of its addresses belongs to a member or was tried recently. Checking every address merges two halves
+of a cluster that formed around different ones.
 
-A refusal that would be repeated (wrong cluster, license ...) is final for that seed; for a used name and a reached
-limit it is after 30 s. When every seed gave a final refusal and no member is known, the node ends.
+An authenticated rejection that would only repeat, such as a wrong cluster or license, is final for that seed. A name
+conflict or a full cluster becomes final after 30 s. If every seed's rejection is final and no member is known, the node
+stops.
 
-A refusal in clear text (another key, another version) is never final, as anybody at the seed's address can forge it:
-the seed is tried for ever, like a silent one. But a person at a terminal, who may have chosen the wrong key file,
-should not wait: there the node ends at the third such refusal of every seed.
+A cleartext rejection (unknown key, unsupported version) is never final, because anyone at the seed's address can forge
+it. The exception is an interactive start, where a person probably chose the wrong key file: the node then stops after
+three such rejections from every seed.
 """
 
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable, Container, Sequence
+from collections.abc import Callable, Container, Sequence
 from enum import Enum, auto
 
 import trio
 
-from shoal.node.cluster.attempt import Attempt, Dialler
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.dialer import CLEAR_REFUSALS_MAX, RETRY_FIRST_S, Dialer
 from shoal.node.process.periodic import until_due_s
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import Finality, Refusal
 
-RETRY_FIRST_S = 0.2
-"""Nodes that start together find the seed not listening yet; it will listen in a moment."""
 RETRY_LONGEST_S = 30.0
-"""A seed that starts is found within this time."""
+"""The upper limit of the backoff."""
 PASSING_REFUSALS_S = 30.0
-"""How long a node tries again after a used name or a full cluster."""
-CLEAR_REFUSALS_MAX = 3
-"""Refusals in clear text of each seed after which an interactive start ends: within a second, by the first pauses."""
+"""How long to retry after a name conflict or a full cluster."""
 REASONS_SHOWN_MAX = 3
-"""Refusals quoted in one sentence."""
+"""Rejections quoted in one message."""
 WATCH_INTERVAL_S = 30.0
-"""How often a joined node checks whether its seeds are still among its members (by DNS again)."""
+"""How often a joined node resolves its seeds again and checks that they are members."""
 
 _log = logging.getLogger("shoal.join")
 
-Resolve = Callable[[str], Awaitable[list[Address]]]
-
 
 class JoinRefused(Exception):
-    """Every seed refused this node for good, and no member is known; the text is the reason."""
+    """Raised when every seed has permanently rejected this node and it knows no other member."""
 
 
-class Standing(Enum):
-    """Which nodes are behind a seed, as far as is known."""
+class SeedState(Enum):
+    """What a seed's name is known to point to."""
 
     UNKNOWN = auto()
-    """There may be others: not resolved yet, not answered yet, or refused."""
+    """Not resolved yet, not responding, or rejecting us."""
     OTHERS = auto()
     """A member of this node's cluster."""
     ONLY_SELF = auto()
@@ -61,69 +57,44 @@ class Standing(Enum):
     """The name does not exist, or not yet."""
 
 
-async def try_seed(seed: str, resolve: Resolve, dialler: Dialler) -> Attempt:
-    """Resolve a seed, and join through its addresses until one answers; three times if it refuses in clear text."""
-    pause_s = RETRY_FIRST_S
-    for count in range(1, CLEAR_REFUSALS_MAX + 1):
-        try:
-            attempt = await dialler.try_name(seed, await resolve(seed))
-        except InvalidRequest as error:
-            return Attempt(reason=str(error))
-        if attempt.refusal is None or attempt.refusal.finality > Finality.WATCHED or count == CLEAR_REFUSALS_MAX:
-            break
-        await trio.sleep(pause_s)
-        pause_s *= 2
-    return attempt
-
-
 class Seeds:
-    """Joins through the seeds at the start, and tries those again that are not among the members."""
+    """Keeps joining through the seeds that are not members yet."""
 
     def __init__(
-        self,
-        resolve: Resolve,
-        dialler: Dialler,
-        live_addresses: Callable[[], Container[Address]],
-        knows_members: Callable[[], bool],
+        self, dialer: Dialer, live_addresses: Callable[[], Container[Address]], knows_members: Callable[[], bool]
     ) -> None:
-        """Join through a dialler; `live_addresses` returns the addresses of the other live members."""
-        self._resolve = resolve
-        self._dialler = dialler
+        """`live_addresses` returns the addresses of the other live members."""
+        self._dialer = dialer
         self._live_addresses = live_addresses
         self._knows_members = knows_members
         self.answered = False
-        """Whether another node has answered since the start."""
+        """Whether any join has succeeded since the start."""
         self.on_first: Callable[[], None] = lambda: None
-        """Called when the seeds turn out to lead to this node alone."""
+        """Called when the seeds turn out to point only to this node."""
         self.seeds: tuple[str, ...] = ()
         self.is_paused = False
-        """Whether no seed is tried: a node that left returns only when it is asked to."""
-        self._standing: dict[str, Standing] = {}
+        """Set after a leave: the node returns only on request."""
+        self._states: dict[str, SeedState] = {}
         self._refused: dict[str, Attempt] = {}
-        """The last result of each seed, if that was a refusal."""
+        """The last result of each seed that rejected us."""
         self._final: set[str] = set()
         """Seeds whose refusal is final."""
         self._clear_counts: Counter[str] = Counter()
-        """How often each seed has refused in clear text, for its key or version."""
+        """Cleartext rejections per seed."""
         self._first_refused_at: dict[str, float] = {}
         self._changed = trio.Event()
         self._attempts = trio.CancelScope()
-        """Around the attempts under way."""
 
     @property
     def joined(self) -> bool:
-        """Whether this node has joined others: another member is on its list, or a seed has answered.
-
-        The list is read directly, so that this is true as soon as the list shows it: the task that waits for a seed
-        runs later.
-        """
+        """Whether another member is listed or a join has succeeded. The list shows a join first."""
         return self.answered or self._knows_members()
 
     @property
     def is_first(self) -> bool:
-        """Whether the seeds lead to this node alone, so that others join through it."""
-        standings = {self._standing.get(seed, Standing.UNKNOWN) for seed in self.seeds}
-        return Standing.ONLY_SELF in standings and standings <= {Standing.ONLY_SELF, Standing.NOBODY}
+        """Whether the seeds point only to this node, which makes it the first member."""
+        states = {self._states.get(seed, SeedState.UNKNOWN) for seed in self.seeds}
+        return SeedState.ONLY_SELF in states and states <= {SeedState.ONLY_SELF, SeedState.NOBODY}
 
     @property
     def unjoined_reason(self) -> str:
@@ -141,24 +112,24 @@ class Seeds:
 
     @property
     def alone_note(self) -> str:
-        """That this node alone is behind its seeds; empty if it is not."""
+        """A note for the operator if this is the first member and nobody has joined, otherwise empty."""
         return f"only this node is behind {', '.join(self.seeds)}" if self.is_first and not self.joined else ""
 
     def replace(self, seeds: Sequence[str]) -> None:
         """Replace the seeds; the new ones are tried at once."""
         self.seeds = tuple(dict.fromkeys(seeds))
-        self._standing.clear()
+        self._states.clear()
         self._forget_refusals()
         self._changed.set()
         self._changed = trio.Event()
 
     def pause(self) -> None:
-        """Try no seed until `resume`, and cancel attempts under way, which would bring back a node that left."""
+        """Stop trying seeds until `resume`. Cancels attempts in progress, which would undo a leave."""
         self.is_paused, self.answered = True, False
         self._attempts.cancel()
 
     def resume(self) -> None:
-        """Try the seeds again, including those that refused for good: this node knows no member now."""
+        """Try the seeds again, including those whose rejection was final."""
         if self.is_paused:
             self.is_paused = False
             self._forget_refusals()
@@ -170,7 +141,7 @@ class Seeds:
         self._first_refused_at.clear()
 
     async def run(self, *, is_interactive: bool = False) -> None:
-        """Join through the seeds until cancelled; `is_interactive` if a person waits for the result.
+        """Join through the seeds until canceled. `is_interactive` means that a person is waiting.
 
         Raises:
             JoinRefused: every seed refused for good, and no member is known.
@@ -182,22 +153,22 @@ class Seeds:
                 await changed.wait()
                 continue
             known = frozenset(self._final)
-            all_well = await self._round() and changed is self._changed
+            is_settled = await self._round() and changed is self._changed
             if self._is_refused_by_all(is_interactive=is_interactive):
                 reasons = [self._refused[seed].reason for seed in self.seeds if seed in self._refused]
                 raise JoinRefused("; ".join(dict.fromkeys(reasons)))
             for seed in self.seeds:
                 if seed in self._final - known:
                     _log.error("refused for good: %s", self._refused[seed].reason)
-            wait_s = until_due_s(WATCH_INTERVAL_S) if all_well else min(pause_s, self._until_final_s())
-            pause_s = RETRY_FIRST_S if all_well else min(RETRY_LONGEST_S, pause_s * 2)
+            wait_s = until_due_s(WATCH_INTERVAL_S) if is_settled else min(pause_s, self._until_final_s())
+            pause_s = RETRY_FIRST_S if is_settled else min(RETRY_LONGEST_S, pause_s * 2)
             with trio.move_on_after(wait_s):
-                await changed.wait()  # set already where the seeds were replaced during the round
+                await changed.wait()  # already set if the seeds were replaced during the round
                 pause_s = RETRY_FIRST_S
 
     def _is_refused_by_all(self, *, is_interactive: bool) -> bool:
         """Return whether all seeds but this node itself refused for good, and no member is known."""
-        others = [seed for seed in self.seeds if self._standing.get(seed) is not Standing.ONLY_SELF]
+        others = [seed for seed in self.seeds if self._states.get(seed) is not SeedState.ONLY_SELF]
         ended = set(self._final)
         if is_interactive:
             ended |= {seed for seed in self._refused if self._clear_counts[seed] >= CLEAR_REFUSALS_MAX}
@@ -224,32 +195,32 @@ class Seeds:
         return all(results.values())
 
     async def _settle(self, seed: str) -> bool:
-        """Resolve a seed, and try those of its addresses that are no member's; return whether none is left."""
+        """Resolve a seed and try the addresses that are not members. Returns whether the seed is settled."""
         if self.is_paused:
             return True
         try:
-            addresses = await self._resolve(seed)
+            addresses = await self._dialer.resolve(seed)
         except InvalidRequest as error:
-            self._set_standing(seed, Standing.NOBODY if isinstance(error, NoSuchName) else Standing.UNKNOWN)
+            self._set_state(seed, SeedState.NOBODY if isinstance(error, NoSuchName) else SeedState.UNKNOWN)
             _warn(seed, str(error))
             return False
         members = self._live_addresses()
-        strangers = [address for address in addresses if address not in members]
-        has_member = len(strangers) < len(addresses)
+        unknown = [address for address in addresses if address not in members]
+        has_member = len(unknown) < len(addresses)
         if has_member:
-            self._set_standing(seed, Standing.OTHERS)
-            strangers = self._dialler.not_tried_for(WATCH_INTERVAL_S, strangers)
-            if not strangers:
+            self._set_state(seed, SeedState.OTHERS)
+            unknown = self._dialer.not_tried_for(WATCH_INTERVAL_S, unknown)
+            if not unknown:
                 return True
-        attempt = await self._dialler.try_name(seed, strangers)
+        attempt = await self._dialer.try_name(seed, unknown)
         if seed not in self.seeds:  # the seeds were replaced meanwhile
             return True
-        if not has_member and not self._judge(seed, attempt):
+        if not has_member and not self._record_result(seed, attempt):
             return False
-        return not self._dialler.not_tried_for(WATCH_INTERVAL_S, strangers)
+        return not self._dialer.not_tried_for(WATCH_INTERVAL_S, unknown)
 
-    def _judge(self, seed: str, attempt: Attempt) -> bool:
-        """Note the result of a seed; return whether it need not be tried again soon."""
+    def _record_result(self, seed: str, attempt: Attempt) -> bool:
+        """Record the result for a seed. Returns False if it should be retried soon."""
         if attempt.refusal is None:
             self._refused.pop(seed, None)
             self._first_refused_at.pop(seed, None)
@@ -257,13 +228,13 @@ class Seeds:
             self._refused[seed] = attempt
         if attempt.joined:
             self.answered = True
-            self._set_standing(seed, Standing.OTHERS)
+            self._set_state(seed, SeedState.OTHERS)
             self._clear_counts.pop(seed, None)
             return True
         if attempt.is_self:
-            self._set_standing(seed, Standing.ONLY_SELF)
-            return False  # others may be about to start: DNS is asked again, less and less often
-        self._set_standing(seed, Standing.UNKNOWN)
+            self._set_state(seed, SeedState.ONLY_SELF)
+            return False  # others may be about to start, so keep resolving the name, with backoff
+        self._set_state(seed, SeedState.UNKNOWN)
         if attempt.refusal is Refusal.LEFT and self._knows_members():  # this node need not join through it
             return True
         if attempt.refusal is not None and self._is_final(seed, attempt.refusal):
@@ -272,11 +243,10 @@ class Seeds:
         _warn(seed, attempt.reason)
         return False
 
-    def _set_standing(self, seed: str, standing: Standing) -> None:
-        """Note which nodes are behind a seed, and log when it turns out to be this one alone."""
-        if standing is Standing.ONLY_SELF and self._standing.get(seed) is not standing:
+    def _set_state(self, seed: str, state: SeedState) -> None:
+        if state is SeedState.ONLY_SELF and self._states.get(seed) is not state:
             _log.info("only this node is behind %s: others join through it", seed)
-        self._standing[seed] = standing
+        self._states[seed] = state
         if self.is_first:
             self.on_first()
 

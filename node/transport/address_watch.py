@@ -1,4 +1,4 @@
-"""Checking that others can reach this node at the address it advertises, which may change while it runs (DHCP)."""
+"""Checks that the advertised address still reaches this node. It can change at runtime, for example through DHCP."""
 
 import logging
 from collections import deque
@@ -13,20 +13,19 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Refuted
 
 CHECK_INTERVAL_S = 10.0
-"""How often the kernel is asked for the default route and the machine's addresses: it answers within microseconds,
-and sends nothing."""
+"""How often to look up the default route and the machine's addresses. That takes microseconds and sends nothing."""
 REFUTATIONS_MIN = 3
-"""Accusations refuted within a minute after which this node doubts its address: a lost packet causes one or two."""
-DOUBTED_WITHIN_S = 60.0
+"""Refutations within the window that suggest a wrong address. Packet loss alone causes one or two."""
+REFUTATION_WINDOW_S = 60.0
 
 _log = logging.getLogger("shoal.address")
 
 
 class AddressWatch:
-    """Advertises a new address that comes from the default route; logs a configured one that seems wrong."""
+    """Follows the default route's address if none is configured, and warns about a configured one that seems wrong."""
 
     def __init__(self, driver: Driver, advertise: Address | None, record_lock: trio.Lock) -> None:
-        """Watch the address of a node; `advertise` as configured, `record_lock` held by each change of its record."""
+        """`advertise` is the configured address, if any. `record_lock` guards changes to this node's record."""
         self._driver = driver
         self._bound = driver.datagrams.address
         self._follows_route = advertise is None and is_wildcard(self._bound)
@@ -35,12 +34,14 @@ class AddressWatch:
         driver.subscribe(lambda _: self._refuted_at.append(driver.now), Refuted)
 
     @property
-    def is_doubted(self) -> bool:
-        """Whether others accused this node three times within a minute."""
-        return len(self._refuted_at) == REFUTATIONS_MIN and self._driver.now - self._refuted_at[0] <= DOUBTED_WITHIN_S
+    def seems_unreachable(self) -> bool:
+        """Whether this node had to refute three suspicions within a minute."""
+        return (
+            len(self._refuted_at) == REFUTATIONS_MIN and self._driver.now - self._refuted_at[0] <= REFUTATION_WINDOW_S
+        )
 
     async def run(self) -> None:
-        """Check the address every 10 s, until cancelled."""
+        """Check the address every 10 s, until canceled."""
         while True:
             await sleep_until_due(CHECK_INTERVAL_S)
             async with self._record_lock:
@@ -53,11 +54,11 @@ class AddressWatch:
         """
         advertised = self._driver.engine.local.profile.address
         found = self._find_address() if self._follows_route else advertised
-        if found != advertised and (self.is_doubted or not is_own_host(advertised.host)):
+        if found != advertised and (self.seems_unreachable or not is_own_host(advertised.host)):
             self._move(advertised, found)
         elif not is_wildcard(self._bound) and not is_own_host(self._bound.host):
             _log.warning("this machine has no address %s any more: start again with another --bind", self._bound.host)
-        elif self.is_doubted:
+        elif self.seems_unreachable:
             _log.warning(
                 "others accuse this node again and again: they may not reach it at %s; let UDP and TCP through, or "
                 "--advertise the address that they see",

@@ -1,4 +1,4 @@
-"""One stream: the handshake, then messages in both directions, then an explicit end."""
+"""One TCP stream: a handshake, encrypted messages in both directions, and an explicit close."""
 
 from collections import deque
 from collections.abc import Callable
@@ -24,22 +24,21 @@ from shoal.protocol.wire.stream import decode_stream_message, encode_stream_mess
 
 READ_SIZE = 65_536
 RECEIVED_MAX = 64 * 1024 * 1024
-"""Bytes one stream may bring: a sync of 65,536 members with all their accusations."""
+"""Bytes accepted on one stream: enough for a sync of 65,536 members with all their accusations."""
 QUEUED_MAX = 512 * 1024
-"""Bytes waiting to be sent: some small messages and one frame of a sync, whose next is composed after it was sent."""
+"""The send queue limit in bytes. A sync builds its next frame only after the last one was sent."""
 NO_REASON = " without giving a reason; it may run an older version of Shoal, or be another program"
-"""Versions from before wire version 1 cannot read our hello, and hang up."""
+"""Releases before wire version 1 cannot parse our hello and just disconnect."""
 QUIET_MIN_S = 10.0
-"""How long a peer may send and read nothing after the handshake, even if the profile's timeout is shorter: on a busy
-machine it may have megabytes to verify that the kernel has received for it."""
+"""The shortest idle timeout after the handshake. A busy peer may have megabytes of received statements to verify."""
 LINGER_S = 1.0
-"""How long a finished stream waits for the peer's end: an earlier close can destroy what the peer has not read."""
+"""How long to wait for the peer to close first. Closing early can send a reset that discards unread data."""
 UNDECIDED = (HandshakeState.DECIDING, HandshakeState.PEER_ACCEPTED)
-"""States in which this side has not accepted or refused yet; the peer's accept may come together with its proof."""
+"""States in which we have not yet accepted or rejected the peer. Its acceptance may arrive with its proof."""
 
 
 class ConnectionEnded(Exception):
-    """The stream ended before its work was done; the text is the reason."""
+    """The stream ended prematurely. The message gives the reason."""
 
     def __init__(
         self, reason: str, refusal: Refusal | None = None, *, is_self: bool = False, by_peer: bool = False
@@ -50,13 +49,8 @@ class ConnectionEnded(Exception):
         self.by_peer = by_peer
 
 
-def _admit_all(number: int, peer: MemberId) -> bool:
-    del number, peer
-    return True
-
-
 class StreamConnection:
-    """A connection, its handshake, and its channel."""
+    """Runs the handshake and the message channel over one connected socket."""
 
     def __init__(
         self,
@@ -66,11 +60,11 @@ class StreamConnection:
         machine: Initiator | Responder,
         purpose: Purpose | None,
         lock: trio.Lock,
-        admit: Callable[[int, MemberId], bool] = _admit_all,
+        admit: Callable[[int, MemberId], bool] = lambda _number, _peer: True,
     ) -> None:
-        """Use a connected stream; `lock`, which all streams share, is held while a message is handled.
+        """`lock` is shared by all streams and held while a message is handled.
 
-        `admit` returns whether there is a place for a peer that opened the stream, after it proved its identity.
+        `admit` is called once an incoming peer has authenticated, and returns whether there is a slot for it.
         """
         self._driver = driver
         self._stream = stream
@@ -80,7 +74,7 @@ class StreamConnection:
         self._lock = lock
         self._admit = admit
         self.scope = trio.CancelScope()
-        """Entered by the task that runs the stream; to cancel it ends the stream."""
+        """Cancel this to end the stream."""
         self._refusal: Refusal | None = None
         self._decided = trio.Event()
         self._queue: deque[tuple[bytes, bool]] = deque()
@@ -92,8 +86,8 @@ class StreamConnection:
         self.received = 0
         """Bytes after the handshake; so is `sent`."""
         self.sent = 0
-        self._moved_at = 0.0
-        """When this side last began to wait for the peer, or sent it a frame."""
+        self._progress_at = 0.0
+        """When a whole message was last sent or received."""
         self.established = False
 
     @property
@@ -134,7 +128,7 @@ class StreamConnection:
     # --- running -----------------------------------------------------------------------------------
 
     async def run(self, *, dialled: bool) -> None:
-        """Shake hands, then exchange messages until either side is done.
+        """Perform the handshake, then exchange messages until either side is done.
 
         Raises:
             ConnectionEnded: it broke, was refused, took too long, or the peer does not speak this protocol.
@@ -142,7 +136,7 @@ class StreamConnection:
         timeout_s = self._driver.engine.context.settings.stream_timeout_s
         try:
             with trio.fail_after(timeout_s):
-                peer, channel = await self._shake_hands(dialled=dialled)
+                peer, channel = await self._handshake(dialled=dialled)
         except trio.TooSlowError:
             raise ConnectionEnded(f"the peer did not finish the handshake within {timeout_s:g} s") from None
         except (trio.BrokenResourceError, trio.ClosedResourceError):
@@ -150,9 +144,9 @@ class StreamConnection:
         self.established = True
         driver = self._driver
         driver.perform(driver.engine.handle_stream_opened(driver.now, self._number, peer.id, peer.purpose))
-        await self._converse(channel, peer, max(timeout_s, QUIET_MIN_S))
+        await self._exchange_messages(channel, peer, max(timeout_s, QUIET_MIN_S))
 
-    async def _shake_hands(self, *, dialled: bool) -> tuple[PeerHello, Channel]:
+    async def _handshake(self, *, dialled: bool) -> tuple[PeerHello, Channel]:
         machine, data = self._machine, b""
         try:
             if isinstance(machine, Initiator):
@@ -177,7 +171,7 @@ class StreamConnection:
                 by_peer=refused is not None and refused.by_peer,
             ) from None
         except MalformedMessage as error:
-            # the port of another listener is a common mistake; the size that these letters would be explains nothing
+            # Dialing the HTTP port is a common mistake, and "HTTP" read as a frame length makes a confusing error.
             why = ", but HTTP: give its gossip address" if data.startswith(b"HTTP/") else f": {error}"
             raise ConnectionEnded(f"the peer does not speak Shoal's protocol{why}") from None
         if machine.peer is None:
@@ -210,7 +204,7 @@ class StreamConnection:
         await self._stream.send_all(machine.accept())
 
     async def _send_last(self, reply: bytes) -> None:
-        """Send the reason for the end, and wait a moment until the peer has read it: an early close can destroy it."""
+        """Send a final handshake message, and give the peer time to read it."""
         if not reply:
             return
         try:
@@ -222,7 +216,7 @@ class StreamConnection:
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
 
-    async def _converse(self, channel: Channel, peer: PeerHello, timeout_s: float) -> None:
+    async def _exchange_messages(self, channel: Channel, peer: PeerHello, timeout_s: float) -> None:
         broken: BaseExceptionGroup[Exception] | None = None
         try:
             async with trio.open_nursery() as nursery:
@@ -232,7 +226,7 @@ class StreamConnection:
                 if not self._finishing:
                     raise ConnectionEnded("the peer closed the stream")
         except* (ConnectionEnded, trio.BrokenResourceError, trio.ClosedResourceError) as group:
-            broken = group  # reader and writer may fail in one turn: two clauses would raise a group of two
+            broken = group  # the reader and the writer can both fail, and we raise only one error
         if broken is not None:
             ended = _find_reason(broken)
             if ended is not None:
@@ -242,16 +236,16 @@ class StreamConnection:
 
     async def _read(self, channel: Channel, peer: PeerHello, timeout_s: float) -> None:
         data: bytes | bytearray = b""
-        self._moved_at = trio.current_time()
+        self._progress_at = trio.current_time()
         while True:
             try:
                 texts = channel.receive(bytes(data))
             except MalformedMessage as error:
                 raise ConnectionEnded(f"the peer broke the protocol: {error}") from None
             if texts:
-                self._moved_at = trio.current_time()
+                self._progress_at = trio.current_time()
             for text in texts:
-                async with self._lock:  # one frame of all streams, then timers and datagrams have their turn
+                async with self._lock:  # one frame per loop iteration across all streams, so probes are not delayed
                     self._handle(text, peer)
             if channel.closed_by_peer:
                 return
@@ -265,11 +259,8 @@ class StreamConnection:
                 raise ConnectionEnded(f"the peer sent over {RECEIVED_MAX} bytes")
 
     async def _receive(self, timeout_s: float) -> bytes | bytearray:
-        """Wait for bytes, until no whole message has come for so long.
-
-        A peer that reads is not silent: during a first sync it may read for a long time.
-        """
-        while (left_s := self._moved_at + timeout_s - trio.current_time()) > 0:
+        """Receive bytes, subject to the idle timeout. Sending counts as progress, because a first sync can be long."""
+        while (left_s := self._progress_at + timeout_s - trio.current_time()) > 0:
             with trio.move_on_after(left_s):
                 return await self._stream.receive_some(READ_SIZE)
         raise ConnectionEnded(f"the peer was silent for {timeout_s:g} s")
@@ -286,7 +277,7 @@ class StreamConnection:
             raise ConnectionEnded(f"the peer sent a false statement: {error}") from None
         driver.perform(tag_key_changes(effects, self._machine.key_id))
 
-    async def _write(self, channel: Channel, timeout_s: float, all_of_it: trio.CancelScope) -> None:
+    async def _write(self, channel: Channel, timeout_s: float, both_tasks: trio.CancelScope) -> None:
         while True:
             await self._wake.wait()
             self._wake = trio.Event()
@@ -297,7 +288,7 @@ class StreamConnection:
                 self._queued -= len(frame)
                 await self._send(frame, timeout_s)
                 if has_more:
-                    async with self._lock:  # one frame of all streams, as in `_read`
+                    async with self._lock:  # as in `_read`
                         driver = self._driver
                         driver.perform(driver.engine.handle_stream_sent(driver.now, self._number))
             if self._finishing:
@@ -305,7 +296,7 @@ class StreamConnection:
                 await self._stream.send_eof()
                 with trio.move_on_after(LINGER_S):
                     await self._peer_done.wait()
-                all_of_it.cancel()
+                both_tasks.cancel()
                 return
 
     async def _send(self, frame: bytes, timeout_s: float) -> None:
@@ -315,7 +306,7 @@ class StreamConnection:
         except trio.TooSlowError:
             raise ConnectionEnded(f"the peer took no bytes for {timeout_s:g} s") from None
         self.sent += len(frame)
-        self._moved_at = trio.current_time()
+        self._progress_at = trio.current_time()
 
 
 def _find_reason(group: BaseExceptionGroup[Exception]) -> ConnectionEnded | None:
@@ -328,10 +319,7 @@ def _find_reason(group: BaseExceptionGroup[Exception]) -> ConnectionEnded | None
 
 
 def name_peer(peer: Address | str, reason: str) -> str:
-    """Replace "the peer" at the beginning of a sentence by its address or name, or put that before the sentence.
-
-    An empty reason stays empty.
-    """
+    """Attribute a reason to a peer, by replacing a leading "the peer" or adding a prefix. Empty stays empty."""
     if not reason:
         return ""
     about_peer = reason.removeprefix("the peer")

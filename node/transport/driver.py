@@ -33,7 +33,7 @@ from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import Record
 
 LATE_S = 0.01
-"""Longer than a loop's usual delay: only after such a pause can answers wait unread."""
+"""A timer later than this indicates a stall, during which acks may have queued up in the socket."""
 LATENESS_BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
 
 _log = logging.getLogger("shoal.driver")
@@ -61,8 +61,7 @@ class Driver:
         self.lateness = Distribution(LATENESS_BUCKETS_S)
         """How late the engine's timers were served, which limits how far its failure detector can be trusted."""
         self.clock = trio.lowlevel.current_clock().current_time
-        """The engine's clock, which is Trio's without its indirections: an idle node reads it some ten times a
-        second."""
+        """Trio's clock, bound directly because even an idle node reads it about ten times a second."""
         self.keys = KeyUpdater(engine, keyring, verifier.open_statement, verifier.operator_id)
         self._handlers: dict[type, list[Callable[[Any], None]]] = {}
         self._membership = engine.membership
@@ -85,7 +84,7 @@ class Driver:
     # --- effects --------------------------------------------------------------------------------
 
     def perform(self, effects: list[Effect]) -> None:
-        """Carry out effects in order, then set the timer to the next deadline."""
+        """Perform effects in order, then rearm the timer."""
         for effect in effects:
             if type(effect) is Send:
                 self._send(effect)
@@ -177,11 +176,7 @@ class Driver:
         return math.inf if due is None else due
 
     async def run_timer(self) -> None:
-        """Serve the engine's timers, until cancelled.
-
-        The scope's deadline is moved in place: a deadline that moves away costs no wake-up. Before a late timer is
-        served the socket is drained, so that waiting answers do not count as missing.
-        """
+        """Serve the engine's timers until canceled. Moving the scope's deadline in place avoids needless wakeups."""
         while True:
             with trio.CancelScope(deadline=self.next_deadline) as scope:
                 self._timer_scope = scope
@@ -190,7 +185,7 @@ class Driver:
             self.serve_timers()
 
     def serve_timers(self) -> None:
-        """Serve the timers that are due."""
+        """Serve the due timers. After a stall, drain the socket first, so that queued acks do not count as lost."""
         now = self.clock()
         late_s = now - self.next_deadline
         self.lateness.add(max(late_s, 0.0))
@@ -219,11 +214,11 @@ class CipherLink:
         return self.engine.duplicates.is_held_back(introduction)
 
     def room(self, peer: MemberId, introduce: bool) -> int:
-        """Return how many bytes of payload the next datagram to a peer can carry."""
+        """Return the payload capacity of the next datagram to a peer, in bytes."""
         if introduce:
             self.cipher.forget_answer(peer)
         return self.cipher.payload_max(peer, len(self.engine.local.record.raw))
 
     def credit(self, peer: MemberId) -> int:
-        """Return how many bytes of payload may answer a peer whose address is not proven."""
+        """Return the payload bytes allowed in a response to an unverified address (the amplification limit)."""
         return self.cipher.answer_max(peer, len(self.engine.local.record.raw))

@@ -1,18 +1,16 @@
-"""Serving datagrams and timers in place of Trio's sleep, without waking Trio.
+"""Handles datagrams and timers without waking Trio's scheduler.
 
-An idle node wakes two or three times a second: for another's ping, for the ack of its probe, and, if no ping came in
-time to begin that, for its timer. Through tasks each of these costs a round of Trio's loop, a task switch or two, and
-for a timer a cancelled scope: as much again as all that the node itself does. So the first node in a run of Trio hooks
-into the loop right before it sleeps (`before_io_wait`), and sleeps there itself, on the UDP socket and on Trio's epoll
-object together, and serves datagrams and timers on the spot. Everything else stays with Trio: the hook returns when one
-of Trio's descriptors is ready (sockets, and the one that signals and threads write to), when a deadline of Trio's is
-due, and when serving has done anything but send datagrams, as a task may wait for that.
+An idle node wakes two or three times a second, for a ping, an ack or its probe timer. Going through tasks would double
+the CPU cost of each wakeup. So the first node in a Trio run installs an instrument, and its `before_io_wait` hook
+sleeps on both the UDP socket and Trio's epoll descriptor and handles datagrams and timers inline. The hook returns to
+Trio when one of Trio's descriptors is ready, when a Trio deadline is due, or after any effect other than sending a
+datagram, since that may have woken a task.
 
-While tasks run, the hook checks the socket and the clock once in each round of the loop: however many HTTP requests are
-queued, the failure detector does not wait behind them.
+When tasks are runnable, the hook polls the socket and the clock once per loop iteration. The failure detector therefore
+never waits behind a queue of HTTP requests.
 
-If that is not possible (no epoll, a clock that is not the system's, Trio as a guest of another loop, a second node in
-the same run, a Trio with other internals) tasks serve instead, with the same effect.
+Ordinary tasks do the same work when the hook is unavailable: without epoll, with a mock clock, in guest mode, for a
+second node in the same run, or if Trio's internals have changed.
 """
 
 import os
@@ -27,13 +25,13 @@ from shoal.node.transport.driver import Driver
 from shoal.node.transport.udp import DatagramSocket
 
 EVENTS_MAX = 2
-"""Descriptors that can be ready, the node's and Trio's: without a bound each poll allocates space for a thousand."""
+"""Our socket and Trio's descriptor. Without a limit, each poll allocates space for a thousand events."""
 
 _is_hooked: trio.lowlevel.RunVar[bool] = trio.lowlevel.RunVar("shoal-idle-loop", default=False)
 
 
 async def serve(driver: Driver, datagrams: DatagramSocket) -> None:
-    """Handle a node's datagrams and timers until cancelled."""
+    """Handle a node's datagrams and timers until canceled."""
     loop = _trio_loop()
     if loop is None or _is_hooked.get():
         async with trio.open_nursery() as nursery:
@@ -58,12 +56,12 @@ async def serve(driver: Driver, datagrams: DatagramSocket) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _Loop:
-    """What is needed of Trio's loop, and has no public name."""
+    """The private parts of Trio's run loop that the hook needs."""
 
     fileno: int
-    """Of its epoll object."""
+    """Trio's epoll descriptor."""
     waiting_for_idle: Sized
-    """Tasks that wait until all others are blocked: they count the loop's rounds without an event."""
+    """Tasks in `wait_all_tasks_blocked`. Trio must do its own sleeping while there are any."""
 
 
 def _trio_loop() -> _Loop | None:
@@ -80,7 +78,7 @@ def _trio_loop() -> _Loop | None:
 
 
 class IdleLoop(trio.abc.Instrument):
-    """Sleeps in place of Trio."""
+    """The instrument that sleeps on behalf of Trio."""
 
     def __init__(self, driver: Driver, datagrams: DatagramSocket, epoll: "select.epoll", loop: _Loop) -> None:
         self._driver = driver
@@ -109,14 +107,14 @@ class IdleLoop(trio.abc.Instrument):
                     self._wake(_nothing, idempotent=True)
             elif self._sleep(driver.clock() + timeout):
                 self._wake(_nothing, idempotent=True)  # time has passed, or a task can run: Trio must not sleep now
-        except BaseException as error:  # also what a handler of signals raises: Trio would go on without this hook
+        except BaseException as error:  # including KeyboardInterrupt: Trio would swallow it and disable the hook
             self.error = error
             self._wake(self.failed.set)
 
     def _sleep(self, until: float) -> bool:
-        """Serve until Trio has something to do; return False if Trio's descriptors will wake it.
+        """Serve until Trio has work. Returns True if Trio must be woken explicitly.
 
-        They may not after serving has changed something: that may have ended the wait for the very one that was ready.
+        A ready descriptor is not enough after an effect, because the effect may have canceled the wait for it.
         """
         driver = self._driver
         while (now := driver.clock()) < until:

@@ -1,17 +1,17 @@
-"""Random bytes for the nonces of datagrams, drawn from the system many at a time.
+"""Buffered random bytes for datagram nonces.
 
-A nonce takes 8 of them, and a call to the system costs an idle node as much as to seal. They are no secret: each is
-sent in clear. So they may be held in memory, where a key's must not.
+Each nonce needs 8 bytes, and a system call for them would cost as much as encrypting the datagram. Nonces are sent in
+the clear, so buffering is safe. Never use these bytes for keys.
 """
 
 import os
 
 BATCH_SIZE = 2_048
-"""Bytes drawn at once: of 256 nonces, some two minutes of an idle node."""
+"""Enough for 256 nonces, or about two minutes on an idle node."""
 
 
 class _Batch:
-    """What was drawn, and how much of it was used."""
+    """The buffer and the read position."""
 
     __slots__ = ("drawn", "used")
 
@@ -19,7 +19,7 @@ class _Batch:
         self.forget()
 
     def forget(self) -> None:
-        """Use nothing of it: a process that was forked has the same bytes as its parent."""
+        """Discard the buffer. A forked child must not reuse its parent's bytes."""
         self.drawn, self.used = b"", 0
 
 
@@ -28,7 +28,7 @@ os.register_at_fork(after_in_child=_batch.forget)
 
 
 def draw_nonce_bytes(size: int) -> bytes:
-    """Return random bytes that no other nonce of this process has, at most `BATCH_SIZE`."""
+    """Return up to `BATCH_SIZE` fresh random bytes."""
     begin, batch = _batch.used, _batch
     batch.used = end = begin + size
     if end > len(batch.drawn):

@@ -1,4 +1,4 @@
-"""Addresses of this machine, and the addresses behind a name: what to bind, what to advertise, whom to dial."""
+"""Name resolution, and the choice of this machine's addresses to bind and advertise."""
 
 import errno
 import socket
@@ -12,15 +12,15 @@ from shoal.protocol.error import InvalidRequest
 from shoal.sockets import ZONE_NEEDED, socket_address
 
 RESOLVED_MAX = 4_096
-"""Addresses used of one name: more do not fit a DNS answer of 65,535 bytes."""
+"""Addresses used per name: about as many as fit in a DNS response."""
 HOST_LENGTH_MAX = 254
-"""Of a name in DNS, with the dot at its end. Python takes seconds to encode one of some thousand letters."""
+"""The longest DNS name, with its trailing dot. Python takes seconds to encode a much longer one."""
 HOST_SHOWN_MAX = 80
-"""Characters quoted of a name that cannot be resolved."""
+"""Characters of a name that an error quotes."""
 
 RESOLVED_AT_ONCE_MAX = 16
-"""Names resolved at once, each in a thread that lasts as long as the resolver takes: 5 s and more for a server that
-does not answer, even if nothing waits for it any more. They must not use Trio's shared threads, which write files."""
+"""Concurrent lookups. Each holds a thread until the resolver gives up, even if it is canceled, so they have their own
+limiter and cannot starve the threads that write files."""
 
 _ROUTE_PROBES = {4: "192.0.2.1", 6: "2001:db8::1"}
 """Documentation addresses (RFC 5737, RFC 3849): the kernel picks a route to them, and no packet is sent."""
@@ -32,12 +32,12 @@ _NO_SUCH_NAME = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NON
 
 
 def is_wildcard(address: Address) -> bool:
-    """Return whether an address stands for all of the machine's (0.0.0.0 or ::)."""
+    """Return whether an address is 0.0.0.0 or ::."""
     return ip_address(address.host).is_unspecified
 
 
-def versions_heard(bound: Address) -> tuple[int, ...]:
-    """Return the versions of IP that a socket receives, that of its address first: `::` receives both."""
+def ip_versions(bound: Address) -> tuple[int, ...]:
+    """Return the IP versions that a socket bound to this address receives, its own first. `::` receives both."""
     version = ip_address(bound.host).version
     return (6, 4) if version == 6 and is_wildcard(bound) else (version,)
 
@@ -67,7 +67,7 @@ def advertise_address(bound: Address, advertise: Address | None) -> Address:
             f"{address.host} is link-local and cannot be advertised, because a zone is only valid on one machine: "
             "give --advertise an address that other members can reach"
         )
-    if ip.version not in versions_heard(bound):
+    if ip.version not in ip_versions(bound):
         raise InvalidRequest(
             f"--advertise {address.host} is not received: --bind {bound.host} listens to "
             f"IPv{ip_address(bound.host).version} alone; --bind [::]:{bound.port} listens to both"
@@ -76,7 +76,7 @@ def advertise_address(bound: Address, advertise: Address | None) -> Address:
 
 
 def _route_host(bound: Address) -> str:
-    for version in versions_heard(bound):
+    for version in ip_versions(bound):
         host = default_route_host(version)
         if host is not None:
             return host
@@ -160,8 +160,8 @@ class Resolver:
         return list(addresses)[:RESOLVED_MAX]
 
 
-def bind_sentence(error: OSError, address: Address, what: str) -> str:
-    """Return in one sentence why `what` ("gossip", "HTTP") cannot listen on an address."""
+def describe_bind_error(error: OSError, address: Address, what: str) -> str:
+    """Explain why a listener (`what` is "gossip" or "HTTP") cannot bind an address."""
     match error.errno:
         case errno.EADDRINUSE:
             reason = "the port is in use: another agent may be running; give another port, or 0 for any"

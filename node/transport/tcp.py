@@ -1,7 +1,7 @@
-"""Streams over TCP: dialling, accepting, shaking hands, and exchanging messages for the engine.
+"""Dials and accepts TCP streams on behalf of the engine.
 
-Everything is bounded: how many streams are open, how long each step may take, how many bytes may come. A peer that is
-slow, silent or speaks another protocol costs one task for a limited time.
+The number of streams, the duration of each step and the bytes received are all limited, so a slow, silent or foreign
+peer costs one task for a bounded time.
 """
 
 import errno
@@ -16,7 +16,7 @@ from shoal.node.process.inherited import close_in_children
 from shoal.node.transport.connection import ConnectionEnded, StreamConnection, name_peer
 from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
-from shoal.node.transport.stream_places import StreamPlaces
+from shoal.node.transport.stream_slots import StreamSlots
 from shoal.node.transport.udp import describe_error
 from shoal.protocol.address import Address
 from shoal.protocol.distribution import Distribution
@@ -28,13 +28,13 @@ from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.ulid import MemberId, format_ulid
 
-DIALLED_MAX = {Purpose.PING: 64, Purpose.SYNC: 32, Purpose.JOIN: 32, Purpose.INVITE: 32}
-"""Streams dialled at once, by purpose. HTTP clients cause joins and invitations, and members that copy an identity
-cause pings: neither may take the places of syncs, of which the engine has 28 under way at most."""
+DIALED_MAX = {Purpose.PING: 64, Purpose.SYNC: 32, Purpose.JOIN: 32, Purpose.INVITE: 32}
+"""Concurrent outgoing streams, by purpose. HTTP clients can trigger joins and invitations, and duplicate identities
+trigger pings. Neither may starve syncs, of which the engine runs at most 28."""
 SYNC_BUCKETS = (1_000, 10_000, 100_000, 1_000_000, 10_000_000)
 """Bytes."""
 STREAM_LONGEST_S = 120.0
-"""Longest life of a stream: a first sync of 16,000 members takes some seconds."""
+"""The maximum lifetime of a stream. A first sync of 16,000 members takes a few seconds."""
 
 PEER_DOWN_ERRORS = (errno.ECONNREFUSED, errno.ECONNRESET, errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.EHOSTDOWN)
 """Expected when a member has failed, which the failure detector reports. Other errors point to this machine."""
@@ -43,7 +43,7 @@ _log = logging.getLogger("shoal.stream")
 
 
 class StreamServer:
-    """Dials and accepts streams; the engine refers to each by its number."""
+    """Owns all TCP streams. The engine refers to each by number."""
 
     def __init__(self, driver: Driver, identity: Identity, entropy: Callable[[int], bytes] = os.urandom) -> None:
         self._driver = driver
@@ -52,18 +52,18 @@ class StreamServer:
         self._connections: dict[int, StreamConnection] = {}
         self._nursery: trio.Nursery | None = None
         self._lock = trio.Lock()
-        self._places: StreamPlaces[int] = StreamPlaces(
+        self._slots: StreamSlots[int] = StreamSlots(
             driver.engine.membership.is_live, lambda id: driver.engine.context.member_s(driver.now, id) or 0.0
         )
-        self._dialled: Counter[Purpose] = Counter()
+        self._dialed: Counter[Purpose] = Counter()
         self._dials: dict[int, trio.CancelScope] = {}
         self.refusals = ContactRefusals()
         self.handshakes: Counter[str] = Counter()
-        """How many handshakes ended in which way: `ok`, a refusal's value, `failed`, `displaced`."""
+        """Handshake outcomes: `ok`, `failed`, `unreachable`, `displaced`, or the value of a `Refusal`."""
         self.bytes_in = self.bytes_out = 0
         """Of streams that ended."""
         self.sync_sizes = Distribution(SYNC_BUCKETS)
-        """Bytes of the syncs that this node began, in both directions."""
+        """Bytes sent and received in each sync that this node started."""
         driver.subscribe(self._dial, Dial)
         driver.subscribe(self._on_verdict, StreamVerdict)
         driver.subscribe(self._on_send, StreamSend)
@@ -87,7 +87,7 @@ class StreamServer:
     async def run(
         self, listener: trio.SocketListener, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
-        """Accept streams until cancelled; dialled ones run in the same nursery. Reports started once it can dial."""
+        """Accept streams until canceled. Reports itself as started once it can also dial."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             task_status.started()
@@ -113,27 +113,27 @@ class StreamServer:
         return OwnHello(profile.name, profile.license_id, profile.address, local.process, purpose, versions)
 
     def _dial(self, effect: Dial) -> None:
-        if self._nursery is None or self._dialled[effect.purpose] >= DIALLED_MAX[effect.purpose]:
+        if self._nursery is None or self._dialed[effect.purpose] >= DIALED_MAX[effect.purpose]:
             reason = "this node dials as many streams as it may already"
             self._report_closed(effect.stream, None, reason)
             return
-        self._dialled[effect.purpose] += 1
-        scope = self._dials[effect.stream] = trio.CancelScope()  # it can be cancelled before its task begins
-        self._nursery.start_soon(self._run_dialled, effect, scope)
+        self._dialed[effect.purpose] += 1
+        scope = self._dials[effect.stream] = trio.CancelScope()  # cancelable before its task starts
+        self._nursery.start_soon(self._run_dialed, effect, scope)
 
     def cancel_dial(self, number: int) -> None:
-        """End a stream that was dialled, in any state; the engine is informed that it closed."""
+        """Abort an outgoing stream in any state, and tell the engine that it closed."""
         scope = self._dials.get(number)
         if scope is not None:
             scope.cancel()
 
-    async def _run_dialled(self, effect: Dial, scope: trio.CancelScope) -> None:
+    async def _run_dialed(self, effect: Dial, scope: trio.CancelScope) -> None:
         with scope:
             try:
                 await self._dial_out(effect)
             finally:
                 del self._dials[effect.stream]
-                self._dialled[effect.purpose] -= 1
+                self._dialed[effect.purpose] -= 1
         if scope.cancelled_caught:
             self._report_closed(effect.stream, None, "given up")
 
@@ -159,22 +159,21 @@ class StreamServer:
         number = self._driver.engine.new_stream()
         machine = Responder(self._identity, self._driver.keyring, self.compose_hello(), self._entropy)
         connection = StreamConnection(self._driver, stream, number, machine, None, self._lock, self._admit)
-        self._displace(self._places.open(number))
+        self._displace(self._slots.open(number))
         try:
             await self._run(stream, number, connection)
         finally:
-            self._places.close(number)
+            self._slots.close(number)
 
     def _admit(self, number: int, peer: MemberId) -> bool:
-        """Return whether there is a place for a peer that has proved its identity."""
-        surplus = self._places.prove(number, peer)
+        """Return whether there is a slot for an authenticated peer, evicting another stream if necessary."""
+        surplus = self._slots.prove(number, peer)
         if surplus == number:
             return False
         self._displace(surplus)
         return True
 
     def _displace(self, number: int | None) -> None:
-        """End an accepted stream to free its place."""
         connection = None if number is None else self._connections.get(number)
         if connection is not None:
             self.handshakes["displaced"] += 1
@@ -192,7 +191,7 @@ class StreamServer:
                     self.handshakes["ok"] += 1
                 except ConnectionEnded as ended:
                     self._count(ended.refusal, connection)
-                    if not self._note_refusal(dialled, ended):
+                    if not self._record_refusal(dialled, ended):
                         self._log_if_revoked(ended, connection)
                     self._report_closed(number, ended.refusal, str(ended), ended.is_self)
             if scope.cancelled_caught:
@@ -215,20 +214,20 @@ class StreamServer:
         else:
             self.handshakes["ok" if connection.established else "failed"] += 1
 
-    def _note_refusal(self, dialled: Dial | None, ended: ConnectionEnded) -> bool:
-        """Note a former member's refusal if this node knows no live member; return whether it did."""
+    def _record_refusal(self, dialled: Dial | None, ended: ConnectionEnded) -> bool:
+        """Record a former member's rejection if this node is alone. Returns whether it did."""
         engine = self._driver.engine
         if dialled is None or dialled.to is None or ended.refusal is None or engine.membership.live_count > 1:
             return False
         contact = engine.context.book.get(dialled.to)
         name = format_ulid(dialled.to) if contact is None else contact.name
-        self.refusals.note(dialled.to, name_peer(f"{name} ({dialled.address})", str(ended)))
+        self.refusals.record(dialled.to, name_peer(f"{name} ({dialled.address})", str(ended)))
         return True
 
     def _log_if_revoked(self, ended: ConnectionEnded, connection: StreamConnection) -> None:
-        """Log that a peer refuses this node as revoked: this node may have been away when it was.
+        """Log a rejection for being revoked, since this node may have been offline when that happened.
 
-        One that invites this node refuses it first, and then reinstates it; else the inviting operator reads why.
+        An inviting peer is exempt: it rejects us first and then reinstates us, or reports the failure to its operator.
         """
         if ended.refusal is Refusal.REVOKED and ended.by_peer and not connection.is_invited:
             _log.error("%s refuses this node: %s", connection.peer_name, Refusal.REVOKED.sentence)

@@ -1,7 +1,7 @@
-"""The node's UDP socket: non-blocking, drained in bounded batches.
+"""The node's non-blocking UDP socket.
 
-A batch costs one wake-up of Trio however many datagrams wait (37 us against 1.5 us each), and its bound leaves time for
-timers and streams during a flood.
+Datagrams are read in batches, because a Trio wakeup costs 37 us and a read only 1.5 us. The batch size is limited so
+that timers and streams still run during a flood.
 """
 
 import errno
@@ -17,7 +17,7 @@ from dataclasses import dataclass
 import trio
 
 from shoal.node.process.inherited import close_in_children
-from shoal.node.transport.resolver import bind_sentence, versions_heard
+from shoal.node.transport.resolver import describe_bind_error, ip_versions
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.wire.packet import PACKET_SIZE_MAX
@@ -26,21 +26,21 @@ from shoal.sockets import bound_address, socket_address
 BATCH_MAX = 64
 """Datagrams handled before other tasks run: about 2 ms of work."""
 BUFFER_SIZE = 4 * 1024 * 1024
-"""Requested from the kernel for what arrives while the process is stalled; it may grant less."""
+"""The requested receive buffer, which holds traffic during a stall. The kernel may grant less."""
 QUIET_S = 0.01
-"""After so long without a datagram the next one is read alone."""
+"""After this long without traffic, only one datagram is read."""
 SO_MEMINFO = 55
-"""<asm-generic/socket.h>; nine counters, the last is how many datagrams found no room."""
+"""From <asm-generic/socket.h>. Returns nine counters, of which the last is dropped datagrams."""
 MEMINFO = struct.Struct("9I")
 READ_SIZE = PACKET_SIZE_MAX + 1
-"""One byte more than is allowed, so that a longer datagram is noticed."""
+"""One byte over the limit, to detect oversized datagrams."""
 
 _log = logging.getLogger("shoal.driver")
 
 
 @dataclass(slots=True)
 class Traffic:
-    """Counts of what crossed the socket since the start."""
+    """Traffic counters since the start."""
 
     datagrams_in: int = 0
     datagrams_out: int = 0
@@ -51,10 +51,10 @@ class Traffic:
 
 
 class DatagramSocket:
-    """A bound socket; the caller closes it.
+    """A bound UDP socket, which the caller must close.
 
-    Bound to `::` it also receives IPv4, and sends it from the same port, to addresses mapped into IPv6. To members with
-    a version of IP that it does not support it sends through a second socket, which receives nothing.
+    Bound to `::` it is dual-stack, and uses IPv4-mapped addresses. Otherwise it reaches members of the other IP version
+    through a second, send-only socket.
     """
 
     def __init__(self, address: Address) -> None:
@@ -72,7 +72,7 @@ class DatagramSocket:
             self._socket.close()
             raise
         self._address = bound_address(self._socket, address)
-        self._versions = versions_heard(address)
+        self._versions = ip_versions(address)
         self._other_sender: socket.socket | None = None
         """Created when it is first needed."""
         self.traffic = Traffic()
@@ -121,7 +121,7 @@ class DatagramSocket:
         self._other_sender.sendto(datagram, to)
 
     def drain(self, handle: Callable[[bytes], None], batch_max: int = BATCH_MAX) -> int:
-        """Handle the datagrams that wait, at most one batch; return how many there were."""
+        """Handle up to one batch of waiting datagrams, and return their number."""
         receive, traffic = self._socket.recv, self.traffic
         for count in range(batch_max):
             try:
@@ -138,15 +138,15 @@ class DatagramSocket:
         return batch_max
 
     async def receive_forever(self, handle: Callable[[bytes], None]) -> None:
-        """Handle datagrams as they come, until cancelled."""
+        """Handle datagrams as they come, until canceled."""
         while True:
             await trio.lowlevel.wait_readable(self._socket)
             self.receive(handle, trio.current_time())
 
     def receive(self, handle: Callable[[bytes], None], now: float) -> None:
-        """Handle what waits in a socket that is readable; `now` in seconds of one clock.
+        """Read from the socket, which must be readable.
 
-        After a quiet time only one datagram is read: most likely there is no second, and to find that out costs an
+        After a quiet period only one datagram is read. There is probably no second one, and finding that out costs an
         exception.
         """
         self.drain(handle, 1 if now - self._received_at > QUIET_S else BATCH_MAX)
@@ -193,13 +193,13 @@ def bind_pair(address: Address, attempts_max: int = 16) -> tuple[DatagramSocket,
         try:
             datagrams = DatagramSocket(address)
         except OSError as error:
-            raise InvalidRequest(bind_sentence(error, address, "gossip")) from None
+            raise InvalidRequest(describe_bind_error(error, address, "gossip")) from None
         try:
             return datagrams, _bind_stream(datagrams.address)
         except OSError as error:
             datagrams.close()
             if address.port != 0 or attempts_max <= 0:
-                raise InvalidRequest(bind_sentence(error, address, "gossip")) from None
+                raise InvalidRequest(describe_bind_error(error, address, "gossip")) from None
 
 
 def _bind_stream(address: Address) -> socket.socket:
@@ -215,8 +215,8 @@ def _bind_stream(address: Address) -> socket.socket:
 
 
 def _open_socket(address: Address, kind: socket.SocketKind) -> socket.socket:
-    """Return a socket to bind to an address, which receives the versions of IP that the address stands for."""
-    versions = versions_heard(address)
+    """Create an unbound socket for the IP versions that an address covers."""
+    versions = ip_versions(address)
     opened = close_in_children(socket.socket(socket.AF_INET6 if versions[0] == 6 else socket.AF_INET, kind))
     try:
         if versions[0] == 6:

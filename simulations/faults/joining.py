@@ -1,6 +1,7 @@
 """How a process joins through a seed: again and again until it is in, as node/cluster/seeds.py does."""
 
-from shoal.node.cluster.seeds import PASSING_REFUSALS_S, RETRY_FIRST_S, RETRY_LONGEST_S
+from shoal.node.cluster.dialer import RETRY_FIRST_S
+from shoal.node.cluster.seeds import PASSING_REFUSALS_S, RETRY_LONGEST_S
 from shoal.protocol.refusal import Finality
 from shoal.protocol.swim.effects import JoinEnded
 from shoal.simulations.world import World

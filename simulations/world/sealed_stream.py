@@ -10,8 +10,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from shoal.node.transport.connection import LINGER_S, RECEIVED_MAX, UNDECIDED
-from shoal.node.transport.stream_places import StreamPlaces
-from shoal.node.transport.tcp import DIALLED_MAX, STREAM_LONGEST_S
+from shoal.node.transport.stream_slots import StreamSlots
+from shoal.node.transport.tcp import DIALED_MAX, STREAM_LONGEST_S
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
@@ -44,7 +44,7 @@ class SealedStreams:
         self._guard_of = guard_of
         self._entropy = entropy
         self._ends: dict[int, dict[int, StreamEnd]] = {}
-        self._places: dict[int, StreamPlaces[int]] = {}
+        self._places: dict[int, StreamSlots[int]] = {}
         self.handshakes: Counter[str] = Counter()
         """How streams ended, at each end: `ok`, a refusal's value, `failed`, `displaced`, `unreachable`."""
         self.tap: Callable[[Node, Node, bytes], None] | None = None
@@ -80,7 +80,7 @@ class SealedStreams:
         end = StreamEnd(node, effect.stream, world.now, dialled=True, purpose=effect.purpose, wanted=effect.to)
         is_attacker = type(node.engine) is not Engine  # whose changed code counts nothing
         count = sum(other.dialled and other.purpose is effect.purpose for other in ends.values())
-        is_too_many = not is_attacker and count >= DIALLED_MAX[effect.purpose]
+        is_too_many = not is_attacker and count >= DIALED_MAX[effect.purpose]
         ends[effect.stream] = end
         self._set_deadline(end, node.settings.stream_timeout_s)
         world.schedule.plan(end.due, self._handle_deadline, end)
@@ -136,11 +136,11 @@ class SealedStreams:
         self._displace(end.node, self._places_of(end.node).open(end.number))
         self._read(end)
 
-    def _places_of(self, node: Node) -> StreamPlaces[int]:
+    def _places_of(self, node: Node) -> StreamSlots[int]:
         places = self._places.get(node.index)
         if places is None:
             context = node.engine.context
-            places = self._places[node.index] = StreamPlaces(
+            places = self._places[node.index] = StreamSlots(
                 context.membership.is_live, lambda id: context.member_s(node.now(self._world.now), id) or 0.0
             )
         return places

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import reduce
 from operator import add
 
-from shoal.node.transport.stream_places import PROVEN_MAX
+from shoal.node.transport.stream_slots import PROVEN_MAX
 from shoal.node.transport.tcp import STREAM_LONGEST_S
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.purpose import Purpose

@@ -193,7 +193,7 @@ class StagedPeer:
         member = membership.get(self.id)
         if member is not None:
             place = Place.MEMBER
-        note = self._node.peer_names._notes.get(self.id, "")
+        note = self._node.peer_names._overrides.get(self.id, "")
         stored = self._node._state.store.load_display_names().get(self.id, "")
         return World(place, note if note == stored else f"{note!r} here, {stored!r} on the disk")
 

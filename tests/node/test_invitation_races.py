@@ -12,16 +12,15 @@ import trio.testing
 from shoal import Config, open_node
 from shoal.node.cluster import invitation as invitation_module
 from shoal.node.cluster.attempt import Attempt
-from shoal.node.cluster.caller import Caller
+from shoal.node.cluster.dialer import Caller
 from shoal.node.cluster.invitation import Invitation
 from shoal.node.node import Node
 from shoal.node.storage.error import StoreError
-from shoal.node.storage.state import State
+from shoal.node.storage.store import Store
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.statement import Revocation
 
 pytestmark = pytest.mark.end_to_end
 
@@ -73,12 +72,12 @@ async def test_revoked_peer_stays_revoked_when_the_disk_fills_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the disk fills up during the invitation of a revoked peer, it is no member afterwards."""
-    save, is_full = State.save_revocation, False
+    save, is_full = Store.save_revocations, False
 
-    async def save_revocation(self: State, revocation: Revocation) -> None:
-        if is_full and revocation.revoked:
+    async def save_revocations(self, merged, dropped=()) -> None:
+        if is_full and any(effect.revocation.revoked for effect in merged):
             raise StoreError("the disk is full")
-        await save(self, revocation)
+        await save(self, merged, dropped)
 
     async def invite(self: Caller, _: Address) -> Attempt:
         nonlocal is_full
@@ -87,7 +86,7 @@ async def test_revoked_peer_stays_revoked_when_the_disk_fills_up(
         is_full = True
         return Attempt(refusal=Refusal.NAME_IN_USE, reason="its name is in use")
 
-    monkeypatch.setattr(State, "save_revocation", save_revocation)
+    monkeypatch.setattr(Store, "save_revocations", save_revocations)
     monkeypatch.setattr(Caller, "invite", invite)
     async with open_node(config(tmp_path)) as me:
         await me.revoker.revoke(SOMEBODY, revoked=True)

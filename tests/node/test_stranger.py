@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from shoal import Config, open_node
-from shoal.node.transport.stream_places import UNPROVEN_MAX
+from shoal.node.transport.stream_slots import UNPROVEN_MAX
 from shoal.protocol.wire.message import Claim, Packet
 from tests.protocol.wire.sample import author
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from shoal.node.cli import main
 from shoal.node.transport import connection
-from shoal.node.transport.stream_places import StreamPlaces
+from shoal.node.transport.stream_slots import StreamSlots
 from shoal.protocol.swim.keys import rotation as key_rotation
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.sync.streams import Streams
@@ -32,7 +32,7 @@ def _keep_a_full_keyring() -> None:
 
 def _serve_in_order() -> None:
     """Serve streams in the order in which they came, without ending one for a later one."""
-    StreamPlaces._find_surplus = lambda self: next(reversed(self._proven))  # type: ignore[method-assign]
+    StreamSlots._find_surplus = lambda self: next(reversed(self._proven))  # type: ignore[method-assign]
 
 
 def _compose_at_once() -> None:

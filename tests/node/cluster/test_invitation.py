@@ -7,7 +7,6 @@ import pytest
 import trio
 import trio.testing
 
-from shoal.node.cluster import address_queue
 from shoal.node.cluster import invitation as invitation_module
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.invitation import Invitation
@@ -74,7 +73,7 @@ async def test_spellings_of_one_address_take_turns(node: Node, monkeypatch: pyte
 
     doors = Doors(node, monkeypatch)
     doors.attempt = Attempt(refusal=Refusal.NAME_IN_USE, reason="used")
-    monkeypatch.setattr(node.inviter, "_resolve", resolve)
+    monkeypatch.setattr(node.dialer, "resolve", resolve)
     with trio.fail_after(10):
         async with trio.open_nursery() as nursery:
             found = await invite_all(node, nursery, "127.0.0.1:9", "name:9", "NAME:9", "else:9")
@@ -106,13 +105,13 @@ async def test_line_at_an_address_is_bounded(node: Node, monkeypatch: pytest.Mon
     """An invitation beyond the queue's length is refused at once, and the others go on."""
     doors = Doors(node, monkeypatch)
     monkeypatch.setattr(invitation_module, "HTTP_HEAD_START_S", 0.0)
-    monkeypatch.setattr(address_queue, "QUEUE_LENGTH_MAX", 3)
+    monkeypatch.setattr(invitation_module, "QUEUE_LENGTH_MAX", 3)
     with trio.fail_after(10):
         async with trio.open_nursery() as nursery:
             found = await invite_all(node, nursery, *["127.0.0.1:9"] * 4)
             await trio.testing.wait_all_tasks_blocked(0.05)
             assert [invitation.reason for invitation in found] == [
-                "127.0.0.1:9: 64 invitations to this address are under way already"
+                "127.0.0.1:9: 3 invitations to this address are under way already"
             ]
             doors.opened.set()
     assert [invitation.reason for invitation in found[1:]] == [NOT_THERE.reason] * 3
@@ -146,10 +145,10 @@ async def test_peer_that_an_operator_reinstates_first_stays_reinstated(
 async def test_arrivals_are_forgotten_with_the_last_invitation(node: Node) -> None:
     """Arrivals are kept only during invitations, and then at most the latest 1,024."""
     arrivals, record = node.inviter.arrivals, node.local.record
-    arrivals.note(record)
+    arrivals.record(record)
     assert len(arrivals) == 0
     with arrivals.watch() as since:
-        arrivals.note(record)
+        arrivals.record(record)
         with arrivals.watch() as later:
             assert (arrivals.came(record.id, since), arrivals.came(record.id, later)) == (True, False)
             assert not arrivals.claim(record.id, later)

@@ -451,7 +451,7 @@ async def test_name_that_the_disk_does_not_take_changes_nothing(node: Node, monk
         with pytest.raises(StoreError):
             await node.peer_names.change(id, "name")
     assert node.local.record.display_name == ""
-    assert node.peer_names._notes == {}
+    assert node.peer_names._overrides == {}
     assert node.peer_names.version == 0
 
 

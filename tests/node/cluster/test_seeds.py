@@ -7,7 +7,8 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from shoal.node.cluster.attempt import Attempt, Dialler, Join
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.dialer import Dialer
 from shoal.node.cluster.seeds import (
     PASSING_REFUSALS_S,
     RETRY_FIRST_S,
@@ -15,7 +16,6 @@ from shoal.node.cluster.seeds import (
     WATCH_INTERVAL_S,
     JoinRefused,
     Seeds,
-    try_seed,
 )
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
@@ -42,9 +42,9 @@ class World:
         self.tried: list[tuple[float, str]] = []
         self.seeds = self.make_seeds(self.join)
 
-    def make_seeds(self, join: Join) -> Seeds:
+    def make_seeds(self, join) -> Seeds:
         """Return Seeds that join with a function."""
-        return Seeds(self.resolve, Dialler(join), lambda: self.members, lambda: self.live_count > 1)
+        return Seeds(Dialer(self.resolve, join), lambda: self.members, lambda: self.live_count > 1)
 
     async def resolve(self, seed: str) -> list[Address]:
         """Return the addresses of a seed."""
@@ -213,11 +213,11 @@ async def test_watched_start_goes_on_while_one_seed_is_silent(autojump_clock: Mo
 async def test_join_tries_a_seed_that_refuses_in_clear_three_times(autojump_clock: MockClock, world: World) -> None:
     """A join tries a seed that refuses in clear text three times, as one refusal could be forged."""
     address = world.add("a", 1, Attempt(refusal=Refusal.UNKNOWN_KEY, reason="wrong key"))
-    dialler = Dialler(world.join)
-    assert (await try_seed("a", world.resolve, dialler)).reason == "wrong key"
+    dialer = Dialer(world.resolve, world.join)
+    assert (await dialer.try_seed("a")).reason == "wrong key"
     assert len(world.times(address)) == 3
     world.answers[address] = Attempt(refusal=Refusal.REVOKED, reason="revoked")
-    assert (await try_seed("a", world.resolve, dialler)).reason == "revoked"
+    assert (await dialer.try_seed("a")).reason == "revoked"
     assert len(world.times(address)) == 4
 
 

@@ -7,7 +7,7 @@ import trio
 from trio.testing import MockClock
 
 from shoal.node.transport import address_watch, resolver
-from shoal.node.transport.address_watch import DOUBTED_WITHIN_S, REFUTATIONS_MIN, AddressWatch
+from shoal.node.transport.address_watch import REFUTATION_WINDOW_S, REFUTATIONS_MIN, AddressWatch
 from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import Changed, ChangeKind, PersistContact, Refuted
 from tests.node.node_harness import NodeHarness
@@ -127,6 +127,6 @@ async def test_node_that_is_seldom_accused_logs_nothing(
     node, watch = make(OLD)
     for _ in range(2 * REFUTATIONS_MIN):
         node.driver.perform([Refuted()])
-        mock_clock.jump(DOUBTED_WITHIN_S / (REFUTATIONS_MIN - 1) + 1)
+        mock_clock.jump(REFUTATION_WINDOW_S / (REFUTATIONS_MIN - 1) + 1)
     watch.check()
     assert caplog.text == ""

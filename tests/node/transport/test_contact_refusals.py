@@ -8,7 +8,7 @@ def refused_by(count: int, refusals: ContactRefusals | None = None) -> ContactRe
     """Return the refusals after so many contacts have refused, one after the other."""
     refusals = refusals or ContactRefusals()
     for number in range(count):
-        refusals.note(MemberId(number.to_bytes(16)), f"n{number} does not hold the key")
+        refusals.record(MemberId(number.to_bytes(16)), f"n{number} does not hold the key")
     return refusals
 
 
@@ -32,5 +32,5 @@ def test_reason_holds_until_a_node_admits_this_one() -> None:
 def test_refusals_are_bounded() -> None:
     """At most 64 refusals are kept, the newest ones."""
     refusals = refused_by(2 * REFUSALS_MAX)
-    assert len(refusals._held) == REFUSALS_MAX
+    assert len(refusals._reasons) == REFUSALS_MAX
     assert f"n{2 * REFUSALS_MAX - 1} " in refusals.reason

@@ -12,8 +12,8 @@ from shoal.node.transport.resolver import (
     NoSuchName,
     Resolver,
     advertise_address,
-    bind_sentence,
     default_route_host,
+    describe_bind_error,
     is_own_host,
     is_wildcard,
 )
@@ -169,12 +169,14 @@ def test_bind_sentence_of_a_port_in_use_names_the_address() -> None:
         address = Address("127.0.0.1", first.getsockname()[1])
         with pytest.raises(OSError, match="in use") as refused:
             second.bind(address)
-    sentence = bind_sentence(refused.value, address, "gossip")
+    sentence = describe_bind_error(refused.value, address, "gossip")
     assert sentence.startswith(f"gossip cannot listen on {address}: the port is in use")
-    assert "needs its zone" in bind_sentence(OSError(errno.EINVAL, "x"), Address("fe80::1", 7), "gossip")
-    assert "on one socket" in bind_sentence(OSError(errno.EINVAL, "x"), Address("::", 7), "gossip")
-    assert "no such address" in bind_sentence(OSError(errno.EADDRNOTAVAIL, "x"), address, "HTTP")
-    assert bind_sentence(OSError(errno.EMFILE, "Too many open files"), address, "HTTP").endswith("Too many open files")
+    assert "needs its zone" in describe_bind_error(OSError(errno.EINVAL, "x"), Address("fe80::1", 7), "gossip")
+    assert "on one socket" in describe_bind_error(OSError(errno.EINVAL, "x"), Address("::", 7), "gossip")
+    assert "no such address" in describe_bind_error(OSError(errno.EADDRNOTAVAIL, "x"), address, "HTTP")
+    assert describe_bind_error(OSError(errno.EMFILE, "Too many open files"), address, "HTTP").endswith(
+        "Too many open files"
+    )
 
 
 async def test_resolve_refuses_a_long_name_unasked(monkeypatch: pytest.MonkeyPatch) -> None:

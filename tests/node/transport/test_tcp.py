@@ -10,7 +10,7 @@ import pytest
 import trio
 import trio.testing
 
-from shoal.node.transport import stream_places, tcp
+from shoal.node.transport import stream_slots, tcp
 from shoal.node.transport.tcp import StreamServer, connect
 from shoal.protocol.address import Address
 from shoal.protocol.purpose import Purpose
@@ -144,7 +144,7 @@ async def test_refusal_as_revoked_is_an_error_unless_it_comes_with_an_invitation
 
 async def test_dials_beyond_the_bound_are_refused_at_once(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
     """A dial beyond the maximum fails at once with that reason."""
-    monkeypatch.setitem(tcp.DIALLED_MAX, Purpose.JOIN, 0)
+    monkeypatch.setitem(tcp.DIALED_MAX, Purpose.JOIN, 0)
     ended = await served.join(Address("127.0.0.1", 9))
     assert "dials as many streams as it may" in ended.reason
 
@@ -158,7 +158,7 @@ async def test_other_streams_leave_syncs_their_places(served: Served, purpose: P
     with trio.fail_after(DONE_WITHIN_S):
         while served.server._dials:
             await trio.testing.wait_all_tasks_blocked()
-    assert cast(dict[str, int], served.server.handshakes) == {"unreachable": tcp.DIALLED_MAX[purpose] + 1}
+    assert cast(dict[str, int], served.server.handshakes) == {"unreachable": tcp.DIALED_MAX[purpose] + 1}
 
 
 async def open_and_hold(parts: NodeHarness, address: Address) -> trio.SocketStream:
@@ -180,7 +180,7 @@ async def test_stream_has_its_place_until_its_peer_hangs_up(
     served: Served, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Peers that ask one question and keep their streams open hold no more sockets than there are places."""
-    monkeypatch.setattr(stream_places, "PROVEN_MAX", 4)
+    monkeypatch.setattr(stream_slots, "PROVEN_MAX", 4)
     newcomer = await _newcomer(nursery, served)
     await newcomer.join(served.address)
     held = [await open_and_hold(newcomer.parts, served.address) for _ in range(20)]
@@ -216,7 +216,7 @@ async def test_places_held_by_older_members_refuse_as_busy(
     served: Served, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If all places are held by members known for longer, the next one is refused as `busy`."""
-    monkeypatch.setattr(served.server._places, "prove", lambda stream, peer: stream)
+    monkeypatch.setattr(served.server._slots, "prove", lambda stream, peer: stream)
     newcomer = await _newcomer(nursery, served)
     ended = await newcomer.join(served.address)
     assert ended.refusal is Refusal.BUSY
@@ -229,7 +229,7 @@ async def test_silent_connections_keep_no_member_out(
     served: Served, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A node can join while silent connections hold all places."""
-    monkeypatch.setattr(stream_places, "UNPROVEN_MAX", 3)
+    monkeypatch.setattr(stream_slots, "UNPROVEN_MAX", 3)
     strangers = [await connect(served.address, 5) for _ in range(3)]
     await trio.testing.wait_all_tasks_blocked()
     newcomer = await _newcomer(nursery, served)

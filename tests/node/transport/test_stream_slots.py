@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from shoal.node.transport.stream_places import PROVEN_MAX, STRANGERS_MAX, UNPROVEN_MAX, StreamPlaces
+from shoal.node.transport.stream_slots import PROVEN_MAX, STRANGERS_MAX, UNPROVEN_MAX, StreamSlots
 from shoal.protocol.ulid import MemberId
 
 
@@ -24,9 +24,9 @@ OLD, YOUNG = peer(999), peer(1)
 HALF = PROVEN_MAX // 2
 
 
-def places(*peers: MemberId) -> StreamPlaces[int]:
+def places(*peers: MemberId) -> StreamSlots[int]:
     """Return places with a stream of each, in this order."""
-    held: StreamPlaces[int] = StreamPlaces(lambda id: number_of(id) < 1_000, lambda id: float(number_of(id)))
+    held: StreamSlots[int] = StreamSlots(lambda id: number_of(id) < 1_000, lambda id: float(number_of(id)))
     for stream, id in enumerate(peers):
         assert held.open(stream) is None
         assert held.prove(stream, id) is None

@@ -4,7 +4,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.node.cluster.attempt import ADDRESSES_MAX, HEAD_START_S, TRIED_MAX, Attempt, Dialler
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.dialer import ADDRESSES_MAX, HEAD_START_S, TRIED_MAX, Dialer
 from shoal.protocol.address import Address
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.ulid import MemberId
@@ -26,7 +27,7 @@ class Hosts:
         self.answers = dict(enumerate(answers, 1))
         self.after_s = after_s
         self.tried: list[int] = []
-        self.dialler = Dialler(self.join)
+        self.dialer = Dialer(None, self.join)
 
     async def join(self, address: Address) -> Attempt:
         """Return the node's answer."""
@@ -36,7 +37,7 @@ class Hosts:
 
     async def try_all(self) -> Attempt:
         """Try the name with all of them as addresses."""
-        return await self.dialler.try_name("all", [Address("10.0.0.1", port) for port in self.answers])
+        return await self.dialer.try_name("all", [Address("10.0.0.1", port) for port in self.answers])
 
 
 @pytest.mark.parametrize("dead_count", [1, 9, ADDRESSES_MAX, 5 * ADDRESSES_MAX, 1_000])
@@ -54,7 +55,7 @@ async def test_order_of_turns_outlives_a_resolver_that_shuffles(autojump_clock: 
     hosts = Hosts(*[SILENT] * 3 * ADDRESSES_MAX)
     addresses = [Address("10.0.0.1", port) for port in hosts.answers]
     for shift in (0, 7, 23):
-        await hosts.dialler.try_name("all", addresses[shift:] + addresses[:shift])
+        await hosts.dialer.try_name("all", addresses[shift:] + addresses[:shift])
     assert sorted(hosts.tried) == sorted(hosts.answers)
 
 
@@ -99,7 +100,7 @@ async def test_result_for_a_name(autojump_clock: MockClock, answers: tuple[Attem
 
 async def test_few_addresses_are_remembered(autojump_clock: MockClock) -> None:
     """The number of addresses whose last attempt is kept is bounded."""
-    dialler = Hosts().dialler
+    dialer = Hosts().dialer
     for port in range(TRIED_MAX + 10):
-        dialler.note(Address("10.0.0.1", port))
-    assert len(dialler._tried_at) == TRIED_MAX
+        dialer.record_attempt(Address("10.0.0.1", port))
+    assert len(dialer._tried_at) == TRIED_MAX

@@ -1,12 +1,12 @@
-"""The places for accepted streams: which stream is ended when all are taken.
+"""The eviction policy for incoming streams.
 
-Anybody can open streams, an insider under as many identities as it likes, and hold them for two minutes.
+Anyone can open streams and hold them for two minutes, and a key holder can do so under any number of identities.
 
-* Peers that have not proved their identity have separate places; a new one replaces the oldest.
-* Half of the other places are for members, half for peers that are not yet. Either group may use free places of the
-  other; they are taken back from the non-member that came first.
-* Among members the one with the most streams loses its oldest: an honest one has one or two at a time. If all have as
-  many, it is the member that this node has known for the shortest time, which may be the new one.
+* Unauthenticated streams have their own slots. A new one evicts the oldest.
+* Authenticated slots are split evenly between members and non-members. Either group can borrow free slots from the
+  other; the oldest non-member stream is evicted first.
+* Among members, the one with the most streams loses its oldest, since an honest member has only one or two. Ties go
+  against the member that we have known for the shortest time, which may be the newcomer.
 """
 
 from collections import Counter
@@ -16,17 +16,17 @@ from typing import Generic, TypeVar
 from shoal.protocol.ulid import MemberId
 
 PROVEN_MAX = 64
-"""Streams served at once."""
+"""Concurrent authenticated streams."""
 STRANGERS_MAX = PROVEN_MAX // 2
-"""Places that non-members keep when members want them."""
+"""Slots guaranteed to non-members."""
 UNPROVEN_MAX = 64
-"""Handshakes at once. One takes some milliseconds."""
+"""Concurrent handshakes. Each takes a few milliseconds."""
 
 T = TypeVar("T")
 
 
-class StreamPlaces(Generic[T]):
-    """Holds accepted streams by any key, and returns the one to end; the caller ends it."""
+class StreamSlots(Generic[T]):
+    """Tracks incoming streams and picks the one to evict. The caller closes it."""
 
     def __init__(self, is_member: Callable[[MemberId], bool], known_s: Callable[[MemberId], float]) -> None:
         """`known_s` returns for how long this node has known a member, in seconds."""
@@ -40,14 +40,14 @@ class StreamPlaces(Generic[T]):
         return len(self._unproven) + len(self._proven)
 
     def open(self, stream: T) -> T | None:
-        """Add a stream whose peer has not proved its identity; return the one that must end for it, if any."""
+        """Add an unauthenticated stream. Returns the stream to evict, if any."""
         self._unproven[stream] = None
         if len(self._unproven) <= UNPROVEN_MAX:
             return None
         return self._drop(next(iter(self._unproven)))
 
     def prove(self, stream: T, peer: MemberId) -> T | None:
-        """Set the peer of a stream; return the stream that must end for it, which may be this one, if any."""
+        """Mark a stream as authenticated. Returns the stream to evict, if any, which may be this one."""
         self._unproven.pop(stream, None)
         self._proven[stream] = peer
         return None if len(self._proven) <= PROVEN_MAX else self._drop(self._find_surplus())
