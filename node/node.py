@@ -37,7 +37,7 @@ from shoal.node.events.bus import STATUS_CHANGES, EventBus
 from shoal.node.events.event import ChangeBatch, parse_kinds
 from shoal.node.process import log
 from shoal.node.services.catalog import Catalog
-from shoal.node.services.checks.source import CatalogChecks
+from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.external_registry import ExternalRegistry
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.external import ExternalStore
@@ -121,7 +121,7 @@ class Node:
         self.catalog = Catalog(membership, first_index, on_change=events.publish)
         self.catalog_sync = CatalogSync(driver.engine.context, self._on_sync_state)
         services.publish = driver.publish
-        services.mirror_from(CatalogChecks(self.catalog, membership, self.catalog_sync))
+        services.mirror_from(Aliases(self.catalog, membership, self.catalog_sync))
         self.external = ExternalRegistry(
             ExternalStore(state.store), self.catalog.external, driver.publish, self._live_ids, membership.own_id
         )

@@ -10,7 +10,6 @@ from typing import Literal, NamedTuple
 
 import trio
 
-from shoal.node.services.checks.threshold import Threshold
 from shoal.node.storage.services import CONFIGURED, NODE, Edit, Registered, encode_definition
 from shoal.protocol.catalog.check import Check, CheckKind, check_key, clip_text, maintenance_check, maintenance_id
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -54,13 +53,11 @@ class HeldCheck:
     check: Check
     definition: CheckDefinition | None
     """None: nothing runs it (maintenance)."""
-    critical_since: float | None
+    critical_since: float | None = None
     """When the current series of critical results began, on Trio's clock. None if there has been no such result since
     the check was registered or last recovered: being critical before the first result does not count."""
     last_output: str = ""
     """Of a TTL check: as its owner sent it, since it was registered."""
-    threshold: Threshold | None = None
-    """How many runs in a row change it; None: each result counts, as nothing is run (TTL, alias, maintenance)."""
 
     @property
     def critical_s(self) -> float:

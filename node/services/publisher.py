@@ -18,7 +18,7 @@ from typing import Protocol
 
 import trio
 
-from shoal.node.services.checks.schedule import DueTimes
+from shoal.node.services.timers import Timers
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.manifest import (
     NODE_MANIFEST_KEY,
@@ -61,7 +61,7 @@ class ServicePublisher:
         self._services: dict[str, bytes] = {}
         self._checks: dict[str, _Published] = {}
         self._waiting: dict[str, Check] = {}
-        self._schedule = DueTimes()
+        self._schedule = Timers()
         self._stamp = 0
         self._digests = CheckDigests()
         self._node_manifest: Manifest | None = None

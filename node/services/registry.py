@@ -16,18 +16,18 @@ import trio
 from shoal.node.config.config import Definitions
 from shoal.node.process.log import log_event
 from shoal.node.process.periodic import sleep_until_due
-from shoal.node.services.checks.alias import CheckSource
-from shoal.node.services.checks.perform import perform
-from shoal.node.services.checks.result import CheckResult, show_duration
-from shoal.node.services.checks.runner import CheckRunner, Perform
-from shoal.node.services.checks.threshold import Threshold
-from shoal.node.services.checks.ttl import TtlChecks
+from shoal.node.services.checks.alias import Aliases
+from shoal.node.services.checks.result import CheckResult
+from shoal.node.services.checks.runner import CheckRunner, Perform, perform
+from shoal.node.services.checks.ttl import TtlStates
 from shoal.node.services.inventory import HeldCheck, Inventory
 from shoal.node.services.publisher import Publish, ServicePublisher
+from shoal.node.services.timers import Timers
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import CONFIGURED, Edit, Registered, ServiceStore
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus, clip_text, maintenance_check, maintenance_id
 from shoal.protocol.catalog.definition import CheckDefinition, NotTtl, check_definition, name_checks
+from shoal.protocol.catalog.duration import SECOND, format_duration
 from shoal.protocol.catalog.service import Service, name_service
 from shoal.protocol.error import InvalidRequest
 
@@ -60,7 +60,8 @@ class ServiceRegistry:
         self._store = store
         self._inventory = Inventory()
         self._publisher = ServicePublisher(unix_time)
-        self._ttl = TtlChecks(store, self._expire, unix_time)
+        self._ttls = Timers()
+        self._ttl_states = TtlStates(store, unix_time)
         self._runner = CheckRunner(self._handle_result, rng, perform)
         self._turn = trio.Lock()
 
@@ -75,9 +76,9 @@ class ServiceRegistry:
     def publish(self, publish: Publish) -> None:
         self._publisher.publish = publish
 
-    def mirror_from(self, source: CheckSource) -> None:
+    def mirror_from(self, aliases: Aliases) -> None:
         """Set where alias checks find the services that they mirror; until then they stay as they are."""
-        self._runner.aliases.source = source
+        self._runner.aliases = aliases
 
     def publish_all(self) -> None:
         """Publish everything that stands, published before or not."""
@@ -201,7 +202,8 @@ class ServiceRegistry:
             raise NotTtl(check_id)
         held.last_output = clip_text(output, held.definition.output_size)
         self._set_state(held, status, held.last_output)
-        await self._ttl.report(check_id, held.definition.ttl_s, status, held.last_output)
+        self._ttls.arm(check_id, trio.current_time() + held.definition.ttl_s)
+        await self._ttl_states.save(check_id, held.definition.ttl_s, status, held.last_output)
 
     def check_scripts(self, definitions: Iterable[CheckDefinition]) -> None:
         """Refuse programs where they are not to be run.
@@ -268,8 +270,7 @@ class ServiceRegistry:
 
     def _drop_check(self, id: str) -> None:
         self._inventory.drop_check(id)
-        self._runner.stop(id)
-        self._ttl.disarm(id)
+        self._unschedule(id)
         self._publisher.drop_check(id)
 
     def _restart_timers(self, definitions: Iterable[CheckDefinition]) -> None:
@@ -278,7 +279,7 @@ class ServiceRegistry:
             if definition.kind is CheckKind.TTL:
                 held = self._inventory.checks[definition.id]
                 held.last_output, held.critical_since = "", None
-                self._ttl.arm(definition.id, definition.ttl_s)
+                self._ttls.arm(definition.id, trio.current_time() + definition.ttl_s)
             else:
                 self._restart_deregistration(definition)
 
@@ -300,49 +301,42 @@ class ServiceRegistry:
     def hold_check(self, check: Check, definition: CheckDefinition | None, last_output: str = "") -> None:
         """Publish a check that is on the disk, and run it from now on."""
         before = self._inventory.checks.get(check.id)
-        self._inventory.put_check(HeldCheck(check, definition, None, last_output, _threshold(definition, before)))
-        self._run_check(definition, None if before is None else before.definition)
+        self._inventory.put_check(HeldCheck(check, definition, last_output=last_output))
+        if definition is not None:
+            self._schedule(definition, None if before is None else before.definition)
         self._publisher.put_check(check)
 
-    def _run_check(self, definition: CheckDefinition | None, before: CheckDefinition | None) -> None:
-        if definition is None:
-            return
+    def _schedule(self, definition: CheckDefinition, before: CheckDefinition | None) -> None:
+        if before is not None and before.kind is not definition.kind:
+            self._unschedule(definition.id)
         if definition.kind is CheckKind.TTL:
-            self._runner.stop(definition.id)
-            self._ttl.arm(definition.id, definition.ttl_s)
-            return
-        self._ttl.disarm(definition.id)
-        is_same = before is not None and definition.runs_like(before)
-        if not is_same or definition.kind is CheckKind.ALIAS:  # else one registered again and again would never run
-            self._runner.start(definition)
+            self._ttls.arm(definition.id, trio.current_time() + definition.ttl_s)
+        elif before is None or not definition.runs_like(before) or definition.kind is CheckKind.ALIAS:
+            self._runner.start(definition)  # an unchanged check keeps its schedule, or it might never run
+
+    def _unschedule(self, id: str) -> None:
+        self._runner.stop(id)
+        self._ttls.disarm(id)
+        self._ttl_states.forget(id)
 
     # --- running --------------------------------------------------------------------------------
 
     async def run(self) -> None:
         """Run the checks and publish what changes, until cancelled; then write the states of TTL checks."""
         self.publish_all()
-        try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._runner.run)
-                nursery.start_soon(self._ttl.run)
-                nursery.start_soon(self._publisher.run)
-                nursery.start_soon(self._reap)
-        finally:
-            with trio.CancelScope(shield=True):
-                await self._ttl.write_waiting()
+        async with trio.open_nursery() as nursery:
+            for task in (self._runner.run, self._ttl_states.run, self._publisher.run, self._expire_ttls, self._reap):
+                nursery.start_soon(task)
 
-    def _handle_result(self, definition: CheckDefinition, result: CheckResult) -> None:
-        held = self._inventory.checks.get(definition.id)
-        if held is None:
-            return
-        status = result.status if held.threshold is None else held.threshold.count(result.status)
-        if status is not None:
-            self._set_state(held, status, result.output)
+    def _handle_result(self, id: str, result: CheckResult) -> None:
+        self._set_state(self._inventory.checks[id], result.status, result.output)
 
-    def _expire(self, id: str) -> None:
-        held = self._inventory.checks[id]
-        output = f"TTL expired (last output before timeout follows): {held.last_output}"
-        self._set_state(held, CheckStatus.CRITICAL, output if held.last_output else "TTL expired")
+    async def _expire_ttls(self) -> None:
+        while True:
+            held = self._inventory.checks[await self._ttls.next_due()]
+            self._ttl_states.expire(held.check.id)
+            output = f"TTL expired (last output before timeout follows): {held.last_output}"
+            self._set_state(held, CheckStatus.CRITICAL, output if held.last_output else "TTL expired")
 
     def _set_state(self, held: HeldCheck, status: CheckStatus, output: str) -> None:
         """Apply a result: a run, a report or the expiry of a TTL."""
@@ -373,7 +367,7 @@ class ServiceRegistry:
         held = self._inventory.checks.get(check_id)
         if held is None or not _is_overdue(held):
             return
-        name, duration = ascii(held.check.service_id), show_duration(round(held.critical_s))
+        name, duration = ascii(held.check.service_id), format_duration(round(held.critical_s) * SECOND)
         try:
             if await self._apply(self._inventory.plan_removal(held.check.service_id)):
                 _log.info("deregistered service %s: check %s critical for %s", name, ascii(check_id), duration)
@@ -386,12 +380,3 @@ def _is_overdue(held: HeldCheck) -> bool:
     if held.definition is None or not held.check.service_id:
         return False
     return 0 < held.definition.deregister_after_s < held.critical_s
-
-
-def _threshold(definition: CheckDefinition | None, before: HeldCheck | None) -> Threshold | None:
-    """Return the runs in a row of a check: those counted so far, if it is run as before."""
-    if definition is None or definition.is_awaited:
-        return None
-    if before is not None and before.definition is not None and definition.runs_like(before.definition):
-        return before.threshold
-    return Threshold(definition)

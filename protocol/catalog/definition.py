@@ -15,6 +15,8 @@ DEREGISTER_MIN_S = 60.0
 """A service that restarts must not be deregistered meanwhile."""
 DURATION_MAX_S = 100 * 365 * 86_400.0
 URL_LENGTH_MAX = 4_096
+NETWORK_TIMEOUT_S = 10.0
+PROGRAM_TIMEOUT_S = 30.0
 
 
 class NotTtl(Exception):
@@ -96,6 +98,11 @@ class CheckDefinition:
     def is_awaited(self) -> bool:
         """Whether its status is reported, by its owner or the service that it mirrors: nothing is run."""
         return self.kind in (CheckKind.TTL, CheckKind.ALIAS)
+
+    @property
+    def timeout(self) -> float:
+        """Seconds that one run may take: `timeout_s`, or the default for its kind."""
+        return self.timeout_s or (PROGRAM_TIMEOUT_S if self.runs_programs else NETWORK_TIMEOUT_S)
 
     @property
     def output_size(self) -> int:

@@ -1,7 +1,7 @@
 """The checks that this node runs.
 
 result      CheckResult: status and output of one run
-schedule    DueTimes: names with the times at which they are due
+schedule    Timers: names with the times at which they are due
 runner      CheckRunner: runs checks in their intervals, a bounded number at once
 perform     one run of any kind
 http, tcp, grpc, script, docker   one run of that kind; `exchange` is the HTTP client of two of them, `tls` is under it

@@ -7,6 +7,7 @@ name. The messages are those of Go 1.15, as Consul 1.8.7 shows them.
 
 import re
 import socket
+from contextlib import suppress
 from ipaddress import IPv6Address
 from typing import Final
 
@@ -20,6 +21,7 @@ LOOPBACK: Final = ("127.0.0.1", "::1")
 """Tried in this order where no host is given."""
 NAME_LENGTH_MAX: Final = 253
 """Of a domain name, without the dot at its end."""
+_ADDRESS: Final = re.compile(r"(?:\[([^\[\]]*)\]|([^:\[\]]*)):([^:\[\]]*)")
 _LABEL: Final = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\Z")
 _QUAD: Final = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9}){3}\Z")
 _SERVICES: Final = {"domain": 53, "ftp": 21, "http": 80, "https": 443, "smtp": 25, "ssh": 22, "telnet": 23}
@@ -39,14 +41,12 @@ async def dial(address: str) -> trio.SocketStream:
     try:
         host, port_text = split_address(address)
         port = await _read_port(port_text)
-        hosts = _read_host(host)
+        hosts = _hosts_to_try(host)
     except ValueError as error:
         raise DialError(f"dial tcp: {error}") from None
     for tried in hosts[:-1]:
-        try:
+        with suppress(OSError):
             return await _connect(tried, port)
-        except OSError:
-            continue
     try:
         return await _connect(hosts[-1], port)
     except (socket.gaierror, UnicodeError):
@@ -63,29 +63,11 @@ async def _connect(host: str, port: int) -> trio.SocketStream:
 
 
 def split_address(text: str) -> tuple[str, str]:
-    """Return host and port as they are written; follows Go's net.SplitHostPort.
-
-    Raises:
-        ValueError: it is not host:port.
-    """
-    host, colon, port = text.rpartition(":")
-    if not colon:
-        raise _bad_address(text, "missing port in address")
-    rest = text
-    if text.startswith("["):
-        end = text.find("]")
-        if end < 0:
-            raise _bad_address(text, "missing ']' in address")
-        if end != len(host) - 1:
-            is_more = text[end + 1 : end + 2] == ":"
-            raise _bad_address(text, "too many colons in address" if is_more else "missing port in address")
-        host, rest = text[1:end], text[1:end] + text[end + 1 :]
-    elif ":" in host:
-        raise _bad_address(text, "too many colons in address")
-    for bracket in "[]":
-        if bracket in rest:
-            raise _bad_address(text, f"unexpected '{bracket}' in address")
-    return host, port
+    """Split `host:port` or `[host]:port`, like Go's net.SplitHostPort. Raises ValueError for anything else."""
+    match = _ADDRESS.fullmatch(text)
+    if match is None:
+        raise ValueError(f"address {text}: expected host:port, or [host]:port for IPv6")
+    return match[1] or match[2] or "", match[3]
 
 
 def join_address(host: str, port: str) -> str:
@@ -127,43 +109,19 @@ async def _find_service(name: str) -> int:
         raise ValueError(f"address tcp/{name}: unknown port") from None
 
 
-def _read_host(text: str) -> tuple[str, ...]:
-    """Return the hosts to try."""
+def _hosts_to_try(text: str) -> tuple[str, ...]:
+    """Normalize a host. Raises ValueError unless it is empty, an IP address or a plausible domain name."""
     if not text:
         return LOOPBACK
-    if _QUAD.match(text):
-        numbers = [int(number) for number in text.split(".")]
-        if max(numbers) <= 255:
-            return (".".join(map(str, numbers)),)
-    elif ":" in text and (address := _read_ip6(text)):
-        return (address,)
-    if not _is_name(text):
-        raise ValueError(f"lookup {text}: no such host")
-    return (text,)
-
-
-def _read_ip6(text: str) -> str:
-    """Return the text if it is an IPv6 address, else nothing; a zone counts only for link-local addresses."""
-    try:
+    if _QUAD.match(text) and max(numbers := [int(number) for number in text.split(".")]) <= 255:
+        return (".".join(map(str, numbers)),)  # leading zeros do not mean octal
+    with suppress(ValueError):
         address = IPv6Address(text)
-    except ValueError:
-        return ""
-    return text if address.is_link_local or address.is_multicast else text.partition("%")[0]
-
-
-def _is_name(text: str) -> bool:
-    """Return whether it may be a domain name: it has a letter, and the system would not read it as an address."""
+        return (text if address.is_link_local or address.is_multicast else text.partition("%")[0],)
     name = text.removesuffix(".")
-    if len(name) > NAME_LENGTH_MAX or not all(_LABEL.match(label) for label in name.split(".")):
-        return False
-    if not any(letter.isalpha() or letter in "-_" for letter in name):
-        return False
-    try:
-        socket.inet_aton(name)
-    except OSError:
-        return True
-    return False
-
-
-def _bad_address(text: str, why: str) -> ValueError:
-    return ValueError(f"address {text}: {why}")
+    if len(name) <= NAME_LENGTH_MAX and all(map(_LABEL.match, name.split("."))) and name.strip("0123456789."):
+        try:
+            socket.inet_aton(name)
+        except OSError:
+            return (text,)
+    raise ValueError(f"lookup {text}: no such host")

@@ -21,8 +21,7 @@ import trio
 from shoal.node.services.checks.dial import DialError, dial, split_address
 from shoal.node.services.checks.proxy import find_proxy
 from shoal.node.services.checks.result import CheckResult, critical, reason_of
-from shoal.node.services.checks.tcp import network_timeout_s
-from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, Pace
+from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
 from shoal.node.services.checks.tls import wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -75,7 +74,7 @@ async def check_grpc(definition: CheckDefinition) -> CheckResult:
     target = definition.grpc
     address, _, service = target.partition("/")
     try:
-        with trio.fail_after(network_timeout_s(definition)):
+        with trio.fail_after(definition.timeout):
             try:
                 status = await _call(definition, address, service)
             except _Unprocessed:  # gRPC clients retry this once, on a new connection
@@ -152,13 +151,13 @@ class _Call:
         Raises:
             CallFailed: the server refuses the call, speaks no gRPC, or hangs up.
         """
-        received, pace, is_complete = 0, Pace(), False
+        received, throttle, is_complete = 0, ReadThrottle(), False
         try:
             while not is_complete:
                 with suppress(trio.BrokenResourceError):  # the server may have responded and closed already
                     await stream.send_all(self._connection.data_to_send())
                 data = await stream.receive_some(READ_SIZE)
-                await pace.throttle()
+                await throttle.wait()
                 received += len(data)
                 if not data or received > RECEIVED_MAX:
                     raise CallFailed("Unavailable", "transport is closing" if not data else "the answer does not end")

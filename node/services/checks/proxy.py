@@ -15,19 +15,18 @@ from typing import Final
 
 import trio
 
-from shoal.node.services.checks.dial import DialError, dial, encode_host, join_address, split_address
-from shoal.node.services.checks.exchange import Ask
-from shoal.node.services.checks.response_head import NoHttp, ResponseHead
+from shoal.node.services.checks.dial import DialError, dial, split_address
+from shoal.node.services.checks.http_client import encode_request
+from shoal.node.services.checks.response_head import HttpError, ResponseHead
 from shoal.node.services.checks.result import reason_of
 from shoal.node.services.checks.tls import wrap_tls
-from shoal.node.services.checks.url import BadUrl, Url
+from shoal.node.services.checks.url import DEFAULT_PORTS, BadUrl, Url
 from shoal.protocol.address import PORT_MAX
 from shoal.protocol.catalog.definition import CheckDefinition
 
 CONNECT_HEAD_SIZE_MAX: Final = 64 << 10
 """Bytes of a proxy's response to CONNECT."""
 
-_DEFAULT_PORTS: Final = {"http": "80", "https": "443", "socks5": "1080"}
 _SOCKS_ERRORS: Final = {
     1: "general SOCKS server failure",
     2: "connection not allowed by ruleset",
@@ -62,12 +61,11 @@ class Proxy:
         Raises:
             DialError: it is unreachable, or the TLS handshake with it failed.
         """
-        host = encode_host(self.url.hostname)
         try:
-            tcp = await dial(join_address(host, self.url.port or _DEFAULT_PORTS[self.url.scheme]))
+            tcp = await dial(self.url.address)
             if self.url.scheme != "https":
                 return tcp
-            return await wrap_tls(tcp, host, replace(definition, tls_server_name=""))
+            return await wrap_tls(tcp, self.url.hostname, replace(definition, tls_server_name=""))
         except (DialError, OSError, trio.BrokenResourceError) as error:
             raise DialError(f"proxyconnect tcp: {reason_of(error)}") from None
 
@@ -89,10 +87,10 @@ class Proxy:
         head = ResponseHead(CONNECT_HEAD_SIZE_MAX)
         headers = [("Host", address), ("User-Agent", "Go-http-client/1.1"), *self.headers]
         try:
-            await stream.send_all(Ask("CONNECT", address.encode(), headers).encode())
+            await stream.send_all(encode_request("CONNECT", address, headers))
             while not head.is_complete:
                 head.feed(bytes(await stream.receive_some(1)))  # any byte after the head belongs to the service
-        except NoHttp as error:
+        except HttpError as error:
             raise DialError(str(error)) from None
         if head.status != 200:
             raise DialError(head.status_text.partition(" ")[2] or "unknown status code")
@@ -103,13 +101,13 @@ class Proxy:
             host, port = split_address(address)
             if not port.isdecimal() or int(port) > PORT_MAX:
                 raise ValueError(f"invalid port {port}")
-            methods = b"\0" if self.url.user is None else b"\0\2"  # no authentication; a password
+            methods = b"\0" if self.url.credentials is None else b"\0\2"  # no authentication; a password
             await stream.send_all(b"\5" + _counted(methods))
             version, method = await _receive_exactly(stream, 2)
             if version != 5 or method not in methods:
                 raise ValueError("no acceptable authentication methods")
             if method:
-                user, password = ((text or "").encode("latin-1") for text in (self.url.user, self.url.password))
+                user, password = self.url.credentials or (b"", b"")
                 await stream.send_all(b"\1" + _counted(user) + _counted(password))
                 if (await _receive_exactly(stream, 2))[1]:
                     raise ValueError("username/password authentication failed")
@@ -124,7 +122,7 @@ class Proxy:
             size = {1: 4, 4: 16}.get(kind) or (await _receive_exactly(stream, 1))[0]
             await _receive_exactly(stream, size + 2)  # the proxy's own address and port
         except ValueError as error:
-            raise DialError(f"socks connect tcp {self.url.shown_host}->{address}: {error}") from None
+            raise DialError(f"socks connect tcp {self.url.host}->{address}: {error}") from None
 
 
 def find_proxy(scheme: str, address: str) -> Proxy | None:
@@ -151,10 +149,8 @@ def _getenv(name: str) -> str:
 
 def _parse_proxy(text: str) -> Url | None:
     """Parse a proxy's URL, whose scheme defaults to http. An invalid one is ignored, as in Go."""
-    for candidate in (text, f"http://{text}") if text else ():
-        with suppress(BadUrl):
-            if (url := Url.parse(candidate)).scheme in _DEFAULT_PORTS:
-                return url
+    with suppress(BadUrl):
+        return Url.parse(text if text.partition("://")[0].lower() in DEFAULT_PORTS else f"http://{text}")
     return None
 
 

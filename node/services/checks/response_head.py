@@ -2,31 +2,28 @@
 
 A service that Consul reports as healthy must be healthy here too, and h11 rejects much that Go accepts: a space in a
 header name, a control character in a value, an empty Content-Length. Go also reads heads of up to 10 MiB, so this
-parser works line by line and keeps only the headers that a check needs. Rules and messages follow `http.ReadResponse`
+parser works line by line and keeps only the headers that a check needs. The rules follow `http.ReadResponse`
 of Go 1.15.
 """
 
 import re
 from typing import Final
 
-from shoal.node.services.checks.url import quote_go
+from shoal.protocol.catalog.text import quote
 
 HEAD_SIZE_MAX: Final = 10 << 20
 LINE_SIZE_MAX: Final = 64 << 10
 """Bytes kept of one line; the rest of it is skipped."""
 VALUES_MAX: Final = 16
 """Values kept of a repeated header."""
-QUOTED_SIZE_MAX: Final = 100
-"""Bytes of a malformed line that an error quotes."""
 
 _KEPT: Final = (b"location", b"content-length", b"transfer-encoding")
 _BLANKS: Final = b" \t"
-_STATUS: Final = re.compile(rb"[0-9]{3}")
-_VERSION: Final = re.compile(rb"HTTP/([0-9]{1,7})\.([0-9]{1,7})")
+_STATUS_LINE: Final = re.compile(rb"HTTP/([0-9]{1,7})\.([0-9]{1,7}) +(([0-9]{3})(?: .*)?)", re.DOTALL)
 _LENGTH: Final = re.compile(rb"0*([0-9]{1,19})")
 
 
-class NoHttp(Exception):
+class HttpError(Exception):
     """The request cannot be sent, or the response is not valid HTTP. The text is the reason."""
 
 
@@ -51,12 +48,12 @@ class ResponseHead:
         """Parse received bytes, and return those that follow the head. Empty data is the end of the stream.
 
         Raises:
-            NoHttp: the head is malformed, too large or cut short.
+            HttpError: the head is malformed, too large or cut short.
         """
         if not data:
             if self._partial and self._version is None:
                 self._parse_status(self._partial)
-            raise _broken("unexpected EOF") if self._size else NoHttp("EOF")
+            raise HttpError("unexpected EOF" if self._size else "EOF")
         start = 0
         while not self.is_complete and (end := data.find(b"\n", start)) >= 0:
             line, self._partial = self._partial + data[start:end], b""
@@ -64,7 +61,7 @@ class ResponseHead:
             start = end + 1
         self._size += start if self.is_complete else len(data)
         if self._size > self._size_max:
-            raise _broken(f"net/http: server response headers exceeded {self._size_max} bytes; aborted")
+            raise HttpError(f"response headers exceed {self._size_max} bytes")
         if self.is_complete:
             return data[start:]
         self._partial += data[start : start + LINE_SIZE_MAX - len(self._partial)]
@@ -79,23 +76,21 @@ class ResponseHead:
         """Return the header line that delimits the body; empty if the body ends with the connection.
 
         Raises:
-            NoHttp: the length or the transfer encoding is invalid.
+            HttpError: the length or the transfer encoding is invalid.
         """
         encodings = self._values[b"transfer-encoding"] if (self._version or (0, 0)) >= (1, 1) else []
         lengths = self._values[b"content-length"]
-        if len(encodings) > 1:
-            raise _broken(f"too many transfer encodings: [{_quote(*encodings)}]")
-        if encodings and encodings[0].lower() != b"chunked":
-            raise _broken(f"unsupported transfer encoding: {_quote(*encodings)}")
+        if encodings and [encoding.lower() for encoding in encodings] != [b"chunked"]:
+            raise HttpError(f"unsupported Transfer-Encoding {_quote(b', '.join(encodings))}")
         if len(set(lengths)) > 1:
-            raise _broken(f"http: message cannot contain multiple Content-Length headers; got [{_quote(*lengths)}]")
+            raise HttpError("conflicting Content-Length headers")
         if encodings:
             return b"Transfer-Encoding: chunked\r\n"
         if not any(lengths) or self.status in (101, 204, 304):
             return b""
         length = _LENGTH.fullmatch(lengths[0])
         if length is None or int(length[1]) >= 1 << 63:
-            raise _broken(f"bad Content-Length {_quote(lengths[0])}")
+            raise HttpError(f"bad Content-Length {_quote(lengths[0])}")
         return b"Content-Length: %b\r\n" % length[1]
 
     def _parse_line(self, line: bytes) -> None:
@@ -105,13 +100,13 @@ class ResponseHead:
             self.is_complete = True
         elif line[0] in _BLANKS:
             if self._last is None:
-                raise _broken(f"malformed MIME header initial line: {line[:QUOTED_SIZE_MAX].decode(errors='replace')}")
+                raise HttpError(f"malformed header {_quote(line)}")
             if self._last:
                 self._last[-1] = (self._last[-1] + b" " + line.strip(_BLANKS)).strip(_BLANKS)[:LINE_SIZE_MAX]
         else:
             name, colon, value = line.partition(b":")
             if not colon:
-                raise _broken(f"malformed MIME header: missing colon: {_quote(line)}")
+                raise HttpError(f"malformed header {_quote(line)}")
             values = self._values.get(name.lower())
             if values is None or len(values) >= VALUES_MAX:
                 self._last = []
@@ -120,23 +115,12 @@ class ResponseHead:
                 self._last = values
 
     def _parse_status(self, line: bytes) -> None:
-        protocol, space, text = line.partition(b" ")
-        if not space:
-            raise _broken(f"malformed HTTP response {_quote(line)}")
-        text = text.lstrip(b" ")
-        code = text.partition(b" ")[0]
-        if not _STATUS.fullmatch(code):
-            raise _broken(f"malformed HTTP status code {_quote(code)}")
-        version = _VERSION.fullmatch(protocol)
-        if version is None:
-            raise _broken(f"malformed HTTP version {_quote(protocol)}")
-        self._version = int(version[1]), int(version[2])
-        self.status, self.status_text = int(code), text.decode(errors="replace")
+        match = _STATUS_LINE.fullmatch(line)
+        if match is None:
+            raise HttpError(f"malformed HTTP response {_quote(line)}")
+        self._version = int(match[1]), int(match[2])
+        self.status, self.status_text = int(match[4]), match[3].decode(errors="replace")
 
 
-def _quote(*texts: bytes) -> str:
-    return " ".join(quote_go(text[:QUOTED_SIZE_MAX].decode(errors="replace")) for text in texts)
-
-
-def _broken(reason: str) -> NoHttp:
-    return NoHttp(f"net/http: HTTP/1.x transport connection broken: {reason}")
+def _quote(text: bytes) -> str:
+    return quote(text.decode(errors="replace"))

@@ -8,6 +8,7 @@ import trio
 
 from shoal.protocol.catalog.bounds import KEPT_OUTPUT_SIZE_MAX
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.duration import SECOND, format_duration
 
 REASON_LENGTH_MAX = 500
 _CONNECTING = "Error connecting to"
@@ -25,6 +26,12 @@ class CheckResult:
 def critical(output: str) -> CheckResult:
     """Return a critical result."""
     return CheckResult(CheckStatus.CRITICAL, output)
+
+
+def timed_out(timeout_s: float, output: str = "") -> CheckResult:
+    """Return the result of a program that exceeded its timeout."""
+    duration = format_duration(round(timeout_s * SECOND))
+    return critical(f"Timed out ({duration}) running check" + (f"\n\n{output}" if output else ""))
 
 
 def exit_status(code: int) -> CheckStatus:
@@ -56,16 +63,6 @@ class Tail:
         if self.size <= self._size_max:
             return self.last()
         return f"Captured {self._size_max} of {self.size} bytes\n...\n{self.last()}"
-
-
-def show_duration(seconds: float) -> str:
-    """Format a time as Go does: 30s, 1m30s, 500ms."""
-    if seconds < 1:
-        return f"{seconds * 1000:g}ms"
-    minutes, rest = divmod(seconds, 60)
-    hours, minutes = divmod(int(minutes), 60)
-    shown = f"{hours}h{minutes}m" if hours else f"{minutes}m" if minutes else ""
-    return f"{shown}{rest:g}s"
 
 
 def reason_of(error: BaseException) -> str:

@@ -1,105 +1,133 @@
-"""Run checks in their intervals, a bounded number at once.
+"""Runs checks at their intervals, with a limit on how many run at once.
 
-The first run of a check comes after a random part of its interval, so that a thousand checks registered at once do not
-run at once ever after; the next comes an interval after the last has ended. Checks over the network and checks that run
-programs have separate lanes, so that hung programs do not delay the others. Aliases run nothing: they wait for changes.
+A check first runs after a random fraction of its interval, so checks that were registered together do not stay in
+lockstep. Each later run starts one interval after the previous one ended. Network checks and programs have separate
+queues, so hung programs cannot delay the other checks. An alias has a single run that lasts until it is stopped.
 """
 
 import logging
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from importlib import import_module
+from math import inf
 from random import Random
 
 import trio
 
 from shoal.node.process.log import log_event
-from shoal.node.services.checks.alias import AliasRunner, Report
-from shoal.node.services.checks.perform import perform
-from shoal.node.services.checks.result import CheckResult
-from shoal.node.services.checks.schedule import DueTimes
-from shoal.protocol.catalog.check import CheckKind
+from shoal.node.services.checks.alias import Aliases
+from shoal.node.services.checks.result import CheckResult, critical
+from shoal.node.services.timers import Timers
+from shoal.protocol.catalog.check import CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 
 NETWORK_RUNS_MAX = 128
-"""Each may wait 10 s (its timeout) and costs a socket: of silent hosts 128 are checked in 10 s."""
+"""Each run holds a socket, for 10 s by default if its host is silent."""
 PROGRAM_RUNS_MAX = 32
-"""Each costs a process. What is due beyond that waits."""
-
-_log = logging.getLogger("shoal.check")
 
 Perform = Callable[[CheckDefinition], Awaitable[CheckResult]]
 
+_log = logging.getLogger("shoal.check")
+
+
+async def perform(definition: CheckDefinition) -> CheckResult:
+    """Run a check once, taking at most its timeout plus 5 s. Any failure is a critical result.
+
+    A check of kind K is run by `check_K` in the module K. That is imported on first use: h11 alone takes 1 MiB.
+    """
+    kind = definition.kind.value
+    try:
+        check: Perform = getattr(import_module(f"{__package__}.{kind}"), f"check_{kind}")
+        return await check(definition)
+    except Exception as error:  # no response from a service may crash the node
+        _log.exception("check %s could not be run", ascii(definition.id))
+        return critical(f"the check could not be run: {type(error).__name__}")
+
+
+@dataclass(slots=True)
+class _Job:
+    """A scheduled check and its streak of results."""
+
+    definition: CheckDefinition
+    queue: Timers
+    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+    """Cancels the current or the next run."""
+    successes: float = inf
+    failures: float = inf
+    """Both start at infinity because, as in Consul, the first result always counts."""
+
+    def count(self, status: CheckStatus) -> CheckStatus | None:
+        """Apply the check's thresholds to a result; None means that the status stays. A warning is a success."""
+        definition = self.definition
+        if status is not CheckStatus.CRITICAL:
+            self.successes, self.failures = self.successes + 1, 0
+            return status if self.successes >= definition.success_before_passing else None
+        self.successes, self.failures = 0, self.failures + 1
+        if self.failures >= definition.failures_before_critical:
+            return status
+        return CheckStatus.WARNING if 0 < definition.failures_before_warning <= self.failures else None
+
 
 class CheckRunner:
-    """The checks that this node runs. `report` gets the result of each run, unless the check was stopped meanwhile."""
+    """Runs the checks of this node, and calls `report` with a check's ID for each result that meets its thresholds."""
 
-    def __init__(self, report: Report, rng: Random, perform: Perform = perform) -> None:
+    def __init__(self, report: Callable[[str, CheckResult], None], rng: Random, perform: Perform = perform) -> None:
+        self.aliases: Aliases | None = None
+        """Must be set before alias checks start, or they keep their status."""
+        self._report = report
         self._rng = rng
-        self._network = _Lane(NETWORK_RUNS_MAX, report, perform)
-        self._programs = _Lane(PROGRAM_RUNS_MAX, report, perform)
-        self.aliases = AliasRunner(report)
+        self._perform = perform
+        self._jobs: dict[str, _Job] = {}
+        self._network_queue, self._program_queue, self._alias_queue = Timers(), Timers(), Timers()
 
     def start(self, definition: CheckDefinition) -> None:
-        """Run a check from now on; one of the same id is stopped."""
+        """Schedule a check, replacing any with the same ID."""
         self.stop(definition.id)
         if definition.kind is CheckKind.ALIAS:
-            self.aliases.start(definition)
-            return
-        lane = self._programs if definition.kind in (CheckKind.SCRIPT, CheckKind.DOCKER) else self._network
-        lane.add(definition, self._rng.uniform(0, definition.interval_s))
+            queue = self._alias_queue
+        else:
+            queue = self._program_queue if definition.runs_programs else self._network_queue
+        self._jobs[definition.id] = _Job(definition, queue)
+        queue.arm(definition.id, trio.current_time() + self._rng.uniform(0, definition.interval_s))
 
     def stop(self, id: str) -> None:
-        """Stop running a check; a run that is under way is cancelled, its program killed, and nothing reported."""
-        self._network.remove(id)
-        self._programs.remove(id)
-        self.aliases.stop(id)
+        """Stop a check. A run in progress is canceled, its program is killed, and nothing is reported."""
+        if job := self._jobs.pop(id, None):
+            job.queue.disarm(id)
+            job.scope.cancel()
 
     async def run(self) -> None:
-        """Run checks until cancelled."""
+        """Run checks until canceled."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._network.run)
-            nursery.start_soon(self._programs.run)
-            nursery.start_soon(self.aliases.run)
-
-
-class _Lane:
-    """Checks of which a bounded number run at once."""
-
-    def __init__(self, runs_max: int, report: Report, perform: Perform) -> None:
-        self._report = report
-        self._perform = perform
-        self._definitions: dict[str, CheckDefinition] = {}
-        self._schedule = DueTimes()
-        self._running: dict[str, trio.CancelScope] = {}
-        self._room = trio.Semaphore(runs_max)
-
-    def add(self, definition: CheckDefinition, first_s: float) -> None:
-        self._definitions[definition.id] = definition
-        self._schedule.arm(definition.id, trio.current_time() + first_s)
-
-    def remove(self, id: str) -> None:
-        self._definitions.pop(id, None)
-        self._schedule.disarm(id)
-        scope = self._running.pop(id, None)
-        if scope is not None:
-            scope.cancel()
-
-    async def run(self) -> None:
-        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._serve, self._network_queue, NETWORK_RUNS_MAX, nursery)
+            nursery.start_soon(self._serve, self._program_queue, PROGRAM_RUNS_MAX, nursery)
             while True:
-                await self._room.acquire()
-                id = await self._schedule.next_due()
-                scope = self._running[id] = trio.CancelScope()
-                nursery.start_soon(self._run_once, self._definitions[id], scope)
+                nursery.start_soon(self._follow_alias, self._jobs[await self._alias_queue.next_due()])
 
-    async def _run_once(self, definition: CheckDefinition, scope: trio.CancelScope) -> None:
-        try:
-            with scope:
-                result = await self._perform(definition)
-        finally:
-            self._room.release()
-        if self._running.get(definition.id) is not scope:  # stopped, and maybe started again
-            return
-        del self._running[definition.id]
-        self._schedule.arm(definition.id, trio.current_time() + definition.interval_s)
-        log_event(_log, logging.DEBUG, "check", id=definition.id, status=result.status.value, output=result.output)
-        self._report(definition, result)
+    async def _serve(self, queue: Timers, runs_max: int, nursery: trio.Nursery) -> None:
+        slots = trio.Semaphore(runs_max)
+        while True:
+            await slots.acquire()
+            nursery.start_soon(self._run_once, self._jobs[await queue.next_due()], slots)
+
+    async def _run_once(self, job: _Job, slots: trio.Semaphore) -> None:
+        id = job.definition.id
+        if not job.scope.cancel_called:
+            with job.scope:
+                result = await self._perform(job.definition)
+        slots.release()
+        if not job.scope.cancel_called:
+            job.scope = trio.CancelScope()
+            job.queue.arm(id, trio.current_time() + job.definition.interval_s)
+            log_event(_log, logging.DEBUG, "check", id=id, status=result.status.value, output=result.output)
+            if status := job.count(result.status):
+                self._report(id, CheckResult(status, result.output))
+
+    async def _follow_alias(self, job: _Job) -> None:
+        def report(result: CheckResult) -> None:
+            if not job.scope.cancel_called:
+                self._report(job.definition.id, result)
+
+        if self.aliases is not None:
+            with job.scope:
+                await self.aliases.follow(job.definition, report)

@@ -12,12 +12,10 @@ from contextlib import suppress
 
 import trio
 
-from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, reason_of, show_duration
-from shoal.node.services.checks.throttle import Pace
-from shoal.protocol.catalog.check import CheckStatus
+from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, reason_of, timed_out
+from shoal.node.services.checks.throttle import ReadThrottle
 from shoal.protocol.catalog.definition import CheckDefinition
 
-PROGRAM_TIMEOUT_S = 30.0
 NICENESS = 10
 """A machine that is busy with checks must not look failed to other members."""
 READ_SIZE = 65_536
@@ -28,14 +26,8 @@ REAP_MAX_S = 5.0
 """How long a killed program may take to exit."""
 
 
-def program_timeout_s(definition: CheckDefinition) -> float:
-    """Return how long a check's program may run."""
-    return definition.timeout_s or PROGRAM_TIMEOUT_S
-
-
 async def check_script(definition: CheckDefinition) -> CheckResult:
     """Run the program once: exit code 0 passing, 1 warning, else critical."""
-    timeout_s = program_timeout_s(definition)
     tail = Tail(definition.output_size)
     try:
         process = await trio.lowlevel.open_process(
@@ -50,7 +42,7 @@ async def check_script(definition: CheckDefinition) -> CheckResult:
     try:
         with suppress(OSError):  # it has ended already, or the system forbids it
             os.setpriority(os.PRIO_PGRP, process.pid, NICENESS)
-        with trio.move_on_after(timeout_s):
+        with trio.move_on_after(definition.timeout):
             await _finish(process, tail)
         code = process.returncode
     finally:
@@ -59,10 +51,7 @@ async def check_script(definition: CheckDefinition) -> CheckResult:
         if process.stdout is not None:
             with trio.CancelScope(shield=True):
                 await process.stdout.aclose()
-    if code is None:
-        output = tail.text()
-        return critical(f"Timed out ({show_duration(timeout_s)}) running check" + (f"\n\n{output}" if output else ""))
-    return CheckResult(exit_status(code) if code >= 0 else CheckStatus.CRITICAL, tail.text())
+    return timed_out(definition.timeout, tail.text()) if code is None else CheckResult(exit_status(code), tail.text())
 
 
 async def _finish(process: trio.Process, tail: Tail) -> None:
@@ -76,10 +65,10 @@ async def _read(process: trio.Process, tail: Tail) -> None:
     stream = process.stdout
     if stream is None:
         return
-    pace = Pace()
+    throttle = ReadThrottle()
     while data := await stream.receive_some(READ_SIZE):
         tail.add(data)
-        await pace.throttle()
+        await throttle.wait()
 
 
 async def _kill(process: trio.Process) -> None:

@@ -7,20 +7,13 @@ from shoal.node.services.checks.result import CheckResult, critical, reason_of
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 
-NETWORK_TIMEOUT_S = 10.0
-
-
-def network_timeout_s(definition: CheckDefinition) -> float:
-    """Return how long a check may take. It may exceed the interval: the next run comes an interval after this one."""
-    return definition.timeout_s or NETWORK_TIMEOUT_S
-
 
 async def check_tcp(definition: CheckDefinition) -> CheckResult:
     """Connect, and close the connection."""
     text = definition.tcp
     stream: trio.abc.Stream
     try:
-        with trio.fail_after(network_timeout_s(definition)):
+        with trio.fail_after(definition.timeout):
             stream = tcp = await dial(text)
             if definition.tcp_use_tls:
                 from shoal.node.services.checks.tls import wrap_tls  # OpenSSL: only TLS pays for it

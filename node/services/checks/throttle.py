@@ -11,13 +11,13 @@ PAUSE_S = 0.02
 """50 reads a second: 3 MB/s of a pipe at most, and little work whatever the size of each."""
 
 
-class Pace:
+class ReadThrottle:
     """Counts the reads of one stream."""
 
     def __init__(self) -> None:
         self._count = 0
 
-    async def throttle(self) -> None:
+    async def wait(self) -> None:
         """Wait a moment after a read, once there were many."""
         self._count += 1
         if self._count > FREE_READS_MAX:

@@ -1,9 +1,8 @@
-"""Checks whose owner must report in time, and which of their states are on the disk.
+"""Persists the status of TTL checks, so that it survives a restart.
 
-A report that changes something (another status than the one on the disk, the first report, or one without which the
-stored state would soon expire) is written before the call returns: without an fsync, so that a kill -9 loses nothing,
-but a power cut may. One that only repeats the status is written behind, at most once a second: its owner repeats it
-within its TTL. What waits is written together, so that thousands of reports a second cost a few writes.
+A report is written before the call returns if it is the first, changes the status, or replaces a stored state that is
+about to expire. There is no fsync: kill -9 loses nothing, but a power failure may. A report that only repeats the
+status is written behind, in one batch per second.
 """
 
 import logging
@@ -12,7 +11,6 @@ from collections.abc import Callable, Mapping
 
 import trio
 
-from shoal.node.services.checks.schedule import DueTimes
 from shoal.node.storage.data_files import RETRY_S
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import ServiceStore, StoredState
@@ -23,43 +21,32 @@ WRITTEN_EVERY_S = 1.0
 _log = logging.getLogger("shoal.check")
 
 
-class TtlChecks:
-    """When each TTL check expires, and its last state on the disk. `expire` is called once for each expiry.
+class TtlStates:
+    """A write-behind cache of reported states. Each is waiting, being written or stored."""
 
-    The last state of a check is in one of three places: it waits for the next write behind, it is being written, or the
-    disk has it. After an expiry, or without any report, it is in none.
-    """
-
-    def __init__(
-        self, store: ServiceStore, expire: Callable[[str], None], unix_time: Callable[[], float] = time.time
-    ) -> None:
+    def __init__(self, store: ServiceStore, unix_time: Callable[[], float] = time.time) -> None:
         self._store = store
-        self._expire = expire
         self._unix_time = unix_time
-        self._schedule = DueTimes()
         self._waiting: dict[str, StoredState] = {}
-        self._underway: dict[str, StoredState] = {}
+        self._writing: dict[str, StoredState] = {}
         self._stored: dict[str, StoredState] = {}
-        """On the disk, also of checks whose next state waits."""
         self._work = trio.Event()
 
-    def arm(self, id: str, ttl_s: float) -> None:
-        """Restart a check's time."""
-        self._schedule.arm(id, trio.current_time() + ttl_s)
+    def expire(self, id: str) -> None:
+        """Write the check's next report immediately, whatever its status."""
+        self._stored.pop(id, None)
 
-    def disarm(self, id: str) -> None:
-        """Remove a check; its state on the disk is removed with its definition."""
-        self._schedule.disarm(id)
-        for place in (self._waiting, self._underway, self._stored):
-            place.pop(id, None)
+    def forget(self, id: str) -> None:
+        """Forget a check. Its stored state is deleted along with its definition."""
+        for states in (self._waiting, self._writing, self._stored):
+            states.pop(id, None)
 
-    async def report(self, id: str, ttl_s: float, status: CheckStatus, output: str) -> None:
-        """Restart a check's time with a reported state, and write what is new in it.
+    async def save(self, id: str, ttl_s: float, status: CheckStatus, output: str) -> None:
+        """Store a report, now or in the next batch.
 
         Raises:
-            StoreError: the disk does not take it; the write is tried again behind, and the check's time runs on.
+            StoreError: the write failed. It is retried with the next batch.
         """
-        self.arm(id, ttl_s)
         now = self._unix_time()
         state = StoredState(status, output, now + ttl_s)
         stored = self._stored.get(id)
@@ -71,21 +58,16 @@ class TtlChecks:
             await self._write({id: state})
 
     async def run(self) -> None:
-        """Expire checks, and write states behind, until cancelled."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._write_behind)
+        """Write batches until canceled, and then write the last one."""
+        try:
             while True:
-                id = await self._schedule.next_due()
-                self._stored.pop(id, None)  # so that the next report is written at once, whatever its status
-                self._expire(id)
+                await self._work.wait()
+                await trio.sleep(WRITTEN_EVERY_S if await self._write_batch() else RETRY_S)
+        finally:
+            await self._write_batch()
 
-    async def _write_behind(self) -> None:
-        while True:
-            await self._work.wait()
-            await trio.sleep(WRITTEN_EVERY_S if await self.write_waiting() else RETRY_S)
-
-    async def write_waiting(self) -> bool:
-        """Write the repeated states that wait; return whether the disk took them."""
+    async def _write_batch(self) -> bool:
+        """Write the waiting states, and return whether that succeeded."""
         self._work = trio.Event()
         waiting, self._waiting = self._waiting, {}
         try:
@@ -96,22 +78,22 @@ class TtlChecks:
         return True
 
     async def _write(self, states: Mapping[str, StoredState]) -> None:
-        """Write states; refused ones wait again, unless a later one replaced them or their check is removed."""
+        """Write states. After a failure they wait again, unless they were replaced or their check was removed."""
         if not states:
             return
         for id, state in states.items():
             self._stored.pop(id, None)
-            self._underway[id] = state
+            self._writing[id] = state
         try:
             with trio.CancelScope(shield=True):
                 await self._store.save_states(states)
         except StoreError:
-            self._land(states, self._waiting)
+            self._finish(states, self._waiting)
             self._work.set()
             raise
-        self._land(states, self._stored)
+        self._finish(states, self._stored)
 
-    def _land(self, states: Mapping[str, StoredState], place: dict[str, StoredState]) -> None:
+    def _finish(self, states: Mapping[str, StoredState], target: dict[str, StoredState]) -> None:
         for id, state in states.items():
-            if self._underway.get(id) is state:
-                place[id] = self._underway.pop(id)
+            if self._writing.get(id) is state:
+                target[id] = self._writing.pop(id)

@@ -1,184 +1,104 @@
-"""URLs of HTTP checks, read as Go's net/url reads them: the same on every version of Python.
+"""URLs of HTTP checks and proxies: `urllib.parse`, plus the forms that Go's net/url also accepts.
 
-urllib.parse accepts more or less by the version: newer ones refuse `http://[127.0.0.1]/`, which clients register; all
-accept spaces and `%zz`. This follows url.Parse of Go 1.15, with its error messages, as Consul 1.8.7 shows them. Inside,
-a URL is text of one character per byte (latin-1), as Go reads bytes.
+Consul runs whatever Go accepts, so clients register URLs like `http://[127.0.0.1]/`, `http://:8080/` and
+`http://::1:8080/`, and paths with spaces. The query is sent exactly as it was written.
 """
 
 import re
 from base64 import b64encode
 from dataclasses import dataclass, replace
-from string import ascii_letters, digits, hexdigits
 from typing import Final, Self
+from urllib.parse import quote, unquote, unquote_to_bytes, urlsplit
 
-_UNRESERVED: Final = frozenset(ascii_letters + digits + "-_.~")
-_HOST: Final = _UNRESERVED | frozenset("!$&'()*+,;=:[]<>\"")
-_PATH: Final = _UNRESERVED | frozenset("$&+,/:;=@")
-"""Characters that Go leaves unescaped in a path."""
-_PATH_SENT: Final = _PATH | frozenset("!'()*[]%")
-"""Characters that a path may have to be sent as it was written."""
-_USER: Final = frozenset(ascii_letters + digits + "-._:~!$&'()*+,;=%@")
-_SCHEME: Final = frozenset(ascii_letters + digits + "+-.")
-_DIGITS: Final = frozenset(digits)
-_ASCII_END: Final = "\x80"
-_HIDDEN: Final = "***"
-"""In place of a password, as Go's HTTP client writes it."""
+from shoal.node.services.checks.dial import encode_host, join_address
+
+DEFAULT_PORTS: Final = {"http": "80", "https": "443", "socks5": "1080"}
+
+_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
+_BAD_ESCAPE: Final = re.compile(r"%(?![0-9A-Fa-f]{2})")
+_BAD_HOST: Final = re.compile(r"[ \\^`{|}]|%(?!25)[0-7]")
+"""Only a zone may contain escapes of ASCII characters, which could otherwise smuggle in a delimiter."""
+_HOST_PORT: Final = re.compile(r"(\[.*\]|(?!\[)[^:]*|(?!\[).*(?=:))(?::([0-9]*))?", re.DOTALL)
+_ESCAPED_PATH: Final = re.compile(r"[\w.~$&+,/:;=@!'()*\[\]%-]*", re.ASCII)
 
 
 class BadUrl(ValueError):
-    """Text that is no URL. The message is Go's, without the text."""
+    """A URL is invalid. The message quotes no part of it, because that could be a password."""
 
 
 @dataclass(frozen=True, slots=True)
 class Url:
-    """A URL in parts. Characters are bytes; `user`, `password`, `host` and `path` are unescaped."""
+    """An absolute URL without its fragment."""
 
-    scheme: str = ""
-    """In lower case."""
-    opaque: str = ""
-    """What follows a scheme without a slash."""
-    user: str | None = None
-    password: str | None = None
-    host: str = ""
-    """With its port, and its brackets."""
-    path: str = ""
-    raw_path: str = ""
-    """As it was written."""
-    query: str = ""
-    has_empty_query: bool = False
-    fragment: str = ""
-    """As it was written."""
+    scheme: str
+    userinfo: str | None
+    host: str
+    """Unescaped, with its port and brackets."""
+    path: str
+    query: str
+    """Includes the question mark."""
 
     @classmethod
-    def parse(cls, text: str) -> Self:
-        """Parse a URL.
+    def parse(cls, text: str, base: "Url | None" = None) -> Self:
+        """Parse a URL, or resolve the location of a redirect from `base` (RFC 3986, section 5.2).
 
         Raises:
-            BadUrl: Go would refuse it.
+            BadUrl: it is malformed, or lacks a scheme or a host.
         """
-        rest = text.encode(errors="replace").decode("latin-1")
-        rest, _, fragment = rest.partition("#")
-        url = cls._parse(rest)
-        _unescape(fragment)
-        return replace(url, fragment=fragment)
-
-    @classmethod
-    def _parse(cls, text: str) -> Self:
-        if any(letter < " " or letter == "\x7f" for letter in text):
-            raise BadUrl("net/url: invalid control character in URL")
-        if text == "*":
-            return cls(path="*", raw_path="*")
-        scheme, rest = _cut_scheme(text)
-        has_empty_query = rest.endswith("?") and rest.count("?") == 1
-        rest, _, query = rest.partition("?")
-        if not rest.startswith("/"):
-            if scheme:
-                return cls(scheme, opaque=rest, query=query, has_empty_query=has_empty_query)
-            if ":" in rest.partition("/")[0]:
-                raise BadUrl("first path segment in URL cannot contain colon")
-        user = password = None
-        host = ""
-        if rest.startswith("//") and (scheme or not rest.startswith("///")):
-            authority, slash, path = rest[2:].partition("/")
-            user, password, host = _read_authority(authority)
-            rest = slash + path
-        path = _unescape(rest)
-        return cls(scheme, "", user, password, host, path, rest, query, has_empty_query)
-
-    @property
-    def shown_host(self) -> str:
-        """The host as text, with its port and its brackets."""
-        return _as_text(self.host)
+        text = text.encode(errors="replace").decode().partition("#")[0]
+        rest, mark, query = text.partition("?")
+        if _CONTROL.search(text) or _BAD_ESCAPE.search(rest):
+            raise BadUrl("it contains a control character or an invalid % escape")
+        rest = "//" + rest if rest.startswith("///") else rest  # Go reads all three slashes as the path
+        parts = urlsplit(quote(rest, safe=":/"))  # quoted because urlsplit rejects some hosts, depending on the version
+        userinfo, at, host = unquote(parts.netloc).rpartition("@")
+        url = cls(parts.scheme, userinfo if at else None, _parse_host(host), unquote(parts.path), mark + query)
+        if base is not None and not url.scheme:
+            url = replace(url, scheme=base.scheme)
+            if not parts.netloc:
+                path, query = _merge_paths(base.path, url.path), url.query or ("" if url.path else base.query)
+                url = cls(base.scheme, base.userinfo, base.host, path, query)
+        if not url.scheme or not url.host:
+            raise BadUrl("it needs a scheme and a host, as in http://localhost:8080/health")
+        return url
 
     @property
     def hostname(self) -> str:
-        """The host as text, without port and brackets."""
-        return _as_text(_strip_brackets(self._split_host()[0]))
+        """The host in ASCII, without port and brackets."""
+        name = _split_host(self.host)[0]
+        return encode_host(name[1:-1] if name.startswith("[") else name)
 
     @property
-    def port(self) -> str:
-        """The port, digits of any count; empty: none is given."""
-        return self._split_host()[1]
+    def address(self) -> str:
+        """The `host:port` to connect to. The scheme must be one of `DEFAULT_PORTS`."""
+        return join_address(self.hostname, _split_host(self.host)[1] or DEFAULT_PORTS[self.scheme])
+
+    @property
+    def credentials(self) -> tuple[bytes, bytes] | None:
+        """The unescaped user name and password."""
+        if self.userinfo is None:
+            return None
+        user, _, password = self.userinfo.partition(":")
+        return unquote_to_bytes(user), unquote_to_bytes(password)
 
     @property
     def authorization(self) -> str:
-        """The value of the Authorization header for user and password; empty: there are none."""
-        if self.user is None:
-            return ""
-        return "Basic " + b64encode(f"{self.user}:{self.password or ''}".encode("latin-1")).decode()
+        """The Authorization header for the credentials; empty if there are none."""
+        return "" if self.credentials is None else "Basic " + b64encode(b":".join(self.credentials)).decode()
 
     @property
-    def target(self) -> bytes:
-        """The target in the first line of a request."""
-        query = f"?{self.query}" if self.query or self.has_empty_query else ""
-        return ((self._escaped_path() or "/") + query).encode("latin-1")
+    def target(self) -> str:
+        """The target in the request line. A path that is properly escaped is left as it is."""
+        is_escaped = _ESCAPED_PATH.fullmatch(self.path)
+        return ((self.path or "/") if is_escaped else quote(unquote_to_bytes(self.path), "$&+,/:;=@")) + self.query
 
-    def show(self) -> str:
-        """Format it as Go does, its password hidden."""
-        text = f"{self.scheme}:" if self.scheme else ""
-        if self.opaque:
-            text += self.opaque
-        else:
-            if self.host or self.user is not None or (self.scheme and self.path):
-                text += f"//{self._shown_user()}{_escape(self.host, _HOST)}"
-            path = self._escaped_path()
-            text += f"/{path}" if path and not path.startswith("/") and self.host else path
-        if self.query or self.has_empty_query:
-            text += f"?{self.query}"
-        return _as_text(text + (f"#{self.fragment}" if self.fragment else ""))
-
-    def without_empty_port(self) -> Self:
-        """Remove a colon that no port follows."""
-        return replace(self, host=self.host.removesuffix(":"))
-
-    def resolve(self, location: str) -> Self:
-        """Return the URL that a redirect from this one leads to.
-
-        Raises:
-            BadUrl: the location is no URL.
-        """
-        to = self.parse(location)
-        if to.scheme:
-            return to
-        if to.host or to.user is not None:
-            return replace(to, scheme=self.scheme)
-        query, has_empty_query = to.query, to.has_empty_query
-        if not to.raw_path:
-            if not query and not has_empty_query:
-                query, has_empty_query = self.query, self.has_empty_query
-            raw_path = self.raw_path
-        elif to.raw_path.startswith("/"):
-            raw_path = _clean(to.raw_path)
-        else:
-            raw_path = _clean(self.raw_path.rpartition("/")[0] + "/" + to.raw_path)
-        path = _unescape(raw_path)
-        return replace(
-            self, path=path, raw_path=raw_path, query=query, has_empty_query=has_empty_query, fragment=to.fragment
-        )
-
-    def _shown_user(self) -> str:
-        if self.user is None:
-            return ""
-        user = _escape(self.user, _UNRESERVED | frozenset("$&+,;="))
-        return f"{user}@" if self.password is None else f"{user}:{_HIDDEN if self.password else ''}@"
-
-    def _split_host(self) -> tuple[str, str]:
-        host, colon, port = self.host.rpartition(":")
-        return (host, port) if colon and _DIGITS.issuperset(port) else (self.host, "")
-
-    def _escaped_path(self) -> str:
-        if self.path == "*" or _PATH_SENT.issuperset(self.raw_path):
-            return self.raw_path
-        return _escape(self.path, _PATH)
-
-
-def quote_go(text: str) -> str:
-    """Quote text as Go's %q does: what is not printable as an escape."""
-    return '"' + "".join(_quote_letter(letter) for letter in text) + '"'
+    def __str__(self) -> str:
+        """Return the URL without its credentials."""
+        return f"{self.scheme}://{self.host}{self.target}"
 
 
 def hide_password(text: str) -> str:
-    """Return a URL, valid or not, without its password: the output of a check is published to all members."""
+    """Mask the password in a URL, even an invalid one: check output is published to all members."""
     scheme, mark, rest = text.partition("://")
     try:
         Url.parse(text)
@@ -186,141 +106,33 @@ def hide_password(text: str) -> str:
     except BadUrl:
         end = len(rest)
     userinfo, at, host = rest[:end].rpartition("@")
-    user, colon, password = userinfo.partition(":")
-    if not (mark and at and password):
-        return text
-    return f"{scheme}://{user}{colon}{_HIDDEN}@{host}{rest[end:]}"
+    user, _, password = userinfo.partition(":")
+    return f"{scheme}://{user}:***@{host}{rest[end:]}" if mark and at and password else text
 
 
-def _cut_scheme(text: str) -> tuple[str, str]:
-    head, colon, rest = text.partition(":")
-    if not colon:
-        return "", text
-    if not head:
-        raise BadUrl("missing protocol scheme")
-    if not _SCHEME.issuperset(head) or head[0] not in ascii_letters:
-        return "", text
-    return head.lower(), rest
+def _parse_host(text: str) -> str:
+    host = unquote(text)
+    if _BAD_HOST.search(text.partition("%25")[0]) or _CONTROL.search(host) or not _HOST_PORT.fullmatch(host):
+        raise BadUrl("its host or port is invalid")
+    return host.removesuffix(":")
 
 
-def _read_authority(text: str) -> tuple[str | None, str | None, str]:
-    userinfo, at, host = text.rpartition("@")
-    host = _read_host(host)
-    if not at:
-        return None, None, host
-    if not _USER.issuperset(userinfo):
-        raise BadUrl("net/url: invalid userinfo")
-    user, colon, password = userinfo.partition(":")
-    return (
-        _unescape(user),
-        _unescape(password) if colon else None,
-        host,
-    )
+def _split_host(host: str) -> tuple[str, str]:
+    match = _HOST_PORT.fullmatch(host)
+    return (host, "") if match is None else (match[1], match[2] or "")
 
 
-def _read_host(text: str) -> str:
-    if text.startswith("["):
-        end = text.rfind("]")
-        if end < 0:
-            raise BadUrl("missing ']' in host")
-        _check_port(text[end + 1 :])
-        zone = text.find("%25", 0, end)
-        if zone >= 0:
-            start, scope, rest = text[:zone], text[zone:end], text[end:]
-            _check_zone(scope)
-            return _unescape_host(start) + _resolve(scope) + _unescape_host(rest)
-    elif ":" in text:
-        _check_port(text[text.rindex(":") :])
-    return _unescape_host(text)
-
-
-def _check_port(text: str) -> None:
-    if text and not (text.startswith(":") and _DIGITS.issuperset(text[1:])):
-        raise BadUrl(f"invalid port {quote_go(_as_text(text))} after host")
-
-
-def _check_zone(text: str) -> None:
-    for escape in _escapes(text):
-        value = chr(int(escape[1:], 16))
-        if escape != "%25" and value != " " and value not in _HOST:
-            raise _bad_escape(escape)
-    _check_host_letters(text)
-
-
-def _unescape(text: str) -> str:
-    _escapes(text)
-    return _resolve(text)
-
-
-def _unescape_host(text: str) -> str:
-    for escape in _escapes(text):
-        if int(escape[1], 16) < 8 and escape != "%25":  # a host escapes no ASCII
-            raise _bad_escape(escape)
-    _check_host_letters(text)
-    return _resolve(text)
-
-
-def _escapes(text: str) -> list[str]:
-    """Return the escapes; a `%` without two hex digits is refused."""
-    found: list[str] = []
-    at = text.find("%")
-    while at >= 0:
-        escape = text[at : at + 3]
-        if len(escape) < 3 or escape[1] not in hexdigits or escape[2] not in hexdigits:
-            raise _bad_escape(escape)
-        found.append(escape)
-        at = text.find("%", at + 3)
-    return found
-
-
-def _bad_escape(escape: str) -> BadUrl:
-    return BadUrl(f"invalid URL escape {quote_go(_as_text(escape))}")
-
-
-def _check_host_letters(text: str) -> None:
-    for letter in text:
-        if letter < _ASCII_END and letter != "%" and letter not in _HOST:
-            raise BadUrl(f"invalid character {quote_go(letter)} in host name")
-
-
-def _resolve(text: str) -> str:
-    head, *parts = text.split("%")
-    return head + "".join(chr(int(part[:2], 16)) + part[2:] for part in parts)
-
-
-def _escape(text: str, plain: frozenset[str]) -> str:
-    return "".join(letter if letter in plain else f"%{ord(letter):02X}" for letter in text)
-
-
-def _clean(path: str) -> str:
-    """Resolve the dots of a path, as RFC 3986 does in section 5.2.4."""
+def _merge_paths(base: str, path: str) -> str:
+    """Resolve a relative path. Unlike `urljoin`, this keeps empty segments, as Go and the RFC do."""
+    if not path:
+        return base
+    segments = (path if path.startswith("/") else f"{base.rpartition('/')[0]}/{path}").split("/")
     kept: list[str] = []
-    parts = path.split("/")
-    for part in parts:
-        if part == "..":
+    for segment in segments:
+        if segment == "..":
             del kept[-1:]
-        elif part != ".":
-            kept.append(part)
-    if parts[-1] in (".", ".."):
+        elif segment != ".":
+            kept.append(segment)
+    if segments[-1] in (".", ".."):
         kept.append("")
     return "/" + "/".join(kept).removeprefix("/")
-
-
-def _strip_brackets(host: str) -> str:
-    return host[1:-1] if host.startswith("[") and host.endswith("]") else host
-
-
-def _as_text(letters: str) -> str:
-    return letters.encode("latin-1").decode(errors="replace")
-
-
-def _quote_letter(letter: str) -> str:
-    if letter in '"\\':
-        return f"\\{letter}"
-    if letter.isprintable():
-        return letter
-    named = {"\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v"}
-    if letter in named:
-        return named[letter]
-    code = ord(letter)
-    return f"\\x{code:02x}" if code < 0x20 else f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from shoal.node.config.config import Definitions
-from shoal.node.services.checks.source import CatalogChecks
+from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.external_registry import ExternalRegistry
 from shoal.node.storage.external import ExternalStore
 from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
@@ -121,7 +121,7 @@ async def test_new_instance_is_critical_until_all_checks_arrive(owner):
     a, b, service = owner.take()
     reader = reader_with([service, a])
     assert shown(reader) == (1, CRITICAL)
-    aliased = CatalogChecks(reader.catalog, reader.engine.membership).checks(SUBJECT.record().name, "web")
+    aliased = Aliases(reader.catalog, reader.engine.membership).checks(SUBJECT.record().name, "web")
     assert worst(check.status for check in aliased) is CRITICAL
     topic = ("service", "web")
     with trio.fail_after(1):

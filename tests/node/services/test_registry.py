@@ -387,16 +387,10 @@ async def test_check_without_a_result_deregisters_nothing(autojump_clock, fixtur
 
 
 class MissingService:
-    """A source for alias checks in which nothing is ever registered."""
+    """Stands in for `Aliases` when the target of an alias does not exist."""
 
-    def checks(self, node, service_id):
-        """Find no service."""
-
-    async def wait_synced(self, node):
-        """Return at once."""
-
-    async def wait(self, node, service_id):
-        """Wait for a change that never comes."""
+    async def follow(self, definition, report):
+        report(CheckResult(CRITICAL, "not found"))
         await trio.sleep_forever()
 
 

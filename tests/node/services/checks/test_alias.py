@@ -1,12 +1,14 @@
 """Alias checks over a real catalog: their status, and that they follow each change at once."""
 
+from random import Random
+
 import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from shoal.node.services.checks.alias import AliasRunner, mirror
+from shoal.node.services.checks.alias import Aliases, mirror
 from shoal.node.services.checks.result import CheckResult
-from shoal.node.services.checks.source import CatalogChecks
+from shoal.node.services.checks.runner import CheckRunner
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from tests.node.agent.catalog_harness import CatalogHarness
@@ -37,11 +39,11 @@ class Mirror:
     def __init__(self, harness: CatalogHarness) -> None:
         self.count = 0
         self.result: CheckResult | None = None
-        self.runner = AliasRunner(self._take)
-        self.runner.source = CatalogChecks(harness.catalog, harness.membership)
+        self.runner = CheckRunner(self._take, Random(1))
+        self.runner.aliases = Aliases(harness.catalog, harness.membership)
 
-    def _take(self, definition: CheckDefinition, result: CheckResult) -> None:
-        assert definition.id == "alias"
+    def _take(self, id: str, result: CheckResult) -> None:
+        assert id == "alias"
         self.count += 1
         self.result = result
 
@@ -178,8 +180,8 @@ def test_aliases_of_a_node_do_not_hold_each_other() -> None:
 async def test_aliases_read_their_checks_one_a_turn(harness: CatalogHarness, nursery: trio.Nursery) -> None:
     """One change of a node wakes all its aliases; other tasks run between them, and each gets the change."""
     results: list[CheckResult] = []
-    runner = AliasRunner(lambda definition, result: results.append(result))
-    runner.source = CatalogChecks(harness.catalog, harness.membership)
+    runner = CheckRunner(lambda id, result: results.append(result), Random(1))
+    runner.aliases = Aliases(harness.catalog, harness.membership)
     for number in range(20):
         runner.start(CheckDefinition(str(number), "alias", alias_node="n2", alias_service="web1"))
     nursery.start_soon(runner.run)

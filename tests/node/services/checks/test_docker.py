@@ -77,11 +77,11 @@ async def test_docker_long_output_is_kept_to_its_end(path: str) -> None:
     ("answers", "words"),
     [
         ({"create": _json("404 Not Found", {"message": "No such container: web/1"})}, "404: No such container: web/1"),
-        ({"create": _json("201 Created", {"Id": "../../x"})}, "without an id"),
-        ({"create": _json("201 Created", [])}, "no JSON object"),
+        ({"create": _json("201 Created", {"Id": "../../x"})}, "without an ID"),
+        ({"create": _json("201 Created", [])}, "without an ID"),
         ({"start": b"HTTP/1.1 409 Conflict\r\n\r\npaused"}, "409: paused"),
         ({"inspect": _json("200 OK", {"ExitCode": None})}, "exit code"),
-        ({"inspect": b"SMTP"}, "Docker cannot be asked"),
+        ({"inspect": b"SMTP"}, "cannot reach Docker"),
         ({"inspect": _json("200 OK", {"x": "y" * 200_000})}, ""),
     ],
     ids=str,
@@ -97,7 +97,7 @@ async def test_docker_refusal_is_critical(path: str, answers: dict[str, bytes], 
 async def test_docker_is_not_there(path: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without Docker's socket, or with a malformed DOCKER_HOST, the check is critical with the reason."""
     result = await check_docker(CHECK)
-    assert result == CheckResult(CheckStatus.CRITICAL, "Docker cannot be asked: no such file or directory")
+    assert result == CheckResult(CheckStatus.CRITICAL, "cannot reach Docker: no such file or directory")
     monkeypatch.setenv("DOCKER_HOST", "tcp://10.0.0.1:2375")
     assert "only a Unix socket" in (await check_docker(CHECK)).output
 

@@ -170,7 +170,7 @@ async def test_grpc_of_no_server() -> None:
     words = 'rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing {}"'
     for target, reason in (
         ("127.0.0.1:1", "dial tcp 127.0.0.1:1: connect: connection refused"),
-        ("127.0.0.1", "dial tcp: address 127.0.0.1: missing port in address"),
+        ("127.0.0.1", "dial tcp: address 127.0.0.1: expected host:port, or [host]:port for IPv6"),
         ("127.0.0.1:99999/web", "dial tcp: address 99999: invalid port"),
     ):
         assert (await check_grpc(definition(grpc=target))).output == words.format(reason)

@@ -11,7 +11,7 @@ from trio.testing import memory_stream_pair
 
 from shoal.node.services.checks import grpc, tls
 from shoal.node.services.checks.http import TARGET_SIZE_MAX, _clean_host, check_http
-from shoal.node.services.checks.perform import perform
+from shoal.node.services.checks.runner import perform
 from shoal.node.services.checks.url import Url
 from tests.node.services.checks.sample import answer_with, definition, serving
 from tests.rounds import counting_rounds
@@ -32,7 +32,7 @@ def test_long_host_is_read_in_linear_time(host: str) -> None:
 
 def test_dots_are_resolved_in_linear_time() -> None:
     """Each `..` copied all that was before it."""
-    assert Url.parse("http://a/" + "b/" * (LONG // 4)).resolve("../" * (LONG // 4)).target == b"/"
+    assert Url.parse("../" * (LONG // 4), Url.parse("http://a/" + "b/" * (LONG // 4))).target == "/"
 
 
 async def test_relative_redirects_do_not_grow_without_a_bound() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import trio
 
-from shoal.node.services.checks.perform import perform
+from shoal.node.services.checks.runner import perform
 from tests.node.services.checks.sample import answer_with, definition, serving
 
 ODD_TEXTS = (".", ".a", "a..b", "a\0b", "a\r\nb", " ", "a b", "é", "\u202e", "a" * 64, "é" * 300, "a." * 200, "%", "[")

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.node.services.checks.http import check_http
-from shoal.node.services.checks.response_head import HEAD_SIZE_MAX, NoHttp, ResponseHead
+from shoal.node.services.checks.response_head import HEAD_SIZE_MAX, HttpError, ResponseHead
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks.sample import answer_with, definition, serving
 
@@ -72,7 +72,7 @@ def test_head_size_is_bounded() -> None:
     """A head may have 10 MiB, and no more."""
     head = ResponseHead()
     head.feed(OK + b"a: " + b"x" * (HEAD_SIZE_MAX - 100))
-    with pytest.raises(NoHttp):
+    with pytest.raises(HttpError):
         head.feed(b"x" * 100)
 
 

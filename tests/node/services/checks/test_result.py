@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.node.services.checks.result import Tail, show_duration
+from shoal.node.services.checks.result import Tail, timed_out
 from shoal.protocol.catalog.check import clip_text
 
 
@@ -34,4 +34,4 @@ def test_clip_text_cuts_at_4096_bytes() -> None:
 )
 def test_duration_is_shown_as_go_does(seconds: float, text: str) -> None:
     """Times are formatted as by Go, which programs that read outputs know."""
-    assert show_duration(seconds) == text
+    assert f"({text})" in timed_out(seconds).output

@@ -7,9 +7,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.node.services.checks.perform import perform
 from shoal.node.services.checks.result import CheckResult
-from shoal.node.services.checks.runner import NETWORK_RUNS_MAX, PROGRAM_RUNS_MAX, CheckRunner
+from shoal.node.services.checks.runner import NETWORK_RUNS_MAX, PROGRAM_RUNS_MAX, CheckRunner, perform
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from tests.node.services.checks.sample import definition
@@ -38,8 +37,8 @@ class SlowRuns:
             self.at_once -= 1
         return CheckResult(CheckStatus.PASSING, "")
 
-    def _report(self, definition: CheckDefinition, result: CheckResult) -> None:
-        self.reports.append((definition.id, trio.current_time()))
+    def _report(self, id: str, result: CheckResult) -> None:
+        self.reports.append((id, trio.current_time()))
 
 
 async def test_runner_begins_within_the_interval_and_goes_on_behind_each_run(

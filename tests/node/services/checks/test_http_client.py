@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from shoal.node.services.checks.exchange import Ask, HttpExchange
+from shoal.node.services.checks.http_client import HttpClient, encode_request
 from tests.rounds import counting_rounds
 
 CHECKS, CHUNKS = 8, 50
@@ -20,7 +20,9 @@ async def test_events_of_many_answers_take_turns(round_s: float, is_one_a_round:
     async def check() -> None:
         own, service = memory_stream_pair()
         await service.send_all(answer)
-        await HttpExchange(Ask("GET", b"/", [("Host", "x")])).run(own, rounds.note)
+        client = HttpClient(own)
+        await client.request(encode_request("GET", "/", [("Host", "x")]))
+        await client.read_body(rounds.note)
 
     with counting_rounds(round_s) as rounds:
         async with trio.open_nursery() as nursery:

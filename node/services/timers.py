@@ -8,7 +8,7 @@ STALE_MIN = 64
 """Entries of disarmed names that are not worth a sweep."""
 
 
-class DueTimes:
+class Timers:
     """Each name at most once, the earliest first. Times are seconds of Trio's clock.
 
     Ten thousand names cost a heap entry each, and one task for all.
@@ -35,10 +35,6 @@ class DueTimes:
     def disarm(self, name: str) -> None:
         """Drop a name; nothing happens if it is not there."""
         self._armed.pop(name, None)
-
-    def due_at(self, name: str) -> float | None:
-        """Return when a name is due."""
-        return self._armed.get(name)
 
     async def next_due(self) -> str:
         """Wait for the earliest name, remove it and return it; for one task at a time."""

@@ -1,0 +1,102 @@
+"""A minimal HTTP/1.1 client: one request per connection, with bounded work for any response.
+
+`response_head` parses the status line and headers, because h11 is stricter than Go. h11 decodes the body.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+import trio
+
+from shoal.http_parser import h11, make_client_parser
+from shoal.node.services.checks.response_head import HttpError, ResponseHead
+from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
+from shoal.protocol.catalog.text import quote
+from shoal.scheduler import yield_if_busy
+
+HEAD_READ_SIZE = 64 << 10
+"""At the throttled rate, the largest head takes about three seconds to read."""
+HEAD_SLICE_SIZE = 4 << 10
+"""Bytes parsed without yielding to other tasks: up to 2,000 lines."""
+INFORMATIONAL_MAX = 5
+"""1xx responses before the final one, as in Go."""
+
+_TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
+_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
+
+
+def encode_request(method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes = b"") -> bytes:
+    """Return the bytes of a request. Unlike h11, this allows spaces and UTF-8 in the target, as Go does in a query.
+
+    Raises:
+        HttpError: the method, the target or a header is invalid.
+    """
+    if not _TOKEN.fullmatch(method) or _CONTROL.search(target):
+        raise HttpError(f"invalid request line {quote(f'{method} {target}')}")
+    lines = [f"{method} {target} HTTP/1.1"]
+    for name, value in headers:
+        if not _TOKEN.fullmatch(name) or _CONTROL.search(value):
+            raise HttpError(f"invalid header {quote(name)}")
+        lines.append(f"{name}: {value.strip()}")
+    if body or method in ("POST", "PUT"):  # servers expect a length with these methods
+        lines.append(f"Content-Length: {len(body)}")
+    return "\r\n".join((*lines, "", "")).encode() + body
+
+
+class HttpClient:
+    """Sends one request over a stream, which the caller closes."""
+
+    def __init__(self, stream: trio.abc.Stream) -> None:
+        self._stream = stream
+        self._throttle = ReadThrottle()
+        self._buffer = b""
+        self._framing: bytes | None = None
+        """The header that delimits the response body; None if there is no body."""
+
+    async def request(self, request: bytes) -> ResponseHead:
+        """Send an encoded request and return the head of the final response.
+
+        Raises:
+            HttpError: the response is not valid HTTP.
+            trio.BrokenResourceError: the connection broke.
+        """
+        await self._stream.send_all(request)
+        for _ in range(INFORMATIONAL_MAX + 1):
+            head = ResponseHead()
+            while not head.is_complete:
+                data = self._buffer or await self._receive(HEAD_READ_SIZE)
+                await yield_if_busy()
+                self._buffer = head.feed(data[:HEAD_SLICE_SIZE]) + data[HEAD_SLICE_SIZE:]
+            if not 100 <= head.status < 200 or head.status == 101:
+                framing = head.framing()
+                self._framing = None if request.startswith(b"HEAD ") or head.status in (101, 204, 304) else framing
+                return head
+        raise HttpError("too many 1xx responses")
+
+    async def read_body(self, on_data: Callable[[bytes], None], size_max: float = RECEIVED_MAX) -> None:
+        """Pass the body to `on_data` until it ends, breaks off or exceeds `size_max` bytes; none of these raises."""
+        if self._framing is None:
+            return
+        parser, size = make_client_parser(), len(self._buffer)
+        parser.send(h11.Request(method="GET", target="/", headers=[("Host", "-")]))
+        parser.receive_data(b"HTTP/1.1 200 OK\r\n%b\r\n%b" % (self._framing, self._buffer))
+        with suppress(h11.RemoteProtocolError, trio.BrokenResourceError):
+            while True:
+                await yield_if_busy()  # one read may contain thousands of chunks, and 128 checks may read at once
+                event = parser.next_event()
+                if event is h11.NEED_DATA:
+                    data = await self._receive(READ_SIZE)
+                    size += len(data)
+                    if size > size_max:
+                        return
+                    parser.receive_data(data)
+                elif isinstance(event, h11.Data):
+                    on_data(bytes(event.data))
+                elif not isinstance(event, h11.Response):
+                    return
+
+    async def _receive(self, size: int) -> bytes:
+        data = await self._stream.receive_some(size)
+        await self._throttle.wait()
+        return bytes(data)
