@@ -1,4 +1,7 @@
-"""Changing the cluster's keys at runtime: add, use, retire, and a whole rotation."""
+"""The key commands of a running node: add, use, retire and rotate.
+
+This module adds the disk and the clock to `protocol.swim.keys`, which has the rules.
+"""
 
 import os
 from collections.abc import Sequence
@@ -19,13 +22,13 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KeyChange, KeyStep
 
 ASK_ROUNDS_MAX = 600
-"""For two minutes an added key is sent to members that have not shown it."""
+"""A new key is resent for two minutes to members that have not confirmed it."""
 USE_LONGEST_S = 3.0
-"""For all to show a key before it is used; those of a small cluster need a moment."""
+"""How long `use` and `retire` wait for all members to confirm a key."""
 
 
 class ClusterKeys:
-    """Signs changes, stores the resulting keyring, and only then applies them."""
+    """Signs key changes, and stores the resulting keyring before applying them."""
 
     def __init__(self, driver: Driver, state: State) -> None:
         self._driver = driver
@@ -33,18 +36,18 @@ class ClusterKeys:
         self._added = trio.Event()
         self._lock = trio.Lock()
         self._rotation_lock = trio.Lock()
-        """Held by the rotation that runs."""
+        """Serializes rotations."""
 
     @property
     def keyring(self) -> Keyring:
-        """The keys held; read-only."""
+        """The current keyring. Do not modify it."""
         return self._driver.keyring
 
     def shown_by(self, key_id: bytes) -> list[MemberId]:
-        """Return the live members that have shown that they hold a key, this node included.
+        """Return the live members known to have a key, including this node.
 
-        One that was not asked has shown the newest key it holds, with each datagram. As keys are added in order, it
-        probably holds the older ones, too.
+        Every datagram names its sender's newest key. Keys are added in order, so the sender is assumed to have the
+        older ones too.
         """
         keys, cipher = self._driver.engine.keys, self._driver.cipher
         stamp = {key.key_id: key.stamp for key in self.keyring.listing()}
@@ -56,7 +59,7 @@ class ClusterKeys:
         ]
 
     async def run(self) -> None:
-        """Send each key that was added here to the others until all have shown it; until cancelled."""
+        """Send each locally added key to the other members until they confirm it. Runs until canceled."""
         while True:
             await self._added.wait()
             self._added = trio.Event()
@@ -70,7 +73,7 @@ class ClusterKeys:
     # --- changes --------------------------------------------------------------------------------
 
     async def add(self, key: bytes | None = None) -> bytes:
-        """Add a key, a random one if none is passed, and send it to all members; return its id.
+        """Add a key, by default a random one, and send it to all members. Return its ID.
 
         Raises:
             InvalidRequest: as Keyring.plan_add, or eight keys are held.
@@ -82,10 +85,10 @@ class ClusterKeys:
         return change.key_id
 
     async def use(self, key_id: bytes, *, force: bool = False) -> None:
-        """Put a key in use everywhere.
+        """Make a key primary on all members.
 
         Raises:
-            InvalidRequest: not held; or, without `force`, not yet shown by every live member.
+            InvalidRequest: the key is not installed, or `force` is off and a live member has not confirmed it.
         """
         if key_id == self.keyring.primary:
             return
@@ -95,19 +98,20 @@ class ClusterKeys:
         await self.apply(change)
 
     async def retire(self, key_id: bytes, *, force: bool) -> None:
-        """Remove a key from the whole cluster.
+        """Remove a key from all members.
 
         Raises:
-            InvalidRequest: not held, or the one in use; or live members have not shown that one, unless `force`.
+            InvalidRequest: the key is primary or not installed, or `force` is off and a live member has not confirmed
+                the primary key.
         """
         if not force and key_id != self.keyring.primary:
             await self._check_shown(self.keyring.primary)
         await self.apply(self._sign(KeyStep.RETIRE, key_id))
 
     async def apply(self, change: KeyChange) -> None:
-        """Store the keyring that a change results in, then apply the change and spread it.
+        """Store the keyring that results from a change, then apply and spread the change.
 
-        What came from others meanwhile is merged, and stored once more.
+        The keyring is stored again afterward, to include changes that arrived during the write.
 
         Raises:
             InvalidRequest: the change would have no effect.
@@ -144,7 +148,7 @@ class ClusterKeys:
         """Verify a change that was signed elsewhere.
 
         Raises:
-            InvalidRequest: not one of this cluster, falsely signed, or by a key that has no right to it here.
+            InvalidRequest: it is malformed, belongs to another cluster, or has an invalid or unauthorized signature.
         """
         try:
             change = self._driver.verifier.open_statement(raw)
@@ -163,7 +167,7 @@ class ClusterKeys:
         return change
 
     async def _check_shown(self, key_id: bytes) -> None:
-        """Wait a moment for all members to show a key.
+        """Wait briefly for all live members to confirm a key.
 
         Raises:
             InvalidRequest: some have not.
@@ -196,8 +200,8 @@ class ClusterKeys:
 
         `signed` are the changes that the operator's key signed for it: a key to add and use, and others to retire.
 
-        A second rotation waits, and then replaces the key of the first. One that is cancelled while it waits for
-        members has completed whole steps.
+        A second rotation waits, and then replaces the key of the first. Cancellation takes effect only between
+        steps.
 
         Raises:
             RotationIncomplete: keys were changed elsewhere meanwhile.
@@ -223,7 +227,7 @@ class ClusterKeys:
                 steps.close()
 
     async def _carry_out(self, step: Step) -> InvalidRequest | None:
-        """Carry out a step of a rotation; return the error with which a change was refused."""
+        """Perform one step of a rotation. Return the error if a change was rejected."""
         if isinstance(step, float):
             await trio.sleep(step)
         elif isinstance(step, KeyChange):
@@ -238,10 +242,10 @@ class ClusterKeys:
 
 
 def parse_key_id(text: str) -> bytes:
-    """Read a key's id, 8 hex letters.
+    """Parse a key ID of 8 hex digits.
 
     Raises:
-        InvalidRequest: something else.
+        InvalidRequest: the text is not a key ID.
     """
     try:
         key_id = bytes.fromhex(text)

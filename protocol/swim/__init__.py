@@ -1,0 +1,19 @@
+"""The SWIM and Lifeguard engine: a state machine that turns inputs into effects, without any I/O.
+
+Read in this order:
+
+    effects             what the engine asks its driver to do
+    engine              the inputs, and the tables that route member events and timers
+    components          how the components are built; context is the state that they share
+    settings, timers    the tunables, and the queue of deadlines
+    own_record          this node's record, incarnation and refutations
+    updates             merging claims into the member list; dispatch handles the other messages
+    reaper              removing members; revocation_handler applies revocations
+    lifecycle, leave    starting, rejoining and leaving
+    reconnect           retrying failed members, which heals partitions
+    duplicate_identity  two processes with one identity
+    seat_conflict       two new members competing for a license's last seat
+
+The subpackages are `members` (the list), `detector` (probes and suspicion), `gossip` (dissemination), `sync`
+(push-pull), `facts` (replicated key-value pairs) and `keys` (key rotation).
+"""

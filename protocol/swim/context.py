@@ -1,4 +1,4 @@
-"""What the components of one engine share: the member list, the timers, and the effects that are due."""
+"""The state that all components of an engine share: the member list, the timers and the pending effects."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -31,7 +31,7 @@ from shoal.protocol.swim.timers import TimerQueue
 from shoal.protocol.ulid import MemberId
 
 Sign = Callable[[bytes], bytes]
-"""Signs kind and body of a statement, adding domain and cluster: 64 bytes."""
+"""Returns the 64-byte signature of a statement's kind and body. The signer adds the domain and cluster ID."""
 
 ROUND_TRIP_BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0)
 SYNC_BUCKETS_S = (0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 30.0)
@@ -39,7 +39,7 @@ SYNC_BUCKETS_S = (0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 30.0)
 
 @dataclass(slots=True)
 class Counters:
-    """What happened since the start; only ever grows. Shown as metrics."""
+    """Totals since the engine started, exported as metrics."""
 
     probes: int = 0
     probe_failures: int = 0
@@ -56,21 +56,21 @@ class Counters:
     records_over_budget: int = 0
     retries: int = 0
     datagrams_blocked: int = 0
-    """Checks that found a member which answers on streams alone."""
+    """Checks that found a member reachable over TCP but not over UDP."""
     unknown_messages: Counter[int] = field(default_factory=Counter)
-    """By kind: those of later versions; at most 256 kinds."""
+    """Messages from later protocol versions, by kind. There are at most 256 kinds."""
     answered_by_relay: int = 0
-    """Probes whose first answer came through another member."""
+    """Probes whose first ack came through a relay."""
     answered_by_stream: int = 0
-    """Probes whose first answer came on a stream."""
+    """Probes whose first ack came over a stream."""
     round_trips: Distribution = field(default_factory=lambda: Distribution(ROUND_TRIP_BUCKETS_S))
-    """Of the probes that their member answered in time, in seconds."""
+    """Round-trip times of the probes that were answered in time, in seconds."""
     sync_times: Distribution = field(default_factory=lambda: Distribution(SYNC_BUCKETS_S))
-    """Of the syncs that this node began and finished, in seconds."""
+    """Durations of the completed syncs that this node initiated, in seconds."""
 
 
 class Context:
-    """Owned by one Engine. Components know it and those below them; they publish events to all others."""
+    """Shared state of one engine. Components emit effects and publish member events through it."""
 
     def __init__(
         self, own_id: MemberId, settings: Settings, rng: Random, publish: Publish, shared_view: SharedView = EMPTY_VIEW
@@ -79,7 +79,7 @@ class Context:
         self.settings = settings
         self.rng = rng
         self.publish = publish
-        """Runs the reactions to a member event, before it returns."""
+        """Runs the handlers of a member event synchronously."""
         self.shared_view = shared_view
         self.membership = Membership(own_id, settings, shared_view)
         self.book = AddressBook(shared_view.contacts, self.membership.is_live)
@@ -90,30 +90,30 @@ class Context:
         self.awareness = Awareness(settings.awareness_max, enabled=settings.lha_probe)
         self.counters = Counters()
         self.traces = False
-        """Whether routine steps are emitted as `Traced`: while the shell logs them."""
+        """Whether to emit `Traced` effects. The driver sets this while debug logging is on."""
         self.reports_syncs = False
-        """Whether `Synced` is emitted: while the shell waits for its first sync."""
+        """Whether to emit `Synced` effects. The driver sets this while it waits for the first sync."""
         self.awaited: set[MemberId] = set()
-        """Members of an earlier run whose facts the shell waits for. While there are any, syncs start at once."""
+        """Members from the previous run whose facts the driver is waiting for. Until then, syncs are not delayed."""
         self.silent = False
-        """True once this node has left: it neither probes nor gossips."""
+        """True after this node has left. It then neither probes nor gossips."""
         self.stalled_at = float("-inf")
         self.stall_s = 0.0
-        """When this process was last stalled, and for how long."""
+        """The time and duration of this process's last stall."""
         self.late_s = 0.0
-        """By how much this process's timers are late, smoothed: how long what comes waits for it, too."""
+        """Moving average of how late timers fire. It also estimates how long incoming datagrams wait."""
         self.answered_at = float("-inf")
-        """When any member last answered this node."""
+        """When this node last received a response from any member."""
         self._last_stream = 0
         self._outbox: list[Effect] = []
 
     def agreeing_count(self) -> int:
-        """Return how many live members hold this node's view, itself included, as far as their answers show."""
+        """Count the live members, including this node, that are not known to have a different view hash."""
         others = (self.times.find(id) for id in self.membership.live_ids())
         return self.membership.live_count - sum(times is not None and times.differs for times in others)
 
     def disagreeing_since(self, at: float) -> list[MemberId]:
-        """Return the live members that have not shown our own view hash since a time: they may lack what came then."""
+        """Return the live members that have not reported this node's view hash since `at`."""
         find, own_id = self.times.find, self.own_id
         others = [(id, find(id)) for id in self.membership.live_ids() if id != own_id]
         return [id for id, times in others if times is None or times.agreed_at < at]
@@ -121,41 +121,41 @@ class Context:
     # --- effects --------------------------------------------------------------------------------
 
     def emit(self, effect: Effect) -> None:
-        """Put an effect behind those already due."""
+        """Append an effect to the pending ones."""
         self._outbox.append(effect)
 
     def persist_first(self, effect: PersistReserve | PersistPresence) -> None:
-        """Put what must be on disk before anything that is sent in the same step.
+        """Queue a disk write ahead of everything that is sent in the same step.
 
-        A datagram that introduces this node carries its newest record, also where it was due before the change.
+        An introduction carries this node's newest record even if its datagram was queued before the record changed.
         """
         kinds = (PersistReserve, PersistPresence)
         place = next((at for at, due in enumerate(self._outbox) if not isinstance(due, kinds)), len(self._outbox))
         self._outbox.insert(place, effect)
 
     def trace(self, step: str, about: MemberId | None = None, **fields: object) -> None:
-        """Emit a routine step, if anybody wants to read it."""
+        """Emit a debug trace if tracing is on."""
         if self.traces:
             self._outbox.append(Traced(step, about, tuple(fields.items())))
 
     def drain(self) -> list[Effect]:
-        """Hand over all effects, in order."""
+        """Remove and return the pending effects, in order."""
         effects, self._outbox = self._outbox, []
         return effects
 
     def number(self) -> int:
-        """Draw the random number that matches an answer to its question."""
+        """Return a random nonce for matching a response to its request."""
         return self.rng.getrandbits(32)
 
     def new_stream(self) -> int:
-        """Draw the next stream's number."""
+        """Allocate a stream ID."""
         self._last_stream += 1
         return self._last_stream
 
     # --- peers ----------------------------------------------------------------------------------
 
     def public_key(self, id: MemberId) -> bytes | None:
-        """Return the key of a peer on the list or in the address book."""
+        """Return a peer's public key from the member list or the address book."""
         member = self.membership.get(id)
         if member is not None:
             return member.record.public_key
@@ -163,13 +163,13 @@ class Context:
         return contact.public_key if contact else None
 
     def member_s(self, now: float, id: MemberId) -> float | None:
-        """Return for how many seconds an id has been on this node's list; None if it never was."""
+        """Return how many seconds a peer has been on this node's list, or None if it never was."""
         member, contact = self.membership.get(id), self.book.get(id)
         known_s = None if contact is None else contact.member_s
         return known_s if member is None else max(known_s or 0.0, now - member.first_seen)
 
     def address(self, id: MemberId) -> Address | None:
-        """Find where a peer listens."""
+        """Return a peer's address from the member list or the address book."""
         member = self.membership.get(id)
         if member is not None:
             return member.entry.record.address
@@ -179,7 +179,7 @@ class Context:
     # --- evidence and changes -------------------------------------------------------------------
 
     def record_evidence(self, now: float, member: Member, event: str, **details: object) -> Evidence:
-        """Write a piece of evidence into a member's log."""
+        """Append an entry to a member's evidence log."""
         member = self.membership.writable(member.id)
         times = self.times.find(member.id)
         stalled = now - self.stalled_at <= self.settings.probe_interval_s
@@ -199,7 +199,7 @@ class Context:
     def change(
         self, now: float, kind: ChangeKind, member: Member, *, status: Status | None = None, **details: object
     ) -> None:
-        """Log a change as evidence and publish it; `status` where it is not the member's own."""
+        """Log a change as evidence and emit it. `status` overrides the member's current status."""
         evidence = self.record_evidence(now, member, kind.value, **details)
         self.emit(
             Changed(

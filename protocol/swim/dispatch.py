@@ -1,4 +1,4 @@
-"""What a datagram's messages bring about, once its claims are merged."""
+"""Routing of a datagram's control messages. The datagram's claims have already been merged."""
 
 from typing import assert_never
 
@@ -32,20 +32,21 @@ from shoal.protocol.wire.message import (
 )
 
 QUESTIONS = frozenset((Ping, PingReq, RecordReq, ShowKeys, TwinPing))
-"""What one packet may hold one of."""
+"""Messages that trigger a response. Only the first of them in a packet is handled."""
 
 
 def with_one_question(messages: tuple[Message, ...]) -> list[Message]:
-    """Return a packet's messages in order, without the questions behind the first.
+    """Return a packet's messages without any requests after the first.
 
-    No honest packet has two; 64 would send 64 answers to whatever address its sender's record names.
+    An honest packet has at most one request. Otherwise one datagram could trigger 64 responses, to any address that the
+    sender's record names.
     """
     first = next((place for place, message in enumerate(messages) if type(message) in QUESTIONS), None)
     return [message for place, message in enumerate(messages) if place == first or type(message) not in QUESTIONS]
 
 
 class Dispatcher:
-    """Routes each message of a datagram to its component, and answers pings."""
+    """Routes each message to its component, and answers pings."""
 
     def __init__(
         self,
@@ -73,8 +74,8 @@ class Dispatcher:
         self._datagram_check = datagram_check
         self._keys = keys
 
-    def handle(self, now: float, sender: MemberId, message: Message) -> None:  # noqa: PLR0912  # one for each kind
-        """Handle one message of an authenticated sender."""
+    def handle(self, now: float, sender: MemberId, message: Message) -> None:  # noqa: PLR0912  # one branch per kind
+        """Handle one message from an authenticated sender."""
         match message:
             case Ping():
                 self._answer_ping(now, sender, message)
@@ -122,7 +123,7 @@ class Dispatcher:
             self._gossip.send(now, sender, (ack,), (Claim(self._local.record),))
 
     def _answer_ping(self, now: float, sender: MemberId, ping: Ping) -> None:
-        """Send an ack, with what the sender has to refute or to give up."""
+        """Send an ack, together with any accusation or seat conflict that the sender must act on."""
         context = self._context
         ack = Ack(ping.number, context.membership.hash.hint)
         member = context.membership.get(sender)
@@ -130,7 +131,7 @@ class Dispatcher:
             own = context.membership.get(context.own_id)
             left = [] if own is None else [Claim(own.record)]
             revocation = context.membership.revocations.get(context.own_id)
-            if revocation is not None and revocation.revoked:  # its issuer may have died before anybody else had it
+            if revocation is not None and revocation.revoked:  # the issuer may have died before spreading it
                 left.append(Claim(revocation))
             self._gossip.send(now, sender, (ack,), self._updates.pop_replies() + left, piggyback=False)
             return

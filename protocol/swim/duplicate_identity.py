@@ -1,25 +1,26 @@
-"""Twins: two processes of one identity, from a copied data directory, an image, or a volume that moved.
+"""Detection of two processes with one identity, as caused by a copied data directory, image or volume.
 
-A process that speaks for an id which a live member has, with another start and from another address, is let in only
-after the member's own process was asked at the address that this node's list holds:
+A process may claim the ID of a live member while having a different start ID and address. It is admitted only after the
+known process has been checked at its listed address:
 
-    newcomer               this node                               the member's process
-    hello, introduction -> twin ping, up to three; a stream     ->
-                        <- refused: id_in_use                   <- ack
-                        <- accepted                                silence, or its port refuses
+    newcomer               this node                               known process
+    hello, introduction -> up to three twin pings, and a stream ->
+                        <- rejected: id_in_use                  <- ack
+                        <- accepted                                no response, or port closed
 
-Where the newcomer came by datagram and the member's process was silent, the newcomer has to answer too: a node that is
-cut off hears neither, and what it believed would spread from its disk.
+If the newcomer arrived by datagram and the known process does not respond, the newcomer must answer a ping as well. A
+node that is cut off hears from neither, and would otherwise store and later spread the wrong record.
 
-So a copy that starts beside a running node stays out, however often it is started. Both come in only where one could
-not be asked: it was cut off, or stopped. Then the larger `statement.Process` goes on. It hears of the smaller, and
-names its start in its own record (`twin`). The smaller reads that, and ends (`OwnRecord`). Nobody but who holds the
-identity's key can write it, and no record of an earlier life holds a start that was drawn later: so a node whose disk
-was restored from a backup meets its own past, and goes on.
+A copy that starts next to a running node is therefore always rejected. Both are admitted only if the known process was
+unreachable or paused. In that case the greater `statement.Process` survives: when it hears of the other, it puts the
+other's start ID in the `twin` field of its own record, and the other exits on seeing that (`OwnRecord`). Only the
+holder of the identity key can sign such a record. No record from an earlier run can contain a start ID that was chosen
+later, so a node restored from a backup is not stopped by its own old records.
 
-A process that is refused ends, too, but the refusal may be a lie (`IdRefusal`).
+A rejected process also exits, but first checks that the rejection was not a lie (`IdRefusal`).
 
-Ours beyond SWIM. A restart at another address waits a round trip where the old port refuses, else three probe timeouts.
+This is Shoal's extension to SWIM. It delays a restart at a new address by one round trip if the old port is closed, and
+by three probe timeouts otherwise.
 """
 
 from collections.abc import Callable
@@ -38,35 +39,35 @@ from shoal.protocol.wire.message import TwinPing
 from shoal.protocol.wire.statement import Process, Record
 
 ASKS = 3
-"""Pings, one after the other, before silence counts: with 5 % loss each way one in a thousand is silent to all, and the
-stream is tried besides."""
+"""Consecutive pings before the process counts as unresponsive. At 5 % loss each way, one check in a thousand loses all
+three, and a stream is tried as well."""
 QUESTIONS_MAX = 64
-"""Questions under way at once. Each is about a live member, whose key it takes to cause one, and dials a stream."""
+"""Concurrent checks. Each one opens a stream, and can only be triggered with a live member's key."""
 REFUSED_PAUSE = 5
-"""Probe intervals that members have to answer a process that was refused because its id is in use."""
+"""Probe intervals that a process rejected as a duplicate waits for members to respond."""
 ASKED_AT_ONCE = 64
-"""Members that it asks in that time, an eighth of all pings."""
+"""Members pinged in each such period: an eighth of the limit on outstanding pings."""
 ESTABLISHED_INTERVALS = 60
-"""A process that was answered so long after its start is no copy: of copies that start together and are let in through
-different members, all but one are refused within seconds."""
+"""A process that still gets responses this long after starting is not a duplicate. If copies start together and join
+through different members, all but one are rejected within seconds."""
 
 
 class Holder(Enum):
-    """What became of the process that has an id."""
+    """The result of checking the known process."""
 
     RUNS = auto()
     GONE = auto()
-    """Its port refuses, or the newcomer itself answers there."""
+    """Its port is closed, or the newcomer itself responds at that address."""
     SILENT = auto()
-    """That, or this node is cut off."""
+    """It did not respond. This node may also be the one that is cut off."""
 
 
 Found = Callable[[float, Holder], None]
-"""What to do with it: (now, what became of the holder)."""
+"""A callback that receives the time and the result."""
 
 
 @dataclass(slots=True)
-class _Question:
+class _Check:
     id: MemberId
     twin: Process
     address: Address
@@ -76,28 +77,28 @@ class _Question:
 
 
 class DuplicateCheck:
-    """Asks members' own processes whether they still run."""
+    """Checks whether a member's known process is still running."""
 
     def __init__(self, context: Context, pinger: Pinger) -> None:
         self._context = context
         self._pinger = pinger
-        self._questions: dict[tuple[MemberId, int], _Question] = {}
-        """By id and the newcomer's start."""
-        self._streams: dict[int, _Question] = {}
-        """By the stream that was dialled for it, until somebody proves itself there."""
+        self._checks: dict[tuple[MemberId, int], _Check] = {}
+        """Checks in progress, by member ID and the newcomer's start ID."""
+        self._streams: dict[int, _Check] = {}
+        """The same checks by stream ID, until the peer on that stream authenticates."""
         self._answered: set[int] = set()
-        """Streams on which somebody did, and which are closed as soon as they are open."""
+        """Streams whose peer has authenticated. They are closed as soon as they open."""
 
     @property
     def is_busy(self) -> bool:
-        """Whether nobody can be asked now."""
-        return self._pinger.is_busy or len(self._questions) >= QUESTIONS_MAX
+        """Whether the limit on concurrent checks or pings has been reached."""
+        return self._pinger.is_busy or len(self._checks) >= QUESTIONS_MAX
 
     def is_contested(self, id: MemberId, process: Process, address: Address) -> bool:
-        """Return whether another process may still run as the live member that a newcomer claims to be.
+        """Return whether a newcomer claims the ID of a live member whose process may still be running.
 
-        A change of address under one start is the same process, and a second process at one address has bound its port.
-        Two that have met are settled: the larger comes back in.
+        A new address with the same start ID is the same process. A new process at the same address has taken over the
+        port. If the two processes have already met, the greater one is admitted without a check.
         """
         member = self._context.membership.get(id)
         if member is None or not member.is_live or self._context.silent or id == self._context.own_id:
@@ -108,86 +109,86 @@ class DuplicateCheck:
         return held.twin != process.start or held.process > process
 
     def is_held_back(self, record: Record) -> bool:
-        """Return whether an introduction would replace what is held of a live member whose process may still run."""
+        """Return whether an introduction must wait for a check before it replaces a live member's record."""
         member = self._context.membership.get(record.id)
         if member is None or record_rank(record) <= record_rank(member.record):
             return False
         return self.is_contested(record.id, record.process, record.address)
 
     def ask(self, now: float, id: MemberId, twin: Process, address: Address, done: Found) -> None:
-        """Ask a member's own process, by datagram and stream; `done` is called once."""
+        """Check a member's known process by datagram and stream. `done` is called exactly once."""
         key = (id, twin.start)
-        question = self._questions.get(key)
-        if question is not None:
-            question.waiting.append(done)
+        check = self._checks.get(key)
+        if check is not None:
+            check.waiting.append(done)
             return
         context = self._context
-        question = self._questions[key] = _Question(id, twin, address, context.new_stream(), waiting=[done])
+        check = self._checks[key] = _Check(id, twin, address, context.new_stream(), waiting=[done])
         holder_address = context.address(id)
         if holder_address is not None and context.settings.stream_fallback:
-            self._streams[question.stream] = question
-            context.emit(Dial(question.stream, id, holder_address, Purpose.PING))
-        self._ping(now, question)
+            self._streams[check.stream] = check
+            context.emit(Dial(check.stream, id, holder_address, Purpose.PING))
+        self._ping(now, check)
 
-    def _ping(self, now: float, question: _Question) -> None:
+    def _ping(self, now: float, check: _Check) -> None:
         def heard(at: float, answered: bool) -> None:
-            if question.asks_left and not answered:
-                self._ping(at, question)
+            if check.asks_left and not answered:
+                self._ping(at, check)
             else:
-                self._end(at, question, Holder.RUNS if answered else Holder.SILENT)
+                self._end(at, check, Holder.RUNS if answered else Holder.SILENT)
 
-        if self._questions.get((question.id, question.twin.start)) is not question:
+        if self._checks.get((check.id, check.twin.start)) is not check:
             return
-        question.asks_left -= 1
+        check.asks_left -= 1
         wait_s = self._context.settings.probe_timeout_s
-        self._pinger.ask(now, question.id, wait_s, heard, introduce=True, message=self._message(question))
+        self._pinger.ask(now, check.id, wait_s, heard, introduce=True, message=self._message(check))
 
-    def _message(self, question: _Question) -> Callable[[int], TwinPing]:
-        return lambda number: TwinPing(number, question.twin, question.address)
+    def _message(self, check: _Check) -> Callable[[int], TwinPing]:
+        return lambda number: TwinPing(number, check.twin, check.address)
 
-    def _end(self, now: float, question: _Question, holder: Holder) -> None:
-        if self._questions.get((question.id, question.twin.start)) is not question:
+    def _end(self, now: float, check: _Check, holder: Holder) -> None:
+        if self._checks.get((check.id, check.twin.start)) is not check:
             return
-        del self._questions[question.id, question.twin.start]
-        if question.stream in self._streams:  # a host that is silent holds up no other stream until that times out
-            self._context.emit(StreamClose(question.stream))
-        for done in question.waiting:
+        del self._checks[check.id, check.twin.start]
+        if check.stream in self._streams:  # free the stream slot without waiting for the timeout
+            self._context.emit(StreamClose(check.stream))
+        for done in check.waiting:
             done(now, holder)
 
     # --- the stream -----------------------------------------------------------------------------
 
     def handle_proposed(self, now: float, stream: int, process: Process) -> bool:
-        """Handle a peer on a stream dialled for a question; return False if it was dialled for something else.
+        """Handle an authenticated peer on a stream. Return False if the stream does not belong to a check.
 
-        The address may lead to the newcomer itself, where it runs on the same machine, bound to all addresses.
+        The address may lead to the newcomer itself, if it runs on the same machine and is bound to all interfaces.
         """
-        question = self._streams.pop(stream, None)
-        if question is None:
+        check = self._streams.pop(stream, None)
+        if check is None:
             return False
         self._answered.add(stream)
         self._context.emit(StreamVerdict(stream, None))
-        self._end(now, question, Holder.GONE if process.start == question.twin.start else Holder.RUNS)
+        self._end(now, check, Holder.GONE if process.start == check.twin.start else Holder.RUNS)
         return True
 
     def handle_stream_opened(self, stream: int) -> bool:
-        """Return whether a stream that opened was dialled for a question, which ended with that."""
+        """Return whether a newly opened stream belongs to a finished check, and should be closed."""
         if stream not in self._answered:
             return False
         self._answered.remove(stream)
         return True
 
     def handle_stream_failed(self, now: float, stream: int, *, refused: bool) -> None:
-        """Note that a stream was not answered; where the port refused, the process is gone."""
+        """Handle a stream that failed. A refused connection means that the process is gone."""
         self._answered.discard(stream)
-        question = self._streams.pop(stream, None)
-        if question is not None and refused:
-            self._end(now, question, Holder.GONE)
+        check = self._streams.pop(stream, None)
+        if check is not None and refused:
+            self._end(now, check, Holder.GONE)
 
 
 class IdRefusal:
-    """Ends this process after a refusal because its id is in use, unless a member answers it.
+    """Stops this process after it was rejected as a duplicate, unless some member responds to it.
 
-    It asks all whom it knows: the liar may have made up those that are asked first.
+    It pings every peer that it knows, because the first ones asked could be fake identities of a lying peer.
     """
 
     def __init__(self, context: Context, pinger: Pinger) -> None:
@@ -197,7 +198,7 @@ class IdRefusal:
         self._unasked: list[MemberId] = []
 
     def begin(self, now: float) -> None:
-        """Handle a refusal; nothing follows for a process that is established, or still asks after another one."""
+        """Handle a rejection. It is ignored if this process is established or is already checking another one."""
         context = self._context
         answered_s = context.answered_at - (own.first_seen if (own := context.membership.get(context.own_id)) else now)
         is_established = answered_s > ESTABLISHED_INTERVALS * context.settings.probe_interval_s
@@ -208,7 +209,7 @@ class IdRefusal:
             self._ask_next(now)
 
     def handle_timer(self, now: float) -> None:
-        """Ask the next members, or end where all were silent."""
+        """Ping the next batch of members, or stop the process if none has responded."""
         if self._context.answered_at >= self._refused_at or self._context.silent:
             self._unasked = []
         elif self._unasked:

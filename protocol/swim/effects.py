@@ -1,4 +1,4 @@
-"""What the engine asks its shell to do: values, in the order in which they are to be done."""
+"""Effects: the actions that the engine asks its driver to perform, in the order in which they are returned."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -17,32 +17,32 @@ from shoal.protocol.wire.statement import Record, Revocation
 
 @light_value
 class Send:
-    """Seal the packet for `to` and send it as one datagram; `introduce` first if it may not know us."""
+    """Encrypt a packet for `to` and send it as one datagram. With `introduce`, include this node's record."""
 
     to: MemberId
     address: Address
     packet: Packet
     introduce: bool = False
     is_answer: bool = False
-    """To an address that is not proven: it costs as many bytes of what came from there."""
+    """The packet is a response to an unverified address, and is charged against the bytes received from there."""
     is_plain: bool = False
-    """Without an introduction, whether `to` knows this node or not."""
+    """Never include an introduction, even if `to` may not know this node."""
 
 
 @dataclass(frozen=True, slots=True)
 class Dial:
-    """Open a stream and shake hands; answer with handle_stream_opened or handle_stream_closed."""
+    """Open a stream and run the handshake. Report the result with `handle_stream_opened` or `handle_stream_closed`."""
 
     stream: int
     to: MemberId | None
-    """Who must answer; None when only an address is known."""
+    """The expected peer, or None if only the address is known."""
     address: Address
     purpose: Purpose
 
 
 @dataclass(frozen=True, slots=True)
 class StreamVerdict:
-    """Go on with a handshake that was proposed, or end it with a reason."""
+    """Continue a proposed handshake, or reject it with a reason."""
 
     stream: int
     refusal: Refusal | None
@@ -55,19 +55,19 @@ class StreamSend:
     stream: int
     message: StreamMessage
     has_more: bool = False
-    """Whether more follows: call `Engine.handle_stream_sent` when this one is on its way."""
+    """More messages follow. Call `Engine.handle_stream_sent` once this one has been written."""
 
 
 @dataclass(frozen=True, slots=True)
 class StreamClose:
-    """Close a stream; the engine has forgotten it already."""
+    """Close a stream. The engine has already dropped its state."""
 
     stream: int
 
 
 @dataclass(frozen=True, slots=True)
 class JoinEnded:
-    """A join ended: `peer` was reached and synced with, or `reason` says why not."""
+    """A join has finished. On success `peer` is the node that was synced with; otherwise `reason` explains why."""
 
     stream: int
     peer: MemberId | None
@@ -77,21 +77,21 @@ class JoinEnded:
     own_echo: bool = False
     """The address is this node's own."""
     met: MemberId | None = None
-    """Who proved itself there, though nothing came of it."""
+    """The peer that authenticated at that address, even if the join failed."""
     was_live: bool = False
-    """Whether that one was a live member already when hands were shaken."""
+    """Whether that peer was already a live member at the time of the handshake."""
 
 
 @dataclass(frozen=True, slots=True)
 class Synced:
-    """This node holds the members and facts of `peer`; emitted only while `Context.reports_syncs` is set."""
+    """This node has the members and facts of `peer`. Emitted only while `Context.reports_syncs` is set."""
 
     peer: MemberId
 
 
 @dataclass(frozen=True, slots=True)
 class PersistReserve:
-    """Store that incarnations below this one may have been used; the next start begins at it or later."""
+    """Store the incarnation reserve. Lower incarnations may have been used, so the next run must not reuse them."""
 
     incarnation: int
 
@@ -105,7 +105,7 @@ class PersistPresence:
 
 @light_value
 class Contact:
-    """A peer as the address book keeps it, longer than the list does."""
+    """An entry in the address book. It outlives the peer's entry in the member list."""
 
     id: MemberId
     public_key: bytes
@@ -113,17 +113,18 @@ class Contact:
     address: Address
     incarnation: int
     member_s: float = 0.0
-    """For how long it was on this node's list, at most, in seconds; noted when it fails, and of old acquaintances."""
+    """The longest time that the peer was on this node's list, in seconds. Updated when it fails, and periodically for
+    long-lived peers."""
 
     @classmethod
     def of(cls, record: Record, member_s: float = 0.0) -> "Contact":
-        """Keep of a record what it takes to find its author again."""
+        """Extract from a record what is needed to reconnect to its author."""
         return cls(record.id, record.public_key, record.name, record.address, record.incarnation, member_s)
 
 
 @light_value
 class PersistContact:
-    """Store a contact, replacing an older one of the same id."""
+    """Store a contact, replacing any with the same ID."""
 
     contact: Contact
 
@@ -137,23 +138,23 @@ class ForgetContact:
 
 @dataclass(frozen=True, slots=True)
 class RevocationMerged:
-    """Store a revocation, or a reinstatement; drop what is held of a revoked peer."""
+    """Store a revocation or reinstatement, and drop any state kept for a revoked peer."""
 
     revocation: Revocation
     member_s: float | None = None
-    """For how long its subject was on this node's list; None if it never was. To be stored with it."""
+    """How long its subject was on this node's list, or None if it never was. Store it with the revocation."""
 
 
 @dataclass(frozen=True, slots=True)
 class RevocationDropped:
-    """Remove the stored revocation of an id: others displaced it."""
+    """Delete a stored revocation that was evicted to make space for others."""
 
     id: MemberId
 
 
 @light_value
 class FactMerged:
-    """Store or publish a member's new fact; without `fact`, the member is gone with all its facts."""
+    """A member has a new fact. If `fact` is None, the member was removed along with all its facts."""
 
     owner: MemberId
     fact: Fact | None
@@ -161,25 +162,25 @@ class FactMerged:
 
 @dataclass(frozen=True, slots=True)
 class FactDropped:
-    """A fact is gone, without a tombstone."""
+    """A fact was removed without a tombstone."""
 
     fact: Fact
 
 
 @dataclass(frozen=True, slots=True)
 class Expelled:
-    """This node itself was revoked. It sends nothing more until it is invited or joins."""
+    """This node was revoked. It sends nothing more until it joins or is invited."""
 
     revocation: Revocation
 
 
 @dataclass(frozen=True, slots=True)
 class SteppedDown:
-    """Another newcomer, of a smaller id, has the license's last seat: this node is leaving."""
+    """This node is leaving because a new member with a lower ID took the license's last seat."""
 
 
 class ChangeKind(Enum):
-    """What happened to a member; the value is the event's name in logs and streams."""
+    """What happened to a member. The value is the event's name in logs and event streams."""
 
     JOIN = "member-join"
     SUSPECT = "member-suspect"
@@ -194,12 +195,12 @@ class ChangeKind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What an accepted statement, or a timer, did to the list."""
+    """A change to the member list, caused by a statement or a timer."""
 
     kind: ChangeKind
     id: MemberId
     name: str
-    """As shown at that moment."""
+    """The member's name as displayed at the time of the change."""
     address: Address
     incarnation: int
     status: Status
@@ -216,70 +217,70 @@ class Changed:
 
 @dataclass(frozen=True, slots=True)
 class Traced:
-    """Log a routine step, for who debugs; emitted only while `Context.traces` is set."""
+    """Write a debug log line. Emitted only while `Context.traces` is set."""
 
     step: str
-    """What was done: `probe`, `gossip`, `sync`, `refute`, `reconnect`."""
+    """One of `probe`, `gossip`, `sync`, `refute` and `reconnect`."""
     about: MemberId | None
     fields: tuple[tuple[str, object], ...]
-    """Names and values, in the order of the log line; times in seconds end in `_s`."""
+    """Names and values, in log order. The names of durations in seconds end in `_s`."""
 
 
 @dataclass(frozen=True, slots=True)
 class DatagramsBlocked:
-    """A member answers on streams, and no datagram passes between it and this node."""
+    """A member is reachable over TCP, but no datagrams get through."""
 
     id: MemberId
 
 
 @dataclass(frozen=True, slots=True)
 class KeyChangeReceived:
-    """Merge a change of the cluster's keys, which is verified, if its issuer may make one (`KeySharing.accepts`)."""
+    """Pass a verified key change to `KeyUpdater.receive`, which checks whether its issuer may make it."""
 
     sender: MemberId
     change: KeyChange
     sealed_with: bytes | None = None
-    """Id of the cluster key that its message was sealed with: the shell sets it (`key_intake.tag_key_changes`)."""
-    beside: tuple[KeyChange, ...] = ()
-    """All changes of that message that add a key."""
+    """The ID of the cluster key that encrypted its message. The driver sets it with `tag_key_changes`."""
+    adds: tuple[KeyChange, ...] = ()
+    """All ADD changes in the same message."""
 
 
 @dataclass(frozen=True, slots=True)
 class OthersDropped:
-    """All other members are off the list, with all their facts: this node left, and watches nobody.
+    """This node has left and has removed all other members and their facts.
 
-    No change is published for each of them, for nothing happened to them.
+    No `Changed` effects are emitted for them, because their state has not changed.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class LeaveEnded:
-    """The leave was sent as well as it can be."""
+    """The leave has been acknowledged or has timed out."""
 
 
 @dataclass(frozen=True, slots=True)
 class StartRaised:
-    """Count datagrams anew under this incarnation: peers remember a later start of this node."""
+    """Restart the datagram counter under this incarnation, because peers remember a later run of this node."""
 
     incarnation: int
 
 
 @dataclass(frozen=True, slots=True)
 class Cloned:
-    """Another process runs with this node's identity, and goes on: stop, and log why."""
+    """Another process has this node's identity and takes precedence. Log the reason and stop."""
 
     address: Address | None
-    """None where members reported it that did not let this node in."""
+    """The other process's address, or None if this node only learned of it by being rejected."""
 
 
 @dataclass(frozen=True, slots=True)
 class Refuted:
-    """This node refuted an accusation. If that happens again and again, others may not reach its address."""
+    """This node refuted an accusation. Frequent refutations suggest that its address is unreachable."""
 
 
 @dataclass(frozen=True, slots=True)
 class DuplicateFound:
-    """Another process with this node's identity wants to come in, or is in; this one goes on."""
+    """Another process has joined, or tried to join, with this node's identity. This node keeps running."""
 
     address: Address
 

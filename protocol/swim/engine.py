@@ -1,7 +1,8 @@
-"""The engine: every input goes in here, with the time; the effects that it has come out, in order.
+"""The engine's inputs, and the tables that route member events and timers to components.
 
-Inputs are synchronous methods that take `now` (seconds, monotonic, never less than before) and return a list of
-effects. `next_deadline()` returns when `handle_timer` has to be called. Equal inputs and `rng` have equal effects.
+Each input is a synchronous method that takes `now`, in monotonic seconds, and returns a list of effects for the driver
+to perform in order. `next_deadline()` tells the driver when to call `handle_timer`. The engine is deterministic: the
+same inputs and `rng` produce the same effects.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -33,7 +34,7 @@ from shoal.protocol.wire.statement import Record, Revocation
 
 
 class Engine(Components):
-    """The SWIM state machine of one node. Routes each input to the component that owns it."""
+    """The SWIM state machine of one node. It routes each input to the component that handles it."""
 
     def __init__(
         self,
@@ -47,22 +48,28 @@ class Engine(Components):
         shared_view: SharedView = EMPTY_VIEW,
         credit: Credit | None = None,
     ) -> None:
-        """Make a node that is alone, or begins with a shared view; `incarnation` comes from `first_incarnation`.
+        """Create the engine. Call `start` before any other input.
+
+        Args:
+            incarnation: the result of `first_incarnation`.
+            room: returns the payload capacity of a datagram to a peer. The default is a conservative estimate.
+            shared_view: the initial member list, which several engines may share.
+            credit: returns how many bytes may be sent to an unverified address. Without it, all addresses are trusted.
 
         Raises:
-            InvalidRequest: the profile does not make a record, or the settings do not admit the members of the view.
+            InvalidRequest: the profile is invalid, or the settings do not admit the members of `shared_view`.
         """
         super().__init__(
             profile, settings, incarnation=incarnation, sign=sign, rng=rng, publish=self._publish,
             capacity=room, credit=credit, shared_view=shared_view,
         )  # fmt: skip
         self.next_deadline = self.context.timers.next_at
-        """Returns when `handle_timer` is next needed; None while nothing is pending."""
+        """Returns when `handle_timer` must be called next, or None if no timer is set."""
         self.reactions = self._build_reactions()
         self._timers = self._build_timers()
 
     def _build_reactions(self) -> Reactions:
-        """Return what follows from each member event, in order."""
+        """Return the handlers of each member event, in the order in which they run."""
         return {
             MemberEvent.ALIVE: (
                 self.reconnector.handle_alive,
@@ -83,7 +90,7 @@ class Engine(Components):
         }
 
     def _build_timers(self) -> dict[Timer, Callable[..., None]]:
-        """Return who serves each timer. It gets the time, and the member or ping that the timer is about, if any."""
+        """Return the handler of each timer. It receives the time and, if the timer has one, its member or ping."""
         return {
             Timer.PING: self.pinger.handle_timer,
             Timer.SUSPICION: self.suspicions.handle_timer,
@@ -107,7 +114,7 @@ class Engine(Components):
             react(now, id)
 
     def check_stall(self, now: float) -> None:
-        """Notice a stall of this process, at the head of every input; after a long one the probe begins anew."""
+        """Detect a stall of this process, and retry the current probe after a long one. Inputs call this first."""
         due = self.context.timers.next_at()
         if due is not None and due <= now and self.stall_detector.check(now, due):
             self.prober.begin_anew(now)
@@ -124,13 +131,13 @@ class Engine(Components):
         revocations: Sequence[Revocation] = (),
         former_members: Mapping[MemberId, float] = MappingProxyType({}),
     ) -> list[Effect]:
-        """Enter the list alive, and try the members that this node knew before.
+        """Add this node to the member list, and contact the peers that it knew before.
 
         Args:
-            left: it had left: it does not contact former members until it joins, or another joins through it.
-            stays_out: it begins as one that has left, until it joins; as does one that is revoked.
-            revocations: those that it knew, verified.
-            former_members: which of their subjects were on this node's list, and for how many seconds.
+            left: the node had left. It does not contact former peers until it joins or another node joins it.
+            stays_out: start in the left state and stay there until a join. A revoked node always does.
+            revocations: the stored revocations, already verified.
+            former_members: the revoked IDs that were once on this node's list, and for how many seconds.
         """
         for revocation in revocations:
             self.membership.restore_revocation(revocation, former_members.get(revocation.subject))
@@ -138,9 +145,10 @@ class Engine(Components):
         return self.context.drain()
 
     def join(self, now: float, address: Address) -> tuple[int, list[Effect]]:
-        """Join through the node at an address; JoinEnded with the returned number follows.
+        """Join through the node at an address. A `JoinEnded` effect with the returned stream ID follows.
 
-        A node that had left returns, and may find others by its contacts; a revoked one returns once hands are shaken.
+        A node that had left becomes alive again at once and retries its address book. A revoked node waits until the
+        handshake succeeds.
         """
         self.check_stall(now)
         if self.local.has_left and not self.membership.revocations.is_revoked(self.context.own_id):
@@ -149,9 +157,9 @@ class Engine(Components):
         return self.streams.dial_join(address), self.context.drain()
 
     def invite(self, now: float, address: Address) -> tuple[int, list[Effect]]:
-        """Invite the node at an address to be a member; JoinEnded with the returned number follows.
+        """Invite the node at an address. A `JoinEnded` effect with the returned stream ID follows.
 
-        One that has left returns for it, and so does this node, once hands are shaken.
+        If either node had left, it becomes alive again once the handshake succeeds.
         """
         self.check_stall(now)
         return self.streams.dial_join(address, Purpose.INVITE), self.context.drain()
@@ -161,7 +169,7 @@ class Engine(Components):
         lifecycle.rejoin(self, now)
 
     def leave(self, now: float) -> list[Effect]:
-        """Leave the cluster; LeaveEnded follows within 5 s. The process may stay, and join again."""
+        """Leave the cluster. `LeaveEnded` follows within 5 s. The node can join again later."""
         self.check_stall(now)
         self.streams.cancel_joins(now)
         self.leave_sequence.begin(now)
@@ -170,15 +178,15 @@ class Engine(Components):
     # --- local changes --------------------------------------------------------------------------
 
     def sign_revocation(self, id: MemberId, unix_ms: int, *, revoked: bool) -> bytes:
-        """Return this node's signed revocation of an id, or its reinstatement; `merge_revocation` puts it into effect.
+        """Sign a revocation or reinstatement of an ID. Pass the result to `merge_revocation` to apply it.
 
         Raises:
-            InvalidRequest: the id is this node's own, or nothing can follow what is held.
+            InvalidRequest: the ID is this node's own, or its stored revocation has the highest possible version.
         """
         return self.local.sign_revocation(id, self.membership.revocations.next_version(id, unix_ms), revoked=revoked)
 
     def merge_revocation(self, now: float, revocation: Revocation) -> list[Effect]:
-        """Merge and broadcast a verified revocation, this node's own or one signed with the operator's key."""
+        """Merge and broadcast a verified revocation, signed by this node or with the operator key."""
         self.check_stall(now)
         self.keys.record_own_revocation(now, revocation)
         self.updates.accept(now, self.context.own_id, Claim(revocation))
@@ -188,52 +196,52 @@ class Engine(Components):
     def put_fact(
         self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes = b""
     ) -> list[Effect]:
-        """Publish a fact under a key, or, with None, remove it.
+        """Publish a fact, or delete it if `value` is None.
 
         Raises:
-            InvalidRequest: out of bounds; nothing changed.
+            InvalidRequest: the fact exceeds a limit. Nothing is changed.
         """
         self.check_stall(now)
         self.facts.put(now, unix_ms, key, value, metadata)
         return self.context.drain()
 
     def change_terms(self, terms: Terms) -> None:
-        """Go by other terms of the same license from now on."""
+        """Apply new terms of the same license."""
         self.membership.admission.change_terms(terms)
 
     def check_tags(self, set_: dict[str, str], delete: tuple[str, ...]) -> None:
-        """Check whether `set_tags` would take these; changes nothing.
+        """Validate a change of tags without applying it.
 
         Raises:
-            InvalidRequest: out of bounds.
+            InvalidRequest: the tags exceed a limit.
         """
         self.local.check(self.local.retagged(set_, delete))
 
     def set_tags(self, now: float, set_: dict[str, str], delete: tuple[str, ...]) -> list[Effect]:
-        """Change this node's tags, for all to see.
+        """Change this node's tags and broadcast its new record.
 
         Raises:
-            InvalidRequest: out of bounds; nothing changed.
+            InvalidRequest: the tags exceed a limit. Nothing is changed.
         """
         self.check_stall(now)
         self._update(now, self.local.retagged(set_, delete))
         return self.context.drain()
 
     def set_display_name(self, now: float, display_name: str) -> list[Effect]:
-        """Change this node's display name, for all to see.
+        """Change this node's display name and broadcast its new record.
 
         Raises:
-            InvalidRequest: out of bounds; nothing changed.
+            InvalidRequest: the name is invalid. Nothing is changed.
         """
         self.check_stall(now)
         self._update(now, self.local.renamed(display_name))
         return self.context.drain()
 
     def set_address(self, now: float, address: Address) -> list[Effect]:
-        """Publish another address of this node; it is the same process.
+        """Advertise a new address for the running process.
 
         Raises:
-            InvalidRequest: the record has no room for it; nothing changed.
+            InvalidRequest: the record would be too large. Nothing is changed.
         """
         self.check_stall(now)
         self._update(now, replace(self.local.profile, address=address))
@@ -246,7 +254,7 @@ class Engine(Components):
             self.context.change(now, ChangeKind.UPDATE, self.own_member, by=self.context.own_id)
 
     def force_leave(self, now: float, id: MemberId, *, prune: bool) -> list[Effect]:
-        """Sign that a failed member is left, or gone; an alive one refutes it and stays."""
+        """Mark a failed member as left, or remove it if `prune` is set. A member that is alive refutes this."""
         self.check_stall(now)
         member = self.context.membership.get(id)
         if member is not None and id != self.context.own_id:
@@ -254,14 +262,14 @@ class Engine(Components):
         return self.context.drain()
 
     def spread_key_change(self, now: float, change: KeyChange) -> list[Effect]:
-        """Spread a change of keys by gossip, unless it holds the key itself: that one is sent to each member."""
+        """Gossip a key change. An ADD contains the secret key, so it is only sent through `send_keys`."""
         self.check_stall(now)
         if change.step is not KeyStep.ADD:
             self.gossip.broadcast(now, Claim(change))
         return self.context.drain()
 
     def send_keys(self, now: float, id: MemberId) -> list[Effect]:
-        """Send a member the keys that it may have and has not shown, and ask which ones it holds."""
+        """Send a member the key changes that it lacks and may receive, and ask which keys it has."""
         self.check_stall(now)
         self.keys.send_to(now, id)
         return self.context.drain()
@@ -269,7 +277,7 @@ class Engine(Components):
     # --- datagrams ------------------------------------------------------------------------------
 
     def handle_packet(self, now: float, sender: MemberId, packet: Packet) -> list[Effect]:
-        """Handle one authenticated datagram; its claims are verified."""
+        """Handle an authenticated datagram whose claims have been verified."""
         context = self.context
         self.check_stall(now)
         if packet.claims:
@@ -283,10 +291,10 @@ class Engine(Components):
     def handle_introduced(
         self, now: float, sender: MemberId, packet: Packet, introduction: Record | None, newest_key_id: bytes = b""
     ) -> list[Effect]:
-        """Handle a packet that came with the sender's own record, which is merged first.
+        """Handle a packet that may include the sender's own record, which is merged first.
 
-        While another process may run with that identity the packet is ignored; the sender repeats it.
-        `newest_key_id` is the newest cluster key that the sender holds, as its datagram names it; empty if unknown.
+        The packet is ignored while another process might be running with the sender's identity. The sender will retry.
+        `newest_key_id` is the sender's newest cluster key according to the datagram, or empty if unknown.
         """
         if introduction is not None:
             if self.duplicates.is_held_back(introduction):
@@ -303,11 +311,11 @@ class Engine(Components):
     # --- streams --------------------------------------------------------------------------------
 
     def new_stream(self) -> int:
-        """Draw the number for a stream that was accepted."""
+        """Allocate an ID for an accepted stream."""
         return self.context.new_stream()
 
     def handle_stream_proposed(self, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> list[Effect]:
-        """Judge a peer whose signature is good; a StreamVerdict follows, at once or after a ping."""
+        """Decide whether to admit an authenticated peer. A `StreamVerdict` follows, at once or after a ping."""
         self.check_stall(now)
         if dialled and self.duplicates.handle_proposed(now, stream, candidate.process):
             return self.context.drain()
@@ -319,9 +327,10 @@ class Engine(Components):
     def handle_stream_opened(
         self, now: float, stream: int, peer: MemberId, purpose: Purpose | None = None
     ) -> list[Effect]:
-        """Handle a stream whose hands are shaken; `purpose` is what an accepted one was opened for.
+        """Handle a completed handshake. For an accepted stream, `purpose` is what the peer asked for.
 
-        It is what the peer was judged for: a stream opened to sync cannot join past the check of names.
+        The peer was admitted for that purpose only, so a stream opened for a sync cannot bypass the name check of a
+        join.
         """
         self.check_stall(now)
         if self.duplicates.handle_stream_opened(stream):
@@ -331,10 +340,10 @@ class Engine(Components):
         return self.context.drain()
 
     def handle_stream_message(self, now: float, stream: int, message: StreamMessage) -> list[Effect]:
-        """Handle one message of a stream; its claims are verified.
+        """Handle a stream message whose claims have been verified.
 
         Raises:
-            MalformedMessage: out of turn. Close the stream, and report it closed.
+            MalformedMessage: the message is out of sequence. Close the stream and call `handle_stream_closed`.
         """
         self.check_stall(now)
         try:
@@ -345,7 +354,7 @@ class Engine(Components):
         return self.context.drain()
 
     def handle_stream_sent(self, now: float, stream: int) -> list[Effect]:
-        """Handle that a message with `has_more` was sent: return the next one."""
+        """Continue a stream after a message with `has_more` has been sent."""
         self.check_stall(now)
         self.streams.handle_sent(now, stream)
         lifecycle.finish_join(self, now)
@@ -354,7 +363,7 @@ class Engine(Components):
     def handle_stream_closed(
         self, now: float, stream: int, refusal: Refusal | None = None, reason: str = "", *, own_echo: bool = False
     ) -> list[Effect]:
-        """Note that a stream could not be opened, or broke off; `own_echo`: it led back to us."""
+        """Handle a stream that failed to open or was closed. `own_echo` means that it led back to this node."""
         self.check_stall(now)
         self.duplicates.handle_stream_failed(now, stream, refused=False)
         self.streams.handle_closed(now, stream, refusal, reason, own_echo=own_echo)
@@ -362,9 +371,10 @@ class Engine(Components):
         return self.context.drain()
 
     def handle_port_refused(self, now: float, stream: int, reason: str) -> list[Effect]:
-        """Note that a dialled stream found nobody listening: the host's system refused the connection.
+        """Handle a refused connection.
 
-        As `handle_stream_closed`, and more: a process that is paused refuses nothing, so this one is not there.
+        This is stronger evidence than `handle_stream_closed`. The kernel accepts connections for a paused process, so a
+        refusal means that the process is gone.
         """
         self.check_stall(now)
         self.duplicates.handle_stream_failed(now, stream, refused=True)
@@ -375,7 +385,7 @@ class Engine(Components):
     # --- time -----------------------------------------------------------------------------------
 
     def handle_timer(self, now: float) -> list[Effect]:
-        """Serve the deadlines that are due, as many as one turn may: `next_deadline` shows whether more are."""
+        """Run the timers that are due, up to a limit per call. `next_deadline` shows whether any remain."""
         context = self.context
         self.check_stall(now)
         for timer, about in context.timers.drain_due(now):

@@ -1,7 +1,7 @@
-"""A graceful leave: send it to some members at once, repeat it until enough have answered, and take 5 s at most.
+"""Graceful leave: send the leave record directly to a sample of members, and retry until enough acknowledge it.
 
-Then all others go from the list: a node that has left watches nobody, and shows no statuses that it does not watch.
-They stay in the address book, and a sync brings the list when the node returns.
+The sequence takes at most 5 s. Afterward all other members are removed from the list, because a node that has stopped
+probing cannot report their status. They stay in the address book, and a sync restores the list when the node rejoins.
 """
 
 from shoal.protocol.swim.context import Context
@@ -17,19 +17,18 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 
 LEAVE_LONGEST_S = 5.0
-"""Design 7. An operator's Ctrl-C is not kept waiting longer."""
+"""The longest that an operator's Ctrl-C waits for the leave."""
 LEAVE_FANOUT = 64
-"""Members that are sent the leave directly, by 64 datagrams at once: in a cluster of that size all know within
-milliseconds; in a larger one each broadcasts it. (With 8 of 20 the last one knew after one more round of gossip, 0.2
-s.)"""
+"""Members that are sent the leave directly. A cluster up to this size learns of it within milliseconds; in a larger
+one, the recipients gossip it."""
 LEAVE_ANSWERS_MIN = 3
-"""Members that must have answered, where there are as many: one could crash with the news."""
+"""Acks required, if the cluster is large enough. A single recipient could crash before it spreads the leave."""
 LEAVE_ROUNDS_MIN = 2
-"""Rounds before those who do not answer (they may be failing themselves) are given up on."""
+"""Attempts before giving up on members that do not respond. They may be failing themselves."""
 
 
 class LeaveSequence:
-    """The state between the leave and the exit; `has_left` itself is in OwnRecord."""
+    """A leave in progress. Whether the node has left is kept in `OwnRecord.has_left`."""
 
     def __init__(
         self,
@@ -54,11 +53,11 @@ class LeaveSequence:
 
     @property
     def under_way(self) -> bool:
-        """Whether a leave has begun and not ended."""
+        """Whether a leave is in progress."""
         return self._ends_at is not None
 
     def begin(self, now: float) -> None:
-        """Publish the leave; the engine goes silent, and LeaveEnded follows."""
+        """Publish the leave and stop probing and gossiping. `LeaveEnded` follows."""
         context = self._context
         if self.under_way or self._local.has_left:
             if not self.under_way:
@@ -72,7 +71,7 @@ class LeaveSequence:
         self.handle_timer(now)
 
     def handle_revoked(self, now: float, id: MemberId) -> None:
-        """Stop all activity without announcing a leave: this node was revoked, and nobody listens to it any more."""
+        """Stop all activity without announcing a leave, because members ignore a revoked node."""
         revocation = self._context.membership.revocations.get(id)
         if revocation is None:
             return
@@ -95,12 +94,12 @@ class LeaveSequence:
         context.timers.disarm(Timer.GOSSIP)
 
     def cancel(self, now: float) -> None:
-        """End a leave that is under way, as this node returns; LeaveEnded is emitted."""
+        """Abort a leave in progress and emit `LeaveEnded`."""
         if self.under_way:
             self._end(now)
 
     def handle_timer(self, now: float) -> None:
-        """Send the leave again to those who have not answered; end when enough have, or time is up."""
+        """Resend the leave to members that have not acked it, or finish if enough have or time is up."""
         context = self._context
         if self._ends_at is None:
             return
@@ -133,10 +132,10 @@ class LeaveSequence:
         self._context.emit(LeaveEnded())
 
     def drop_others(self, now: float) -> None:
-        """Remove everybody else from the list, with what was logged, queued and measured of them."""
+        """Remove all other members from the list, along with their evidence, queued broadcasts and timings."""
         context = self._context
         others = [member for member in context.membership if member.id != context.own_id]
-        for member in others:  # all facts first: else each row's change sweeps a bucket of the view hash
+        for member in others:  # facts first, or each member's removal would scan them in the view hash
             context.membership.facts.drop(member.id)
         for member in others:
             context.timers.disarm(Timer.REAP, member.id)

@@ -1,8 +1,8 @@
-"""This node's own row: its record, its incarnation, and how it refutes accusations.
+"""This node's own record: its incarnation number, and the refutation of accusations against it.
 
-An incarnation is max(reserve on disk, unix time in ms at start), +1 for each refutation or change. The reserve on disk
-lies RESERVE_STEP ahead and is moved when half of it is used, so that a refutation never waits for the disk, and a
-restart never reuses an incarnation, whatever the clock shows.
+The first incarnation of a run is the larger of the reserve on disk and the Unix time in milliseconds. Each refutation
+or change adds 1. The reserve is kept RESERVE_STEP ahead and is renewed when half of it is used. A refutation therefore
+never waits for the disk, and a restart never reuses an incarnation even if the clock went backward.
 """
 
 from collections.abc import Iterable
@@ -39,32 +39,31 @@ from shoal.protocol.wire.statement import (
 )
 
 RESERVE_STEP = 1_000_000
-"""Incarnations reserved on disk at once: a refutation a second for eleven days."""
+"""Incarnations reserved per disk write: enough for one refutation per second for eleven days."""
 REFUTATIONS_BURST = 8
-"""Refutations at once, when several accusations come one after the other; each is gossiped by the whole cluster."""
+"""Refutations allowed in a burst. Each one is gossiped by the whole cluster."""
 REFUTATION_PAUSE = 0.5
-"""Probe intervals between two refutations after the burst: one who accuses each new incarnation at once
-(15,006 refutations in ten minutes, unbounded) costs no more, and the shortest suspicion is far longer."""
+"""Probe intervals between refutations after the burst. This bounds the cost of a member that accuses every new
+incarnation, and is still far below the shortest suspicion timeout."""
 DOUBT_PAUSE = 10
 DOUBTS_BURST = 3
-"""Accusations that feed a member's own awareness: three, then one in ten probe intervals, from all accusers together.
-An insider that accuses without end, under as many names as it likes, would else keep a healthy member's awareness at
-its worst, and have it find a crash after half a minute."""
+"""Rate limit for accusations that raise this node's awareness score: three, then one per ten probe intervals, from all
+accusers combined. Without it, an insider could keep a healthy node at the worst score and slow its failure detection to
+half a minute."""
 RECORD_GROWTH_MAX = 27
-"""Bytes that the incarnation, its rise since the start and a twin's start take in a record at most, 9 each. Room is
-kept for them, so that every refutation fits."""
+"""Bytes reserved so that a refutation always fits: 9 each for the incarnation, its increase since the start, and the
+`twin` field."""
 PROOF_PAUSE = 10
-"""Probe intervals between two records that prove on request that this node lives: honest members ask after thirty."""
+"""Probe intervals between records published in response to `RecordReq`. Honest members ask every thirty."""
 DUPLICATES_BURST = 4
-"""Twins reported by others that are answered with a new record at once, before one per probe interval: reports prove
-nothing."""
+"""Reports of a duplicate identity that are acted on in a burst; after that, one per probe interval. The reports cannot
+be verified."""
 PROOFS_WANTED = 16
-"""Of these so many are pinged with it: who answers has its address proven, and asks this node for its proof. Gossip
-goes to proven addresses alone, and probes find those one by one."""
+"""Unverified addresses that `announce` also pings. The exchange verifies both sides' addresses. Gossip only goes to
+verified addresses, and probes would verify them just one at a time."""
 ANNOUNCE_FANOUT = 64
-"""Members that are sent a newcomer's record directly, by as many datagrams at once: in a cluster of that size all know
-it within milliseconds. Gossip alone took three rounds, 0.2 s each, and each newcomer's record waited its turn behind
-those of all who started with it."""
+"""Members that are sent a new member's record directly. A cluster up to this size learns of it within milliseconds,
+while gossip takes about three rounds of 0.2 s, and longer when many nodes start together."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,29 +75,29 @@ class Profile:
     name: str
     address: Address
     start: int
-    """64 random bits, new at each start of the process."""
+    """The start ID: 64 random bits, chosen each time the process starts."""
     version: str
     protocol_range: ProtocolRange = PROTOCOL
     license_id: str = ""
     display_name: str = ""
     tags: dict[str, str] = field(default_factory=dict)
     later_fields: tuple[object, ...] = ()
-    """Fields at the end of the record that a later version would add: upgrades are tried with them."""
+    """Extra fields at the end of the record, used to test compatibility with later versions."""
 
 
 def first_incarnation(reserve: int, unix_ms: int) -> int:
-    """Return the incarnation a start begins with; persist `+ RESERVE_STEP` before anything is sent."""
+    """Return the first incarnation of a run. Persist it plus `RESERVE_STEP` before sending anything."""
     return min(max(reserve, unix_ms, 1), INCARNATION_MAX - RESERVE_STEP)
 
 
 class OwnRecord:
-    """Signs this node's records and puts them on the list; nobody else writes that row."""
+    """Signs this node's records and adds them to the member list. Nothing else writes that entry."""
 
     def __init__(self, context: Context, gossip: Gossiper, profile: Profile, incarnation: int, sign: Sign) -> None:
-        """Begin at an incarnation whose reserve is on disk already.
+        """Sign the first record. The reserve for `incarnation` must already be on disk.
 
         Raises:
-            InvalidRequest: a name, tag or display name out of bounds, or a record over 640 bytes.
+            InvalidRequest: the name, tags or display name are invalid, or the record exceeds 640 bytes.
         """
         self._context = context
         self._gossip = gossip
@@ -109,8 +108,8 @@ class OwnRecord:
         self._reserve = incarnation + RESERVE_STEP
         self._begun = incarnation
         self._twin = 0
-        """The start of the last other process of this identity; that process reads here that it has to end."""
-        self._twins = Budget(context.settings.probe_interval_s, DUPLICATES_BURST)
+        """The start ID of the last duplicate process seen. That process exits when it finds it in this record."""
+        self._duplicate_reports = Budget(context.settings.probe_interval_s, DUPLICATES_BURST)
         self._proofs = Budget(PROOF_PAUSE * context.settings.probe_interval_s, 1)
         self._refutation_pause_s = context.settings.probe_interval_s * REFUTATION_PAUSE
         self._refutations = Budget(self._refutation_pause_s, REFUTATIONS_BURST)
@@ -119,7 +118,7 @@ class OwnRecord:
         self.record = self._compose(profile, incarnation, has_left=False)
         counted = context.shared_view.rows.get(profile.id)
         if counted is not None and counted.record.raw == self.record.raw:
-            self.record = counted.record  # held once for all
+            self.record = counted.record  # share the object
 
     @property
     def process(self) -> Process:
@@ -129,13 +128,13 @@ class OwnRecord:
     # --- publishing -----------------------------------------------------------------------------
 
     def enter(self, now: float) -> None:
-        """Put the record on the list, and queue it, unless the list began with it: then the others have it too."""
+        """Add the record to the list and broadcast it, unless it was part of the initial shared view."""
         claim = Claim(self.record)
         if self._context.membership.apply(now, claim).outcome is not MergeOutcome.KNOWN:
             self._gossip.broadcast(now, claim)
 
     def check(self, profile: Profile) -> None:
-        """Check whether this node could publish a new record; changes nothing.
+        """Validate a profile without publishing it.
 
         Raises:
             InvalidRequest: as `update`.
@@ -151,15 +150,15 @@ class OwnRecord:
         self._publish(now, profile, self.incarnation + 1, has_left=self.has_left)
 
     def publish_leave(self, now: float) -> None:
-        """Declare that this node leaves; it will not refute that."""
+        """Publish a record that says that this node has left."""
         self._publish(now, self.profile, self.incarnation + 1, has_left=True)
 
     def publish_return(self, now: float) -> None:
-        """Publish that this node is alive again, above its leave."""
+        """Publish a record that supersedes this node's leave."""
         self._publish(now, self.profile, self.incarnation + 1, has_left=False)
 
     def announce(self, now: float) -> None:
-        """Send this node's record to others directly, as it has joined; gossip brings it to the rest."""
+        """Send this node's record directly to a sample of members. Gossip delivers it to the rest."""
         context, claims, pings_left = self._context, (Claim(self.record),), PROOFS_WANTED
         for id in context.membership.sample_live(context.rng, ANNOUNCE_FANOUT, frozenset((context.own_id,))):
             address = context.address(id)
@@ -217,7 +216,7 @@ class OwnRecord:
         return record
 
     def sign_revocation(self, subject: MemberId, version: int, *, revoked: bool) -> bytes:
-        """Return this node's signed revocation of an id, or its reinstatement; nothing changes yet.
+        """Sign a revocation or reinstatement of an ID without applying it.
 
         Raises:
             InvalidRequest: the id is this node's own, or the version is beyond the largest.
@@ -232,7 +231,7 @@ class OwnRecord:
     def sign_key_change(
         self, step: KeyStep, version: int, key: bytes, *, rotates: bool, shut_out: Iterable[bytes] = ()
     ) -> bytes:
-        """Return this node's signed change of the cluster's keys; `key` is the key itself for ADD, and else its id."""
+        """Sign a key change. `key` is the key itself for ADD, and its ID otherwise."""
         profile = self.profile
         body = encode_key_change(profile.id, profile.public_key, step, version, key, rotates=rotates, shut_out=shut_out)
         return self._sign(body) + body
@@ -240,10 +239,10 @@ class OwnRecord:
     # --- answering ------------------------------------------------------------------------------
 
     def answer_claim(self, now: float, claim: Claim) -> bool:
-        """Answer a claim about this node; return whether it was refuted at once.
+        """Handle a claim about this node. Return whether it was refuted immediately.
 
-        Accusations at another incarnation than ours are ignored: below, they are refuted; above, nobody signed such a
-        record.
+        Accusations of any other incarnation are ignored: a lower one is already refuted, and a higher one was never
+        signed.
         """
         statement = claim.statement
         if isinstance(statement, Record):
@@ -253,58 +252,58 @@ class OwnRecord:
         if statement.incarnation != self.incarnation or self.has_left or not self._refute(now):
             return False
         if isinstance(statement, Accusation) and self._doubts.take(now):
-            self._context.awareness.apply_delta(1)  # somebody waited for us in vain; an eviction does not show that
+            self._context.awareness.apply_delta(1)  # a probe of this node failed; an eviction does not imply that
         return True
 
     def answer_forgotten(self, now: float, notice: Forgotten) -> bool:
-        """Rise above an incarnation at which somebody reaped or pruned this node."""
+        """Refute an incarnation at which a peer has reaped or pruned this node. Return whether it was refuted."""
         if notice.incarnation != self.incarnation or self.has_left:
             return False
         return self._refute(now)
 
     def answer_record_req(self, now: float, incarnation: int) -> None:
-        """Rise above an incarnation at which a member cannot reach this node, and does not believe its relays."""
+        """Publish a fresh record to prove liveness to a member that can only reach this node through relays."""
         if incarnation == self.incarnation and not self.has_left and self._proofs.take(now):
             self._publish(now, self.profile, self.incarnation + 1, has_left=False)
 
     def _answer_record(self, now: float, record: Record) -> bool:
-        """Rise above another record of this id, or end where a process that goes before this one signed it.
+        """Supersede another record of this ID, or stop if it was signed by a newer process that knows of this one.
 
-        A disk restored from a backup, or lost while the clock was behind, leaves records of earlier lives with others,
-        who may send them one after the other. None of them holds the start of this one, which is drawn at random each
-        time.
+        After a disk is restored from a backup, or lost while the clock was behind, peers may still hold records from
+        earlier runs. None of those can name this run's start ID, which is random.
         """
         if record.raw == self.record.raw:
             return False
-        is_twin = record.twin == self.profile.start != record.start
-        if is_twin and record.process > self.process:
+        is_duplicate = record.twin == self.profile.start != record.start
+        if is_duplicate and record.process > self.process:
             self._context.emit(Cloned(record.address))
             return False
         if record.incarnation < self.incarnation:
             return False
-        if record.incarnation > INCARNATION_MAX - RESERVE_STEP:  # no start of ours begins there; no room above
+        if record.incarnation > INCARNATION_MAX - RESERVE_STEP:  # too high to supersede, and not from this node
             self._context.emit(Cloned(record.address))
             return False
         profile = self.profile
         if record.start != profile.start:
             self._twin = record.start
-        else:  # the machine was set back to a snapshot, or cloned while this process ran: be another one
-            digest = blake2b(self.record.raw + record.raw, digest_size=8).digest()  # its clone makes another of them
+        else:  # the machine was restored from a snapshot or cloned while running: choose a new start ID
+            digest = blake2b(self.record.raw + record.raw, digest_size=8).digest()  # differs on the clone
             profile = replace(profile, start=int.from_bytes(digest, "big"))
         self._context.emit(StartRaised(record.incarnation + 1))
         self._publish(now, profile, record.incarnation + 1, has_left=self.has_left)
-        if is_twin:
+        if is_duplicate:
             self._context.emit(DuplicateFound(record.address))
         return True
 
     def answer_twin(self, now: float, twin: Process, address: Address) -> bool:
-        """Handle that another process wants this node's id; False if it is this very process, or this node has left.
+        """Handle a report that another process claims this node's ID.
 
-        One that is older reads in this node's next record that it has to end.
+        An older process is named in this node's next record, which tells it to exit. Returns False if the report is
+        about this very process, or this node has left.
         """
         if twin.start == self.profile.start or self.has_left:
             return False
-        if twin.start != self._twin and self._twins.take(now):
+        if twin.start != self._twin and self._duplicate_reports.take(now):
             self._context.emit(DuplicateFound(address))
             if twin < self.process:
                 self._twin = twin.start
@@ -312,12 +311,12 @@ class OwnRecord:
         return True
 
     def handle_timer(self, now: float) -> None:
-        """Refute what came too soon after other accusations, unless this node has risen above it since."""
+        """Make a refutation that the rate limit postponed, unless the incarnation has increased since."""
         if self._accused_incarnation == self.incarnation and not self.has_left:
             self._refute(now)
 
     def _refute(self, now: float) -> bool:
-        """Rise by one, now or, if that was done too often of late, after a pause."""
+        """Increment the incarnation, or schedule that if the rate limit is exceeded. Return whether it was done now."""
         context = self._context
         if not self._refutations.take(now, None):
             self._accused_incarnation = self.incarnation

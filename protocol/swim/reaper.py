@@ -30,7 +30,7 @@ class Reaper:
         self._suspicions = suspicions
 
     def handle_failed(self, now: float, id: MemberId) -> None:
-        """Arm the reaping of a member that failed, or prune it at once if that was asked."""
+        """Schedule a failed member for reaping, or prune it now if that was requested."""
         member = self._context.membership.get(id)
         if member is None:
             return
@@ -40,7 +40,7 @@ class Reaper:
         self.reap_surplus(now)
 
     def reap_surplus(self, now: float) -> None:
-        """Reap before their time those gone for longest: who joins and leaves under ever new ids fills no memory."""
+        """Reap the longest-gone members early if there are too many, so that churn cannot exhaust memory."""
         while (member := self._context.membership.surplus()) is not None:
             self.reap(now, member, member.gone_at)
 
@@ -69,7 +69,7 @@ class Reaper:
         self._context.publish(now, MemberEvent.REMOVED, member.id)
 
     def forget_peer_state(self, now: float, id: MemberId) -> None:
-        """Drop what was measured of a member that is off the list, and what it showed."""
+        """Drop the timings, address proof and key state of a removed member."""
         del now
         self._context.times.forget(id)
         self._gossip.proofs.forget(id)

@@ -1,4 +1,4 @@
-"""Reconnect: failed members, and those long off the list, are tried for ever. So a partition of any length heals."""
+"""Reconnection: failed and reaped members are retried indefinitely, so a partition of any length can heal."""
 
 from collections.abc import Sequence
 
@@ -13,13 +13,13 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Record
 
 ALONE_PACE = 0.1
-"""While no member is known at all, attempts follow each other this much faster than one an interval."""
+"""Probe intervals between attempts while this node knows no other live member. Otherwise it is one."""
 STREAM_EACH = 4
-"""Each fourth attempt at a contact also tries a stream: its datagrams may be blocked."""
+"""Every fourth attempt also opens a stream, in case UDP is blocked."""
 
 
 class Reconnector:
-    """Pings the address book's contacts that are not live, one at a time; their silence means nothing."""
+    """Maintains the address book, and pings its non-live contacts one at a time. A missed ack is not evidence."""
 
     def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, streams: Streams) -> None:
         self._context = context
@@ -28,14 +28,14 @@ class Reconnector:
         self._streams = streams
         self._last_at = float("-inf")
         self.waits = False
-        """Whether contacts are not tried: this node left before it started, and no member was listed since."""
+        """True while retries are suspended: the node had left before this run, and has met no member since."""
 
     @property
     def _book(self) -> AddressBook:
         return self._context.book
 
     def restore(self, contacts: Sequence[Contact]) -> None:
-        """Load the address book from the disk, without those who are live by the shared view."""
+        """Load the stored address book, skipping members that are already live."""
         membership = self._context.membership
         for contact in contacts:
             if contact.id == self._context.own_id or membership.revocations.is_revoked(contact.id):
@@ -44,21 +44,21 @@ class Reconnector:
                 self._book.put(contact)
 
     def seek(self, now: float) -> None:
-        """Try all contacts that are not live, the first at once."""
+        """Start retrying all contacts that are not live, the first one immediately."""
         for id in self._book.ids():
             if not self._context.membership.is_live(id):
                 self._book.try_from(id, now)
         self.arm(now)
 
     def stop_waiting(self, now: float) -> None:
-        """Try former members again, where this node did not: it was asked to join, or is among others."""
+        """Resume retries, because this node was asked to join or has met another member."""
         if self.waits:
             self.waits = False
             self._context.persist_first(PersistPresence(left=False))
             self.seek(now)
 
     def handle_alive(self, now: float, id: MemberId) -> None:
-        """Store the address of a live member, and stop trying it; sync with it if its facts are awaited."""
+        """Store a live member's address and stop retrying it. Sync with it if its facts are awaited."""
         self.stop_waiting(now)
         member = self._context.membership.get(id)
         if member is not None:
@@ -78,20 +78,20 @@ class Reconnector:
             self._context.emit(PersistContact(contact))
 
     def handle_long_lived(self, now: float, id: MemberId) -> None:
-        """Store for how long an old acquaintance is known, each time that this has doubled."""
+        """Store how long a long-lived peer has been known, each time that duration doubles."""
         member, held = self._context.membership.get(id), self._book.get(id)
         known_s = self._context.member_s(now, id) or 0.0
         if member is not None and (held is None or _doublings(held.member_s) < _doublings(known_s)):
             self._store(member.record, known_s)
 
     def forget(self, now: float, id: MemberId) -> None:
-        """Remove a member that left, was pruned or revoked, from the address book."""
+        """Remove a departed, pruned or revoked member from the address book."""
         del now
         if self._book.remove(id):
             self._context.emit(ForgetContact(id))
 
     def handle_failed(self, now: float, id: MemberId) -> None:
-        """Begin to try a member that failed, also where others have displaced it from the address book."""
+        """Start retrying a failed member, even if it had been evicted from the address book."""
         member = self._context.membership.get(id)
         if member is not None:
             self._store(member.record, now - member.first_seen)
@@ -99,7 +99,7 @@ class Reconnector:
         self.arm(now)
 
     def arm(self, now: float) -> None:
-        """Arm the next attempt: when one is due, and at most one per probe interval."""
+        """Schedule the next attempt, at most one per probe interval."""
         context = self._context
         due = self._book.next_due_at()
         if due is None or context.silent or self.waits:
@@ -109,7 +109,7 @@ class Reconnector:
         context.timers.arm(max(due, self._last_at + pace, now), Timer.RETRY)
 
     def handle_timer(self, now: float) -> None:
-        """Try the contact that is due first."""
+        """Retry the next contact that is due."""
         due = self._book.pop_due(now)
         if due is not None:
             contact, attempts = due
@@ -132,9 +132,7 @@ class Reconnector:
             now, contact.id, wait_s, self._answered(contact.id), claims=accusations_against, introduce=True
         )
         by_stream = attempts % STREAM_EACH == STREAM_EACH - 1
-        if (
-            attempts and context.membership.live_count <= 1
-        ):  # datagrams may be unanswered for a reason that a stream shows
+        if attempts and context.membership.live_count <= 1:  # a handshake can reveal why datagrams go unanswered
             by_stream = True
         if by_stream and context.settings.stream_fallback:
             self._streams.dial_sync(now, contact.id)
@@ -149,7 +147,7 @@ class Reconnector:
 
 
 def _content(contact: Contact) -> tuple[object, ...]:
-    """Return what is worth a write to the disk: an acquaintance only where it has doubled."""
+    """Return the fields whose change justifies a disk write. The membership duration counts when it doubles."""
     return contact.address, contact.name, _doublings(contact.member_s)
 
 

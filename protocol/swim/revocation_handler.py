@@ -60,7 +60,7 @@ class RevocationHandler:
         return None
 
     def _remove_revoked(self, now: float, revocation: Revocation) -> None:
-        """Remove a revoked peer everywhere, and see that it receives its revocation."""
+        """Notify a revoked peer of its revocation, and remove it from all state."""
         context, subject = self._context, revocation.subject
         key, address = context.public_key(subject), context.address(subject)
         notifies = (

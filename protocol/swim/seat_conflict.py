@@ -1,9 +1,12 @@
-"""Seat conflicts: two newcomers, one seat. Who sends which of them a `NoSeat`, and who obeys.
+"""Resolution of a race in which two new members take a license's last seat.
 
-They came in through different members, each of which saw a free seat. A member that lists both sends the one of the
-larger id a `NoSeat` that names one of a smaller id, with the records of all of smaller ids. The receiver steps down
-only on its own evidence: it was no member before, joined lately, sees that one alive, and more members than seats. A
-node that is joining, or has just joined, does not know who was there before it, and judges nobody smaller.
+This happens when they join through different members, each of which sees a free seat. The lower ID wins. A member that
+lists both sends the loser a `NoSeat` message, with the records of the rivals that beat it. The loser leaves only if its
+own state confirms the conflict: it joined recently and for the first time, the winner is alive, and there are more
+members than seats.
+
+A node that is still joining, or has just joined, cannot tell who was there first. It never sends `NoSeat` to a lower
+ID.
 """
 
 from shoal.protocol.swim.context import Context
@@ -16,12 +19,12 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim, Message, NoSeat
 
 Answer = tuple[tuple[Message, ...], list[Claim]]
-"""What goes to a loser: the message, and the records of those who won."""
+"""The message for a loser, and the records of the winners."""
 NOTHING: Answer = ((), [])
 
 
 class SeatConflict:
-    """Owned by one Engine."""
+    """Sends `NoSeat` to the losers of a race for a seat, and obeys one that this node receives."""
 
     def __init__(
         self, context: Context, gossip: Gossiper, local: OwnRecord, streams: Streams, leave_sequence: LeaveSequence
@@ -31,16 +34,16 @@ class SeatConflict:
         self._local = local
         self._streams = streams
         self._leave_sequence = leave_sequence
-        self._announced: tuple[MemberId, MemberId] | None = None
-        """Sender and winner of a `NoSeat` that came while its own join was under way."""
+        self._deferred: tuple[MemberId, MemberId] | None = None
+        """The sender and winner of a `NoSeat` that arrived during this node's join."""
 
     def handle_alive(self, now: float, id: MemberId) -> None:
-        """Note that this node is among others."""
+        """Record that this node has met another member."""
         del id
         self._context.membership.admission.record_in_cluster(now)
 
     def settle(self, now: float, id: MemberId) -> None:
-        """Send every newcomer that has to step down who goes before it, as others were listed."""
+        """Notify every new member that has lost its seat."""
         del id
         context = self._context
         for loser in context.membership.admission.losers(now):
@@ -49,7 +52,7 @@ class SeatConflict:
                 self._gossip.send(now, loser, messages, claims)
 
     def answer_for(self, now: float, id: MemberId) -> Answer:
-        """Return the messages and claims that go with an ack to a newcomer that has to step down; to others nothing."""
+        """Return the messages and claims that tell a member that it has lost its seat. They are empty if it has not."""
         membership = self._context.membership
         admission = membership.admission
         if not admission.excess or self._streams.is_joining:
@@ -58,25 +61,25 @@ class SeatConflict:
             return NOTHING
         if id not in admission.losers(now):
             return NOTHING
-        # the last to come first: it is the one that the loser may lack, and in a young cluster not all of them fit
+        # newest first: the loser is most likely to lack that record, and they may not all fit in one datagram
         smaller = [rival for rival in reversed(admission.rivals(now)) if rival < id]
         records = [Claim(member.record) for rival in smaller if (member := membership.get(rival)) is not None]
         return ((NoSeat(smaller[0]),), records) if smaller else NOTHING
 
     def handle_no_seat(self, now: float, sender: MemberId, winner: MemberId) -> None:
-        """Handle a `NoSeat`; it is judged when this node's join is over, if one is under way."""
+        """Handle a `NoSeat`. During a join, it is deferred until the join ends."""
         if self._streams.is_joining:
-            self._announced = (sender, winner)
+            self._deferred = (sender, winner)
         else:
-            self._judge(now, sender, winner)
+            self._step_down_if_confirmed(now, sender, winner)
 
     def end_join(self, now: float) -> None:
-        """Judge a `NoSeat` that came while this node was joining."""
-        announced, self._announced = self._announced, None
-        if announced is not None and not self._streams.is_joining:
-            self._judge(now, *announced)
+        """Handle a `NoSeat` that was deferred."""
+        deferred, self._deferred = self._deferred, None
+        if deferred is not None and not self._streams.is_joining:
+            self._step_down_if_confirmed(now, *deferred)
 
-    def _judge(self, now: float, sender: MemberId, winner: MemberId) -> None:
+    def _step_down_if_confirmed(self, now: float, sender: MemberId, winner: MemberId) -> None:
         context, admission = self._context, self._context.membership.admission
         if self._local.has_left or not admission.on_probation(now) or not admission.excess:
             return

@@ -1,4 +1,4 @@
-"""Every knob of the engine, with the field's reference values (memberlist's profiles)."""
+"""The engine's tunables. The `lan`, `wan` and `local` profiles use memberlist's values."""
 
 from dataclasses import dataclass, replace
 from typing import Any, Literal, Self
@@ -10,20 +10,20 @@ DAY_S = 86_400.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """How fast, how patient and how talkative a node is. Times are seconds.
+    """Timing, fanout and feature switches of a node. Durations are in seconds.
 
-    All members of a cluster should share one profile: a node with a shorter suspicion than the others'
-    accusations allow for will be the first to see failures, and the first to be wrong.
+    All members of a cluster should use the same profile. A node with shorter timeouts than the rest detects failures
+    first, but also produces the most false positives.
     """
 
     profile: ProfileName
     probe_interval_s: float
-    """One member is probed per interval. Shorter finds failures sooner; bytes and CPU grow in proportion."""
+    """One member is probed per interval. A shorter interval detects failures sooner and costs more traffic and CPU."""
     probe_timeout_s: float
-    """How long a direct ping may take before relays are asked. Must be above the 99th percentile of the
-    network's round trip and below the interval."""
+    """How long to wait for a direct ack before asking relays. It must be above the 99th percentile of the round-trip
+    time, and below the probe interval."""
     indirect_probes: int
-    """k, the relays asked. More survive more loss; each costs four datagrams in a failing probe."""
+    """The number of relays asked (SWIM's k). More relays tolerate more loss; each costs four datagrams."""
     suspicion_alpha: int
     """Scales the shortest suspicion: alpha * max(1, log10 n) * interval. 4 is reasonable; 2 is hasty."""
     suspicion_beta: int
@@ -31,26 +31,26 @@ class Settings:
     retransmit_mult: int
     """Each broadcast is sent mult * ceil(log10(n + 1)) times by each member."""
     gossip_interval_s: float
-    """Pause between two rounds of gossip; no round runs while nothing is queued."""
+    """The time between gossip rounds. No rounds run while the queue is empty."""
     gossip_fanout: int
     """Members per round."""
     gossip_to_failed_s: float
-    """How long a failed member still gets gossip: it may be alive behind a one-way fault."""
+    """How long a failed member keeps receiving gossip. It may be alive behind a one-way fault."""
     sync_interval_s: float
-    """Base period of the slow sync; grows with log2 n above 32 members."""
+    """The base period of the periodic sync. It grows with log2 n above 32 members."""
     stream_timeout_s: float
-    """Longest wait for a stream to open and to shake hands."""
+    """The timeout for connecting and completing the handshake."""
     awareness_max: int = 8
     """Scores are 0 to awareness_max - 1; intervals and timeouts stretch by score + 1 (Lifeguard, 4.1)."""
     reap_after_s: float = DAY_S
-    """How long failed and left members stay on the list. They stay in the address book beyond it."""
+    """How long failed and departed members stay on the list. Failed ones remain in the address book afterward."""
 
     lha_probe: bool = True
     """Local health scales probe interval and timeout (the paper scales both; memberlist the interval)."""
     lha_suspicion: bool = True
-    """Suspicion starts at its longest and shrinks with confirmations; off: always the shortest."""
+    """The suspicion timeout starts at its maximum and shrinks with confirmations. If off, the minimum is used."""
     buddy: bool = True
-    """A ping to an accused member brings the accusation, and a ping from one is answered with it."""
+    """Attach the accusation to pings and acks that are sent to an accused member (Lifeguard's buddy system)."""
     stream_fallback: bool = True
     """A failing probe also tries a stream (memberlist's TCP fallback)."""
     final_probe: bool = True
@@ -58,28 +58,29 @@ class Settings:
     responds. The probe is timed to end with the suspicion, so it does not delay the verdict. It costs up to three
     datagrams per node and failure. This is Shoal's extension, and is off in the Lifeguard paper's configurations."""
     corroborate: bool = True
-    """A member that receives an accusation asks the suspect itself at once, and waits 0.55 alpha intervals for
-    one whose port refuses, seen by itself and through a relay. Ours beyond SWIM and Lifeguard; see
-    `swim.detector.corroboration`. Nor does it rely on a relay's ack alone: `swim.detector.relayed_ack`."""
+    """A node that receives an accusation probes the suspect itself. If it and a relay both find the port closed, the
+    suspicion shrinks to 0.55 * alpha intervals. An indirect ack alone is not trusted either. This is Shoal's extension;
+    see `swim.detector.corroboration` and `swim.detector.relayed_ack`."""
 
     piggyback_probe: bool = True
-    """A ping that is answered begins this interval's probe, too: one wake-up of an idle process for both. Ours; off in
-    the paper's configurations."""
+    """Start this interval's probe when answering a ping, so that an idle process wakes up once for both. This is
+    Shoal's extension, and is off in the Lifeguard paper's configurations."""
 
     coordinates: bool = False
-    """Answered probes move this node's network coordinate (Vivaldi), by which others are sorted by their distance.
-    A node turns it on; it takes some 30 us per probe."""
+    """Update this node's Vivaldi coordinate from answered probes, at a cost of about 30 us each. The agent enables this
+    by default."""
 
     license_id: str = ""
-    """Records under another license are not admitted; empty is the open license."""
+    """Records with a different license ID are rejected. It is empty for the open license."""
     seats: int | None = None
-    """Members a license allows, failed ones counted until they are reaped or left; None: no license limits them."""
+    """The number of members that the license allows, or None for no limit. Failed members count until they are reaped
+    or forced to leave."""
     members_max: int = 16_384
-    """Members that may be alive at once: what one process was sized for."""
+    """The maximum number of live members, which is what one process is sized for."""
 
     @classmethod
     def lan(cls, **changes: Any) -> Self:
-        """Return the profile for one data centre."""
+        """Return the profile for a single data center."""
         base = cls(
             profile="lan",
             probe_interval_s=1.0,
@@ -98,7 +99,7 @@ class Settings:
 
     @classmethod
     def wan(cls, **changes: Any) -> Self:
-        """Return the profile for members in different places."""
+        """Return the profile for members in different regions."""
         base = cls(
             profile="wan",
             probe_interval_s=5.0,

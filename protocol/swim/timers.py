@@ -1,4 +1,4 @@
-"""One queue for every timer of an engine, so that a stall can postpone them all at once."""
+"""The engine's timers. They share one queue, so that all of them can be postponed after a stall."""
 
 from collections.abc import Iterator
 from enum import IntEnum, auto
@@ -8,59 +8,59 @@ from shoal.protocol.ulid import MemberId
 
 
 class Timer(IntEnum):
-    """What a deadline is for; some kinds exist once, some once per member or per ping.
+    """The kinds of timers. Some exist once per engine, others once per member or ping.
 
-    A number, because a number's hash costs a tenth of an Enum's, and each input of an engine hashes several.
+    It is an IntEnum because every input hashes several of them, and an int hashes ten times faster than an Enum.
     """
 
     PROBE = auto()
-    """The next probe begins (and the present one ends)."""
+    """End the current probe and start the next."""
     PROBE_TIMEOUT = auto()
-    """The direct ping of the present probe went unanswered."""
+    """The current probe's direct ping has timed out."""
     PING = auto()
-    """A ping outside the probe (relay, retry, join, leave), by its number."""
+    """A ping that is not part of a probe (relay, retry, join, leave) has timed out. Keyed by its nonce."""
     SUSPICION = auto()
-    """A suspected member's time is up."""
+    """A suspicion has timed out."""
     GOSSIP = auto()
     """The next round of gossip."""
     SYNC = auto()
-    """The slow sync."""
+    """The periodic sync."""
     RETRY = auto()
-    """A failed member or an address of the book is tried again."""
+    """Retry a contact from the address book."""
     CHECK = auto()
-    """Members learned together with old accusations are pinged, some at a time."""
+    """Ping the next batch of members that were already accused when this node learned of them."""
     REAP = auto()
-    """A failed or left member's time on the list is up."""
+    """Reap a failed or departed member."""
     REFUTATION = auto()
-    """A refutation that came too soon after others is made."""
+    """Make a refutation that the rate limit postponed."""
     WATERMARK = auto()
-    """Facts that this node published before it compacted them are dropped."""
+    """Continue the compaction of this node's facts."""
     ID_IN_USE = auto()
-    """This node was refused because another process has its identity, and nobody else has taken it in since."""
+    """This node was rejected as a duplicate. Ask more members, or exit if none has responded."""
     LEAVE = auto()
-    """The leave is sent again, or has taken long enough."""
+    """Resend the leave, or finish it."""
     CORROBORATION = auto()
-    """This node asks a suspect that others have asked before."""
+    """Probe a suspect that others have accused."""
     RELAYED_ACK = auto()
-    """A member that only a relay has vouched for is asked again, or accused."""
+    """Ask again, or accuse, a member that only a relay has acked for."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]
 Deadline = tuple[float, int, TimerKey]
-"""When, a serial number that makes ties a matter of order, and of what."""
+"""The time, a serial number that breaks ties, and the key."""
 
 DUE_AT_ONCE = 128
-"""Timers served in one turn, some 25 ms. An insider's 16,000 identities can fail at one moment: that took 3 s."""
+"""Timers run per call, about 25 ms of work. Thousands of members can fail at the same moment."""
 STALE_MIN = 16
-"""Stale entries that are not worth a sweep."""
+"""The number of stale heap entries that is always tolerated."""
 
 
 class TimerQueue:
-    """Deadlines by key: each key at most once, the earliest first, ties in the order they were armed.
+    """A priority queue of deadlines, at most one per key. Ties fire in the order in which they were set.
 
-    Times are seconds of the engine's monotonic clock. An entry of the heap is stale when its key was disarmed or armed
-    again. The top is never stale; further down they are swept when they outnumber the others, so memory is bounded by
-    the number of armed keys.
+    Times are in seconds of the engine's monotonic clock. A heap entry becomes stale when its key is disarmed or
+    rearmed. The top entry is never stale, and the heap is rebuilt when stale entries outnumber the rest, so memory is
+    bounded by the number of armed keys.
     """
 
     __slots__ = ("_armed", "_heap", "_serial", "cut_at")
@@ -70,7 +70,7 @@ class TimerQueue:
         self._heap: list[Deadline] = []
         self._serial = 0
         self.cut_at = float("-inf")
-        """When a turn last served as many as it may."""
+        """When `drain_due` last stopped at its limit."""
 
     def __len__(self) -> int:
         return len(self._armed)
@@ -89,7 +89,7 @@ class TimerQueue:
                 self._sweep()
 
     def disarm(self, timer: Timer, about: MemberId | int | None = None) -> None:
-        """Drop a deadline; nothing happens if there is none."""
+        """Cancel a deadline, if there is one."""
         if self._armed.pop((timer, about), None) is not None:
             self._skip_stale()
             if len(self._heap) > STALE_MIN + 2 * len(self._armed):

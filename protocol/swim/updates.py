@@ -1,7 +1,7 @@
-"""Updates: what a verified claim changes in the member list, which events follow, and when members are reaped.
+"""Merging of verified claims: the resulting changes to the member list, and the events that they trigger.
 
-Evidence is kept even when it causes no transition. A sender of a claim that is older than what is held gets what beats
-it, within a budget.
+Evidence is logged even if it causes no transition. A peer that sends a stale claim receives the newer one in reply,
+subject to a rate limit.
 """
 
 from collections.abc import Sequence
@@ -36,20 +36,20 @@ from shoal.protocol.wire.statement import (
 )
 
 ACCUSATIONS_BURST = 32
-"""Accusations of one accuser taken at once, before one per probe interval: a prober makes no more than
-that in half a minute, and news of them may travel together."""
+"""Accusations accepted from one accuser in a burst; after that, one per probe interval. That is half a minute's worth
+of failed probes, which may arrive together."""
 
 RECORDS_BURST = 32
 RECORDS_PERIOD = 0.25
-"""New records of one known member merged at once, and the probe intervals between two after that: twice what one that
-is accused without end needs. More would be a line of log, an event and a broadcast each, at its author's pace."""
+"""Rate limit for new records of a known member: the burst, and then the probe intervals per record. It is twice what a
+member needs under constant accusation. Each record costs a log line, an event and a broadcast."""
 
 CORRECTIONS_BURST = 1
-"""Corrections of one sender about one subject at once, before one per probe interval."""
+"""Corrections per sender and subject in a burst; after that, one per probe interval."""
 
 
 class UpdateHandler:
-    """Merges claims, and publishes what happened to members."""
+    """Merges claims and publishes the resulting member events."""
 
     def __init__(
         self,
@@ -71,19 +71,19 @@ class UpdateHandler:
         self._accusations = Budget(context.settings.probe_interval_s, ACCUSATIONS_BURST)
         self._records = Budget(context.settings.probe_interval_s * RECORDS_PERIOD, RECORDS_BURST)
         self._relays_revocation = True
-        """Whether gossip takes on the revocation that is being merged."""
+        """Whether the revocation that is being merged should be gossiped."""
         self._corrections = Budget(context.settings.probe_interval_s, CORRECTIONS_BURST)
         self._replies: list[Claim] = []
         self._accused: frozenset[tuple[MemberId, int]] = frozenset()
-        """Subjects and incarnations that the claims of the message under way accuse."""
+        """The subjects and incarnations that the current message accuses."""
         self._unannounced: list[MemberId] = []
-        """Members that the message under way brought, together with accusations."""
+        """New members that arrived in the current message together with accusations."""
         self._is_merging = self._has_newcomers = False
-        """Whether a message of several claims is under way, and has brought members: who has a seat is judged behind
-        it, for it may go on with who has left."""
+        """Whether a message is being merged, and whether it has added members. Seats are counted at the end of the
+        message, because a later claim in it may free one."""
 
     def pop_replies(self) -> list[Claim]:
-        """Hand over the claims with which the last sender is to be corrected."""
+        """Remove and return the claims that correct the last sender."""
         if not self._replies:
             return []
         answers, self._replies = self._replies, []
@@ -98,10 +98,10 @@ class UpdateHandler:
     # --- claims ---------------------------------------------------------------------------------
 
     def accept_all(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> list[Claim]:
-        """Merge verified claims that came together; return those whose subjects were forgotten here.
+        """Merge the verified claims of a sync message. Return those whose subjects this node has already reaped.
 
-        A member that is news here and comes with accusations is not announced: it is a suspect until this node's own
-        check finds it alive (then it joins) or has no answer (then it has failed). Nobody's verdict is taken over.
+        A new member that arrives with accusations is not announced yet. It stays suspect until this node's own probe
+        either succeeds (a join) or times out (a failure). Another node's verdict is never adopted.
         """
         self._begin(claims)
         forgotten = [
@@ -112,9 +112,10 @@ class UpdateHandler:
         return forgotten
 
     def _allows_synced(self, now: float, claim: Claim) -> bool:
-        """Return whether a claim is merged; revocations always, but gossip takes them on within its budget alone.
+        """Return whether to merge a claim from a sync.
 
-        Eight insiders revoked 60 made-up members a second, and news of honest ones took half a minute.
+        Revocations are always merged, but are gossiped only within their rate limit, so that a flood of them cannot
+        delay other broadcasts.
         """
         statement = claim.statement
         if type(statement) is Revocation:
@@ -122,7 +123,7 @@ class UpdateHandler:
         return type(statement) is not Fact or self._facts.allows_synced(now, statement)
 
     def accept_gossip(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> None:
-        """Merge verified claims of a datagram as `accept_all` does, within the budgets of gossip."""
+        """Merge the verified claims of a datagram like `accept_all`, but with the stricter rate limits for gossip."""
         self._begin(claims)
         for claim in claims:
             if type(claim.statement) is Record or self._allows_gossiped(now, claim.statement):
@@ -148,7 +149,7 @@ class UpdateHandler:
             self._context.publish(now, MemberEvent.SEATS_CHANGED, self._context.own_id)
 
     def _announce_unaccused(self, now: float) -> None:
-        """Announce the members that came with accusations of which none was taken."""
+        """Announce the new members whose accusations were all rejected."""
         for id in self._unannounced:
             member = self._context.membership.get(id)
             if member is not None and member.status is Status.ALIVE:
@@ -158,7 +159,7 @@ class UpdateHandler:
         self._unannounced.clear()
 
     def accept(self, now: float, sender: MemberId, claim: Claim) -> bool:
-        """Merge one verified claim, and do what follows; False if its subject was forgotten here."""
+        """Merge one verified claim and act on it. Return False if this node has already reaped its subject."""
         context = self._context
         statement = claim.statement
         if isinstance(statement, OTHER_STATEMENTS):
@@ -197,7 +198,7 @@ class UpdateHandler:
         return True
 
     def _accept_other(self, now: float, sender: MemberId, statement: Revocation | Fact | KeyChange) -> None:
-        """Merge what is about nobody's membership."""
+        """Merge a statement that is not part of a member's entry."""
         if isinstance(statement, Revocation):
             better = self._revocations.merge(now, statement, relay=self._relays_revocation)
             if better is not None and self._may_correct(now, sender, statement.subject):
@@ -211,35 +212,35 @@ class UpdateHandler:
             self._context.emit(KeyChangeReceived(sender, statement))
 
     def _send_revocation(self, now: float, sender: MemberId, subject: MemberId) -> None:
-        """Send the revocation to a peer that relays a revoked member: not every node keeps it."""
+        """Send the revocation to a peer that still relays a revoked member. Not every node stores it."""
         held = self._context.membership.revocations.get(subject)
         if held is not None and held.revoked and self._may_correct(now, sender, subject):
             self._context.counters.corrections += 1
             self._replies.append(Claim(held))
 
     def _send_leave(self, now: float, record: Record) -> None:
-        """Send this node's leave to a peer that introduces itself; only the introduction has its key."""
+        """Send this node's leave to a peer that introduces itself, using the key from its introduction."""
         if self._may_correct(now, record.id, self._context.own_id):
             self._gossip.send_to_former(record.id, record.public_key, record.address, Claim(self._local.record))
 
     def _allows_accusation(self, now: float, accusation: Accusation) -> bool:
-        """Spend one of its accuser's if it is news: anybody can repeat one that had no room among the eight."""
+        """Charge an accusation to its accuser if it changes the entry. Anyone can replay one that does not."""
         member = self._context.membership.get(accusation.subject)
         if member is None or add_statement(member.entry, accusation) is member.entry:
             return True
-        if member.id in self._unannounced:  # a newcomer gets all accusations of a mass crash at once
+        if member.id in self._unannounced:  # a joining node receives all accusations of a mass failure at once
             return True
         return self._accusations.take(now, accusation.accuser)
 
     def _allows_record(self, now: float, record: Record) -> bool:
-        """Spend one of its author's if it is news about a known member; a sync brings what is refused here."""
+        """Charge a newer record of a known member to its rate limit. A later sync delivers what is dropped."""
         member = self._context.membership.get(record.id)
         if member is None or record.incarnation <= member.record.incarnation or record.has_left:
             return True
         return self._records.take(now, record.id)
 
     def _answer_claim(self, now: float, sender: MemberId, claim: Claim) -> None:
-        """Answer a claim about this node; one that has left keeps no list of others."""
+        """Handle a claim about this node, or any claim after this node has left."""
         statement = claim.statement
         if statement_subject(statement) != self._context.own_id:
             if isinstance(statement, Record) and statement.id == sender:
@@ -262,19 +263,19 @@ class UpdateHandler:
         return sender != self._context.own_id and self._corrections.take(now, (sender, subject))
 
     def _correct(self, now: float, sender: MemberId, member: Member) -> None:
-        """Answer an outdated claim with what beats it, once per probe interval and subject."""
+        """Reply to a stale claim with the current state, at most once per probe interval and subject."""
         if self._may_correct(now, sender, member.id):
             self._context.counters.corrections += 1
             self._replies.extend(member.claims(now))
 
     def send_forgotten(self, now: float, subject: MemberId) -> None:
-        """Send a subject the incarnation at which it was reaped or pruned here."""
+        """Tell a peer the incarnation at which this node reaped or pruned it."""
         forgotten = self._context.membership.forgotten(subject)
         if forgotten is not None and self._may_correct(now, subject, subject):
             self._gossip.send(now, subject, (Forgotten(subject, forgotten[0]),), piggyback=False)
 
     def handle_forgotten(self, now: float, id: MemberId, incarnation: int, age_s: int) -> None:
-        """Handle that a member was reaped or pruned elsewhere; the larger age wins, and this node itself refutes."""
+        """Handle a notice that a member was reaped or pruned elsewhere. The greater age wins; this node refutes."""
         if id == self._context.own_id:
             if self._local.answer_forgotten(now, Forgotten(id, incarnation)):
                 self._context.membership.admission.record_heal(now)
@@ -342,7 +343,7 @@ class UpdateHandler:
         return is_unmoved and member.id not in self._context.awaited  # an awaited member is synced with
 
     def _announce(self, now: float, member: Member, applied: MergeResult) -> None:
-        """Report the changes that a new record brings; those of a newcomer that came accused wait for its answer."""
+        """Emit the changes that a new record causes. They are deferred for a new member that arrived accused."""
         before, record = applied.record_before, member.record
         was_announced = before is not None and before.incarnation != member.listed_accused_incarnation
         kinds = _record_changes(before, record, applied.status_before) if was_announced else [ChangeKind.JOIN]
@@ -361,13 +362,13 @@ class UpdateHandler:
 
 
 def _accused_in(claims: Sequence[Claim]) -> frozenset[tuple[MemberId, int]]:
-    """Return the subjects and incarnations that claims accuse."""
+    """Return the subjects and incarnations that the claims accuse."""
     statements = [claim.statement for claim in claims]
     return frozenset((one.subject, one.incarnation) for one in statements if type(one) is Accusation)
 
 
 def _record_changes(before: Record | None, record: Record, status: Status | None) -> list[ChangeKind]:
-    """Return what a record of a larger incarnation says that its subject did, in order."""
+    """Return the changes that a record with a higher incarnation represents, in order."""
     if before is None or status in (Status.FAILED, Status.LEFT):
         return [ChangeKind.JOIN]
     if before.start != record.start:

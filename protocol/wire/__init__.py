@@ -1,0 +1,15 @@
+"""The wire format: messages and signed statements, and their msgpack encoding. docs/protocol.md specifies it.
+
+Read in this order:
+
+    field, text   msgpack, and the validation of each field
+    statement     records, accusations, evictions and revocations; fact and key_change have the other two
+    message       the messages, as values; kinds has their numbers
+    claim         a statement in transit
+    packet        the codec for datagrams
+    stream        the codec for stream messages; sync has those of a push-pull sync
+    framing       length-prefixed frames on a stream
+
+A new family of messages gets a module like `sync`, with an encoder and a table of readers that `packet` or `stream`
+includes.
+"""

@@ -26,12 +26,12 @@ AGE_S_MAX = 100 * 365 * 86_400
 
 
 def encode_claim(claim: Claim) -> object:
-    """Return a claim as the value that stands in a packet's array."""
+    """Return a claim as an item of a msgpack array."""
     return (claim.statement.raw, claim.age_s) if claim.age_s else claim.statement.raw
 
 
 def encoded_claim_size(claim: Claim) -> int:
-    """Return at most how many bytes a claim takes in a packet."""
+    """Return an upper bound on the encoded size of a claim, in bytes."""
     return len(claim.statement.raw) + 3 + (6 if claim.age_s else 0)
 
 

@@ -1,7 +1,7 @@
-"""Facts: a member's own data under a key - a service it offers, a check's status, its coordinates.
+"""Facts: a member's own key-value pairs, such as a service, the status of a check or a network coordinate.
 
-A fact is a signed statement like a record (`protocol.wire.statement`), written by its owner alone. Keys and values have
-a meaning for their writers and readers only: here they are bytes.
+A fact is a signed statement (see `statement`) that only its owner can write. Keys and values are opaque bytes at this
+layer.
 """
 
 from dataclasses import dataclass
@@ -14,36 +14,36 @@ from shoal.protocol.wire.field import U63_MAX, expect_blob, expect_fields, expec
 
 KIND_FACT = 5
 FACT_SIZE_MAX = 4_096
-"""Encoded fact with signature: a service with its tags and notes takes some hundred bytes, a large one 2 KiB."""
+"""The encoded size including the signature. A typical service takes a few hundred bytes, a large one 2 KiB."""
 FACT_KEY_SIZE_MAX = 512
-"""A letter for the kind, and an id of up to 255 characters."""
+"""One byte for the kind, and an ID of up to 255 characters."""
 FACT_VERSION_MAX = U63_MAX - 1
 WATERMARK_KEY = b""
-"""Below the version of the fact under this key all of the owner's facts are gone."""
+"""The fact under this key deletes all of its owner's facts up to its version."""
 
 FactId = MemberId
-"""16 bytes that name an owner's key, as ids name members: listings and buckets treat both alike."""
+"""A 16-byte hash of owner and key. It has the shape of a member ID, so syncs treat both alike."""
 _ID_PERSON = b"shoal-fact-id"
 _FIELD_COUNT = 4
 
 
 @dataclass(frozen=True, slots=True)
 class Fact:
-    """The owner's signature that under `key` stands `value`, or nothing any more."""
+    """A signed, versioned value for one of the owner's keys."""
 
     raw: bytes
     owner: MemberId
     key: bytes
     version: int
-    """Unix ms when it was written, or one more than the owner's fact before; of one owner no two are equal."""
+    """The Unix time in ms, or the owner's previous version plus 1 if that is higher. Unique per owner."""
     value: bytes
-    """Empty: nothing stands there any more (a tombstone)."""
+    """Empty for a tombstone."""
     metadata: bytes = b""
     """An optional fifth field that describes the value without counting toward its size. Older nodes only relay it."""
 
 
 def fact_id(owner: MemberId, key: bytes) -> FactId:
-    """Return the 16 bytes that name an owner's key."""
+    """Return the ID of an owner's key."""
     return FactId(blake2b(owner + key, digest_size=ULID_SIZE, person=_ID_PERSON).digest())
 
 
@@ -57,7 +57,7 @@ def read_fact(raw: bytes, body: Any) -> Fact:
     """Read a fact's body.
 
     Raises:
-        MalformedMessage: any field of another type or beyond its bound.
+        MalformedMessage: a field has the wrong type or is out of range.
     """
     owner, key, version, value = expect_fields(body, "fact", _FIELD_COUNT)
     metadata = body[_FIELD_COUNT] if len(body) > _FIELD_COUNT else b""

@@ -1,6 +1,6 @@
-"""MessagePack in and out, and the checks that every field off the wire goes through.
+"""MessagePack encoding and decoding, and the validation of each field that is read from the wire.
 
-`unpack` and the `take_*` functions raise only MalformedMessage.
+`unpack` and the `expect_*` functions raise only MalformedMessage.
 """
 
 from collections.abc import Callable
@@ -25,29 +25,29 @@ ARRAY_MAX = 4_096
 
 
 FIELDS_MAX = 64
-"""Fields of one value, with those that later versions add at its end."""
+"""Fields per value, including any that later versions append."""
 ADDED_TYPES = frozenset((int, bool, type(None), float, str, bytes))
-"""Of fields that later versions add, and of what is in their arrays."""
+"""The types allowed in fields that later versions append, and in arrays of them."""
 ADDED_DEPTH_MAX = 16
-"""Arrays within arrays in an added field."""
+"""The maximum nesting of arrays in an appended field."""
 PACK_BUFFER_SIZE = 4_096
-"""Bytes held for what is packed next; it grows with the longest message. msgpack's own choice is 256 KiB."""
+"""The packer's initial buffer size. It grows as needed; msgpack's default is 256 KiB."""
 
 pack: Callable[[object], bytes] = msgpack.Packer(use_bin_type=True, buf_size=PACK_BUFFER_SIZE).pack
-"""Encode lists, tuples, ints, bools, str and bytes; the same value always has the same bytes.
+"""Encode lists, tuples, ints, bools, strings and bytes deterministically.
 
-One packer for all, for to make one costs as much as to pack a ping; a value that it cannot encode leaves it empty.
+The packer is shared because creating one costs as much as packing a ping. It resets itself after an error.
 """
 
 
 def unpack(data: bytes, array_max: int = ARRAY_MAX) -> Any:
-    """Decode one value that fills `data` exactly; arrays come as tuples, of at most `array_max` items.
+    """Decode exactly one value. Arrays become tuples of at most `array_max` items.
 
-    The head of an array costs memory for all items it promises, before any is there: 1,400 bytes of heads that promise
-    4,096 each cost 15 MB. So a caller that knows a smaller bound passes it.
+    msgpack allocates an array as soon as it reads the header, so 1,400 bytes of nested headers with 4,096 items each
+    cost 15 MB. Pass a smaller bound where one is known.
 
     Raises:
-        MalformedMessage: whatever is wrong with the bytes; maps and extension types are refused.
+        MalformedMessage: the data is invalid, exceeds a bound, or contains a map or an extension type.
     """
     size = len(data)
     try:
@@ -82,7 +82,7 @@ def expect_fields(value: Any, what: str, count: int) -> tuple[Any, ...]:
 
 
 def _check_added(fields: tuple[Any, ...], what: str, depth: int) -> None:
-    """Check that all versions read added fields alike, however deep their msgpack can go."""
+    """Validate appended fields, so that all versions accept the same input whatever their recursion limit."""
     for field in fields:
         if type(field) is tuple and depth:
             _check_added(field, what, depth - 1)
@@ -91,14 +91,14 @@ def _check_added(fields: tuple[Any, ...], what: str, depth: int) -> None:
 
 
 def expect_int(value: Any, what: str, largest: int, smallest: int = 0) -> int:
-    """Accept a whole number within bounds; a bool is none."""
+    """Accept an integer within bounds. A bool is rejected."""
     if type(value) is not int or not smallest <= value <= largest:
         raise MalformedMessage(f"{what} is not a whole number of {smallest} to {largest}")
     return value
 
 
 def expect_bool(value: Any, what: str) -> bool:
-    """Accept true or false and nothing that resembles them."""
+    """Accept a bool."""
     if type(value) is not bool:
         raise MalformedMessage(f"{what} is not true or false")
     return value
@@ -129,14 +129,14 @@ def expect_incarnation(value: Any) -> int:
 
 
 MAPPED = bytes(10) + b"\xff\xff"
-"""How an IPv4 address begins that is written as one of IPv6."""
+"""The prefix of an IPv4-mapped IPv6 address."""
 
 
 def expect_host(value: Any) -> str:
-    """Accept the 4 or 16 bytes of an address at which one machine can be reached from others.
+    """Accept a unicast IP address of 4 or 16 bytes.
 
-    An address has one form, for members differ by it: IPv4 has 4 bytes. Datagrams to a multicast address would
-    go to many, those to an unspecified one back to their sender, and a link-local one of IPv6 lacks its zone.
+    Addresses are compared, so each must have one form: IPv4-mapped addresses are rejected. So are multicast addresses,
+    unspecified ones, which would loop back to the sender, and IPv6 link-local ones, which need a zone.
     """
     if type(value) is not bytes or len(value) not in (4, 16):
         raise MalformedMessage("address is not 4 or 16 bytes")
@@ -153,7 +153,7 @@ def expect_host(value: Any) -> str:
 
 
 def expect_text(value: Any, what: str, length_max: int) -> str:
-    """Accept text of at most `length_max` characters, none of them one that `protocol.wire.text` refuses."""
+    """Accept a string of at most `length_max` characters, none of which `text` forbids."""
     if type(value) is not str or len(value) > length_max:
         raise MalformedMessage(f"{what} is not text of at most {length_max} characters")
     refused = find_refused(value)

@@ -1,29 +1,27 @@
-"""Cutting a stream into frames: a length of 4 bytes, big-endian, then so many bytes."""
+"""Stream framing: each frame is a 4-byte big-endian length followed by that many bytes."""
 
 import struct
 
 from shoal.protocol.error import MalformedMessage
 
 FRAME_SIZE_MAX = 64 * 1024
-"""Largest frame of a channel: some 3,000 ids of a sync, and small enough to hold one for every stream."""
+"""Large enough for about 3,000 IDs of a sync, and small enough to buffer one frame per stream."""
 
 LENGTH_SIZE = 4
-"""Four bytes: the first letters of HTTP, TLS or SSH read as a length are beyond any bound, so a
-stranger's protocol is refused at its fourth byte."""
+"""The first four bytes of HTTP, TLS or SSH exceed any allowed length, so those protocols are rejected at once."""
 
 _LENGTH = struct.Struct(">I")
 
 
 def encode_frame(body: bytes) -> bytes:
-    """Put the length before a frame's bytes."""
+    """Prefix a frame with its length."""
     return _LENGTH.pack(len(body)) + body
 
 
 class FrameBuffer:
-    """Collects what a stream delivers and returns whole frames, at most `size_max` bytes each.
+    """Reassembles frames of at most `size_max` bytes from a byte stream.
 
-    A length is checked as soon as its 4 bytes are there, so a peer never makes us hold more than one frame and the
-    chunk that was read last.
+    The length is validated as soon as it arrives, so the buffer holds at most one frame plus the last chunk read.
     """
 
     __slots__ = ("_bytes", "_size_max")
@@ -36,7 +34,7 @@ class FrameBuffer:
         """Feed bytes; return every frame they complete, in order.
 
         Raises:
-            MalformedMessage: a frame is announced as empty or longer than the bound. The stream is lost.
+            MalformedMessage: a frame is empty or too long. The stream cannot be used further.
         """
         self.append(data)
         frames = []
@@ -45,11 +43,11 @@ class FrameBuffer:
         return frames
 
     def append(self, data: bytes) -> None:
-        """Append bytes without looking at them."""
+        """Append bytes without parsing them."""
         self._bytes += data
 
     def next_frame(self) -> bytes | None:
-        """Cut off the first whole frame; None while it is not complete.
+        """Remove and return the first frame, or return None if it is incomplete.
 
         Raises:
             MalformedMessage: as `feed`.
@@ -68,7 +66,7 @@ class FrameBuffer:
         return frame
 
     def pop_remainder(self) -> bytes:
-        """Remove and return the bytes that belong to no complete frame yet."""
+        """Remove and return the bytes that have not been parsed into frames."""
         rest = bytes(self._bytes)
         self._bytes.clear()
         return rest

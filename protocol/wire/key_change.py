@@ -1,7 +1,7 @@
-"""Changes of the cluster's keys: a signed statement that adds a key, puts one in use, or retires one.
+"""Key changes: signed statements that add a cluster key, make it primary or retire it.
 
-The statement that adds a key carries the key. It is sent to members alone, one by one (`protocol.swim.keys.sharing`);
-the other two name the key by its id, and spread by gossip.
+An ADD contains the key itself, so it is sent only to individual members. USE and RETIRE refer to the key by ID and are
+gossiped. `protocol.swim.keys` implements them.
 """
 
 from collections.abc import Iterable
@@ -28,19 +28,19 @@ CLUSTER_KEY_SIZE = 32
 KEY_ID_SIZE = 4
 KEY_VERSION_MAX = U63_MAX
 KEY_COUNT_MAX = 8
-"""Keys held at a time: a rotation needs two; the rest is for rotations that overlap."""
+"""The limit on installed keys. A rotation needs two; the rest allow rotations to overlap."""
 
 SHUT_OUT_MAX = 48
-"""Ids that one key names as shut out: its statement has room for so many, and somebody revoked has seldom more."""
+"""The number of excluded IDs that fit in one statement."""
 
 _ISSUER_KEY_SIZE = 32
 _TAIL_SIZE = 8
-"""Bytes of an id, from its end, by which it is named there: these commit to its owner's key."""
+"""An excluded ID is identified by its last bytes, which commit to its owner's public key."""
 _KEY_ID_PERSON = b"shoal-key-id"
 
 
 class KeyStep(IntEnum):
-    """What a change does to one key. Those of one key are merged in this order."""
+    """What a change does to a key. The changes for one key are merged in this order."""
 
     ADD = 1
     USE = 2
@@ -49,9 +49,9 @@ class KeyStep(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class KeyChange:
-    """One step of one key, signed by the member that made it, or with the operator's key.
+    """One step for one key, signed by a member or with the operator key.
 
-    It outlives its issuer's membership, so it carries the issuer's key, to which the issuer's id commits.
+    It outlives the issuer's membership, so it includes the issuer's public key, to which the issuer's ID commits.
     """
 
     raw: bytes
@@ -59,23 +59,23 @@ class KeyChange:
     issuer_key: bytes
     step: KeyStep
     version: int
-    """Unix ms at the issuer, or one more than the version that it follows. It orders changes, and is compared with no
+    """The issuer's Unix time in ms, or the previous version plus 1. It orders changes, and is never compared with the
     receiver's clock."""
     rotates: bool
-    """Of a rotation: the new key is sent only to former members, and the old one still admits those."""
+    """The change is part of a rotation: only existing members get the new key, and only they may use the old one."""
     key: bytes
-    """ADD: the 32 bytes of the key; otherwise none."""
+    """The 32-byte key for ADD, and empty otherwise."""
     key_id: bytes
     shut_out: tuple[bytes, ...] = ()
-    """ADD of a rotation: the last 8 bytes of ids that are not to have the key, even if they are reinstated."""
+    """For the ADD of a rotation, the last 8 bytes of each ID that must not get the key even if it is reinstated."""
 
     def shuts_out(self, id: MemberId) -> bool:
-        """Return whether nobody may send the key to a member."""
+        """Return whether a member is excluded from receiving the key."""
         return id[-_TAIL_SIZE:] in self.shut_out
 
 
 def derive_key_id(key: bytes) -> bytes:
-    """Return the 4 bytes by which a cluster key is named: the first of its BLAKE2b, person "shoal-key-id"."""
+    """Return a cluster key's ID: the first 4 bytes of its BLAKE2b hash, personalized with "shoal-key-id"."""
     return blake2b(key, person=_KEY_ID_PERSON).digest()[:KEY_ID_SIZE]
 
 
@@ -89,9 +89,9 @@ def encode_key_change(
     rotates: bool,
     shut_out: Iterable[bytes] = (),
 ) -> bytes:
-    """Return kind and body of a change, ready to be signed; `key` is the key itself for ADD, and else its id.
+    """Return the kind and body of a change, ready to be signed.
 
-    `shut_out` are up to 48 ids, or the ends of them.
+    `key` is the key itself for ADD, and its ID otherwise. `shut_out` has up to 48 member IDs or their last 8 bytes.
     """
     tails = b"".join(id[-_TAIL_SIZE:] for id in shut_out)
     return bytes((KIND_KEY_CHANGE,)) + pack((issuer, issuer_key, int(step), version, rotates, key, tails))
@@ -101,7 +101,7 @@ def read_key_change(raw: bytes, body: Any) -> KeyChange:
     """Read the body of a change.
 
     Raises:
-        MalformedMessage: any field of another type or beyond its bound.
+        MalformedMessage: a field has the wrong type or is out of range.
     """
     issuer, issuer_key, step, version, rotates, key, tails = expect_fields(body, "key change", 7)
     known = KeyStep(expect_int(step, "step", max(KeyStep), min(KeyStep)))

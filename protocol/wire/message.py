@@ -1,7 +1,7 @@
-"""Messages between members: control messages, and claims that carry signed statements.
+"""The messages that members exchange: control messages, and claims that carry signed statements.
 
-In memory these are objects; the simulator passes them as they are. `protocol.wire.codec` turns them into bytes and
-back.
+These are plain values, which the simulator can deliver without encoding. `packet` and `stream` convert them to and from
+bytes.
 """
 
 from dataclasses import dataclass
@@ -18,9 +18,10 @@ T = TypeVar("T")
 
 @dataclass_transform(frozen_default=True)
 def light_value(cls: type[T]) -> type[T]:
-    """Make a dataclass that is frozen for the type checker alone, for the values made with each datagram.
+    """Define a dataclass that is frozen only for the type checker. Use it for values created per datagram.
 
-    One that is frozen as it runs takes two to four times as long to make: a sixth of all the time of an engine.
+    A dataclass that is frozen at runtime is two to four times slower to construct, which would be a sixth of the
+    engine's CPU time.
     """
     return dataclass(slots=True, unsafe_hash=True)(cls)
 
@@ -30,16 +31,17 @@ def light_value(cls: type[T]) -> type[T]:
 
 @light_value
 class Ping:
-    """Are you there? `number` (32 random bits) matches the answer."""
+    """A liveness check. `number` is a random 32-bit nonce that the ack repeats."""
 
     number: int
 
 
 @light_value
 class Ack:
-    """I am here; or, from a relay: the one you asked me about is.
+    """The response to a ping. From a relay, it means that the target responded.
 
-    `view_hash` is the first 8 bytes of the sender's view digest; left out where an answer may be no larger than a ping.
+    `view_hash` is the first 8 bytes of the sender's view digest. It is omitted if the ack must be no larger than a
+    ping.
     """
 
     number: int
@@ -48,7 +50,7 @@ class Ack:
 
 @light_value
 class PingReq:
-    """Ping `target` for the sender, which waits `budget_ms` more: a nack must arrive before that."""
+    """Asks a relay to ping `target`. The sender waits for `budget_ms`, so a nack must arrive before then."""
 
     number: int
     target: MemberId
@@ -57,7 +59,7 @@ class PingReq:
 
 @dataclass(frozen=True, slots=True)
 class RecordReq:
-    """Have `target` prove that it lives, by a record above this incarnation. A relay passes it on to the target."""
+    """Asks `target` to prove that it is alive with a record above this incarnation. A relay forwards it."""
 
     target: MemberId
     incarnation: int
@@ -65,14 +67,14 @@ class RecordReq:
 
 @light_value
 class Nack:
-    """I, the relay, am alive, but your target did not answer me."""
+    """A relay's report that the target did not respond (Lifeguard)."""
 
     number: int
 
 
 @dataclass(frozen=True, slots=True)
 class Forgotten:
-    """To a subject: it was reaped or pruned here at this incarnation, or is accused at it. It has to rise above it."""
+    """Tells a member that it was reaped, pruned or accused at this incarnation, and must publish a higher one."""
 
     subject: MemberId
     incarnation: int
@@ -80,14 +82,14 @@ class Forgotten:
 
 @dataclass(frozen=True, slots=True)
 class NoSeat:
-    """To a newcomer: while you joined, this one of a smaller id took the license's last seat. Step down."""
+    """Tells a new member to leave, because `winner` has a lower ID and took the license's last seat."""
 
     winner: MemberId
 
 
 @dataclass(frozen=True, slots=True)
 class TwinPing:
-    """Asks a member whether it runs, for another process, at `address`, claims its identity."""
+    """Asks whether a member is still running, because another process at `address` claims its identity."""
 
     number: int
     twin: Process
@@ -96,12 +98,12 @@ class TwinPing:
 
 @dataclass(frozen=True, slots=True)
 class ShowKeys:
-    """Which keys do you hold, now that you have read what came with this?"""
+    """Asks which keys the receiver has, after it has merged the claims in the same packet."""
 
 
 @dataclass(frozen=True, slots=True)
 class KeysShown:
-    """The answer to ShowKeys: the ids of the keys that the sender holds, and its view hash, as in an Ack."""
+    """The response to `ShowKeys`: the IDs of the sender's installed keys, and its view hash."""
 
     key_ids: tuple[bytes, ...]
     """4 bytes each, at most 8."""
@@ -110,10 +112,10 @@ class KeysShown:
 
 @light_value
 class Claim:
-    """A verified statement as a relay passes it on, with the age of what it states.
+    """A verified statement in transit, with its age.
 
-    `age_s` is how long, by the sender, the subject has been failed or left, or the accusation stood; 0 for an alive
-    record. It is claimed by the sender alone; the larger age wins.
+    `age_s` is how long ago the subject failed, left or was accused, according to the sender. It is 0 for an alive
+    record. The age is not signed, and the greater age wins.
     """
 
     statement: Statement
@@ -122,7 +124,7 @@ class Claim:
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """A message of a kind that only later versions know: it is counted, and nothing else. Also on streams."""
+    """A datagram or stream message from a later protocol version. It is counted and otherwise ignored."""
 
     kind: int
 
@@ -132,7 +134,7 @@ Message = Ping | Ack | PingReq | RecordReq | Nack | Forgotten | ShowKeys | KeysS
 
 @light_value
 class Packet:
-    """What one datagram carries. Claims are handled before messages."""
+    """The payload of one datagram. Claims are handled before messages."""
 
     messages: tuple[Message, ...] = ()
     claims: tuple[Claim, ...] = ()
@@ -143,7 +145,7 @@ class Packet:
 
 @dataclass(frozen=True, slots=True)
 class StreamPing:
-    """Asks by a stream whether the process of a failing probe answers."""
+    """A ping over TCP, the fallback for a failing probe."""
 
     number: int
 
@@ -158,7 +160,7 @@ class StreamPong:
 
 @dataclass(frozen=True, slots=True)
 class Join:
-    """A newcomer, or one that returns, shows its record and asks to be checked by datagram."""
+    """A request to join or rejoin. It carries the sender's record, and asks for a UDP reachability check."""
 
     record: Claim
 
@@ -189,22 +191,22 @@ class SyncBuckets:
 
 @dataclass(frozen=True, slots=True)
 class KeyringOffer:
-    """Changes of the cluster's keys that the other side may lack, in the order in which they are to be merged."""
+    """Key changes that the peer may lack, in merge order."""
 
     changes: tuple[KeyChange, ...]
 
 
 class Topic(IntEnum):
-    """What a line of a sync's listing is about."""
+    """The kind of an entry in a sync's listing."""
 
     MEMBER = 0
     """A member's entry; its version is the record's incarnation."""
     REVOCATION = 1
-    """What is signed about an id's being out or in."""
+    """The revocation or reinstatement of an ID."""
     FACT = 2
-    """A member's own data under a key; the id is made of both (`fact_id`)."""
+    """A fact, identified by `fact_id`."""
     WATERMARK = 3
-    """The fact under the empty key, below which all others of its owner are gone."""
+    """An owner's watermark."""
 
 
 SyncKey = tuple[Topic, MemberId]
@@ -212,7 +214,7 @@ SyncKey = tuple[Topic, MemberId]
 
 @light_value
 class Summary:
-    """One line of a sync's listing."""
+    """One entry in a sync's listing."""
 
     topic: Topic
     id: MemberId
@@ -223,21 +225,21 @@ class Summary:
 
 @dataclass(frozen=True, slots=True)
 class SyncSummaries:
-    """What the sender holds in some buckets, behind one place of the listing and up to another."""
+    """One page of the sender's listing for some buckets, from after one position up to another."""
 
     buckets: bytes
-    """Their numbers, a byte each."""
+    """The bucket numbers, one byte each."""
     after: bytes
     until: bytes
     summaries: tuple[Summary, ...]
-    """In order of places."""
+    """Sorted by position."""
 
 
 @dataclass(frozen=True, slots=True)
 class SyncClaims:
-    """Statements the other side lacks, what is wanted in return, and ages of what was forgotten here.
+    """Statements that the peer lacks, the entries wanted in return, and the members reaped here.
 
-    `last` ends the answer to a stretch.
+    `last` marks the end of the response to a page.
     """
 
     claims: tuple[Claim, ...]

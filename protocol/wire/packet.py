@@ -60,17 +60,17 @@ from shoal.protocol.wire.statement import (
 )
 
 PACKET_SIZE_MAX = 1_400
-"""Bytes of a datagram on the wire: fits an Ethernet frame with room for tunnels (memberlist's value)."""
+"""The size of a datagram on the wire. It fits an Ethernet frame with space for tunnels (memberlist's value)."""
 PACKET_ITEM_MAX = 64
-"""Messages and claims in one packet: more do not fit 1,400 bytes in any honest mixture."""
+"""Messages and claims per packet. No legitimate packet of 1,400 bytes has more."""
 KEYS_SHOWN_MAX = 8
-"""Keys held at a time."""
+"""A keyring has at most this many installed keys."""
 BUDGET_MS_MAX = 600_000
 """No probe lasts ten minutes, even on a slow profile at the highest awareness score."""
 
 
-def encode_message(message: Message) -> tuple[object, ...]:  # noqa: PLR0911  # one for each kind
-    """Return a message as the array that stands in a packet's array."""
+def encode_message(message: Message) -> tuple[object, ...]:  # noqa: PLR0911  # one return per kind
+    """Return a message as an item of a packet's array."""
     match message:
         case Ping(number):
             return (PING, number)
@@ -98,16 +98,16 @@ def encode_message(message: Message) -> tuple[object, ...]:  # noqa: PLR0911  # 
 
 
 _LONE_PING, _LONE_ACK = Struct(">4sI"), Struct(">4sIBQ")
-"""A packet of one ping or ack: nearly all that an idle node sends and gets."""
+"""A packet with a single ping or ack. These are nearly all of an idle node's traffic."""
 _PING_HEAD, _ACK_HEAD = b"\x91\x92\x01\xce", b"\x91\x93\x02\xce"
-"""msgpack: an array of one array of the kind and a number of 32 bits."""
+"""The msgpack prefix of `[[kind, uint32, ...]]`."""
 _U16_MAX = (1 << 16) - 1
 _IS_U64 = 0xCF
-"""msgpack: a number of 64 bits follows."""
+"""msgpack's type byte for a uint64."""
 
 
 def _encode_lone(message: Message) -> bytes | None:
-    """Encode a packet of one message; None if it is no ping or ack, or has a number that takes fewer bytes."""
+    """Encode a lone ping or ack without msgpack. Return None for other messages and for shorter encodings."""
     if type(message) is Ping and message.number > _U16_MAX:
         return _LONE_PING.pack(_PING_HEAD, message.number)
     if type(message) is Ack and message.number > _U16_MAX and (message.view_hash or 0) > U32_MAX:
@@ -116,7 +116,7 @@ def _encode_lone(message: Message) -> bytes | None:
 
 
 def _decode_lone(payload: bytes) -> Message | None:
-    """Return the ping or ack that is alone in a packet; None if it is any other packet."""
+    """Decode a lone ping or ack without msgpack. Return None for any other packet."""
     if len(payload) == _LONE_PING.size and payload.startswith(_PING_HEAD):
         return Ping(_LONE_PING.unpack(payload)[1])
     if len(payload) == _LONE_ACK.size and payload.startswith(_ACK_HEAD) and payload[8] == _IS_U64:
@@ -126,7 +126,7 @@ def _decode_lone(payload: bytes) -> Message | None:
 
 
 def encode_packet(packet: Packet) -> bytes:
-    """Encode what one datagram carries, claims last."""
+    """Encode a datagram's payload, with the claims last."""
     if len(packet.messages) == 1 and not packet.claims and (lone := _encode_lone(packet.messages[0])) is not None:
         return lone
     items: list[object] = [encode_message(message) for message in packet.messages]
@@ -135,10 +135,10 @@ def encode_packet(packet: Packet) -> bytes:
 
 
 def decode_packet(payload: bytes, open_statement: OpenStatement) -> Packet:
-    """Read what one datagram carries.
+    """Decode a datagram's payload.
 
     Raises:
-        MalformedMessage: anything out of type or bound; nothing of the packet is to be used.
+        MalformedMessage: a field has the wrong type or is out of range. Discard the whole packet.
     """
     if len(payload) <= _LONE_ACK.size and (lone := _decode_lone(payload)) is not None:
         return Packet((lone,))
@@ -159,7 +159,7 @@ def decode_packet(payload: bytes, open_statement: OpenStatement) -> Packet:
 
 def _read_message(item: tuple[Any, ...]) -> Message:
     kind = item[0]
-    if kind == PING:  # before the table, as these two are nearly all there are
+    if kind == PING:  # fast path for the two most common kinds
         _, number = expect_fields(item, "ping", 2)
         return Ping(expect_int(number, "number", U32_MAX))
     if kind == ACK:

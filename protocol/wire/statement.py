@@ -1,12 +1,11 @@
-"""Signed statements: the only things that are ever merged into a member list.
+"""Signed statements, the unit of all replicated state.
 
-A statement travels, is stored and is compared as its raw bytes:
+A statement is transmitted, stored and compared as raw bytes:
 
     signature (64 bytes) || kind (1 byte) || body (one msgpack array)
 
-The signature is Ed25519 over `domain(kind) || cluster id || kind || body`, made and checked in
-`protocol.security`; here the bytes are only read. Relays pass the raw bytes on unchanged, so two
-statements are the same if and only if their bytes are.
+The signature is Ed25519 over `domain(kind) || cluster id || kind || body`. `protocol.security` creates and verifies it;
+this module does not. Relays forward the bytes unchanged, so two statements are equal exactly if their bytes are.
 """
 
 import re
@@ -56,45 +55,45 @@ DOMAINS = {
 """Domain separators for signatures, by kind. Each ends in a zero byte, so none is a prefix of another."""
 
 RECORD_SIZE_MAX = 640
-"""Encoded record with signature: an introduction must fit one datagram beside a ping."""
+"""The encoded size including the signature. An introduction and a ping must fit in one datagram."""
 CLAIM_SIZE_MAX = FACT_SIZE_MAX
-"""No statement is larger than a fact may be."""
+"""Facts are the largest statements."""
 
 VERSION_MAX = INCARNATION_MAX
-"""Of a revocation; for the same reason."""
+"""The highest version of a revocation."""
 NAME_LENGTH_MAX = 64
 NAME_PATTERN = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,63})\Z")
-"""Host names look like this; "~" is left free to mark the loser of a name conflict."""
+"""Like a host name. "~" is reserved for marking the loser of a name conflict."""
 VERSION_LENGTH_MAX = 24
 LICENSE_ID_LENGTH_MAX = 64
 DISPLAY_NAME_LENGTH_MAX = 128
 DISPLAY_NAME_SIZE_MAX = 256
 TAG_COUNT_MAX = 32
 ARRAY_LENGTH_MAX = 256
-"""Above any array of a statement (32 tags are 64 items), so that one with 63 tags still has its own error."""
+"""Well above the 64 items of 32 tags, so that a record with too many tags gets a specific error."""
 TAG_KEY_LENGTH_MAX = 64
 TAG_VALUE_LENGTH_MAX = 255
 
 
 class UnknownStatement(MalformedMessage):
-    """A statement of a kind that only later versions know: it is left out, and what came with it counts."""
+    """A statement from a later protocol version. It is skipped, and the rest of its message is processed."""
 
 
 class Process(NamedTuple):
-    """One run of a node's program. Of two that run at once with one identity the larger goes on.
+    """One run of a node. If two run at once with the same identity, the greater one survives.
 
-    What lies in one data directory only grows, so the larger is the one that was started later from it, or from a copy.
+    Incarnations in a data directory only increase, so the greater one was started later from that directory or a copy.
     """
 
     begun: int
-    """The incarnation at which it began."""
+    """The first incarnation of the run."""
     start: int
-    """Random 64 bits, new at each start: a restart has others, an update the same."""
+    """The start ID: 64 random bits, which distinguish a restart from an update."""
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A member's record of itself; the id commits to the key, so nobody else can write it."""
+    """A member's signed description of itself. The ID commits to the public key, so nobody else can write it."""
 
     raw: bytes
     id: MemberId
@@ -106,15 +105,15 @@ class Record:
     begun: int
     """The incarnation at which the process began."""
     start: int
-    """Random 64 bits chosen at each start of the process: a restart has others, an update the same."""
+    """The start ID: 64 random bits, which distinguish a restart from an update."""
     twin: int
-    """The start of another process with this identity that this one knows of; 0 for none."""
+    """The start ID of a known duplicate process with this identity, or 0."""
     protocol_range: ProtocolRange
     version: str
     license_id: str
     display_name: str
     tags: tuple[tuple[str, str], ...]
-    """Sorted by key; the keys `region` and `dc` are the node's own."""
+    """Sorted by key. The keys `region` and `dc` are set by the node."""
 
     @property
     def process(self) -> Process:
@@ -129,7 +128,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Accusation:
-    """The accuser's signature that the subject, at this incarnation, did not answer it."""
+    """A signed statement that the subject, at this incarnation, did not respond to the accuser's probe."""
 
     raw: bytes
     accuser: MemberId
@@ -139,7 +138,7 @@ class Accusation:
 
 @dataclass(frozen=True, slots=True)
 class Eviction:
-    """The issuer's signed wish that the subject, once failed, be left; with `prune`, be gone at once."""
+    """A signed force-leave. Once the subject has failed, it counts as left, or is removed if `prune` is set."""
 
     raw: bytes
     issuer: MemberId
@@ -150,31 +149,31 @@ class Eviction:
 
 @dataclass(frozen=True, slots=True)
 class Revocation:
-    """The issuer's signature that an id is revoked, or reinstated.
+    """A signed statement that an ID is revoked or reinstated.
 
-    It outlives its issuer's membership, so it carries the issuer's key, to which the issuer's id commits.
+    It outlives the issuer's membership, so it includes the issuer's public key, to which the issuer's ID commits.
     """
 
     raw: bytes
     issuer: MemberId
-    """A member, or the id that the operator's key has (`operator_id`)."""
+    """A member's ID, or the ID derived from the operator key."""
     issuer_key: bytes
     subject: MemberId
     version: int
     """Unix ms when it was signed, or one more than the one it replaces."""
     revoked: bool
-    """False: reinstated."""
+    """False for a reinstatement."""
 
 
 MemberStatement = Record | Accusation | Eviction
-"""What an entry of the member list is made of."""
+"""The statements that make up an entry in the member list."""
 Statement = MemberStatement | Revocation | Fact | KeyChange
 OTHER_STATEMENTS: Final = (Revocation, Fact, KeyChange)
-"""Those about nobody's membership. A tuple, for a union that is made for each claim costs a tenth of merging one."""
+"""All other statements. This is a tuple because building a union per claim would add a tenth to each merge."""
 
 
 def statement_subject(statement: Statement) -> MemberId:
-    """Return the subject of a statement; a change of keys has none, and its issuer stands for it."""
+    """Return the member that a statement is about. For a key change, that is its issuer."""
     if isinstance(statement, Record):
         return statement.id
     if isinstance(statement, KeyChange):
@@ -201,7 +200,7 @@ def statement_text(cluster_id: ClusterId, body: bytes) -> bytes:
 
 
 def statement_digest(statement: Statement) -> bytes:
-    """Return the 16 bytes by which ties are broken: BLAKE2b of the raw bytes."""
+    """Return the 16-byte BLAKE2b hash of a statement, which breaks ties."""
     return blake2b(statement.raw, digest_size=16).digest()
 
 
@@ -233,7 +232,7 @@ def encode_record(
 
 
 def encode_accusation(accuser: MemberId, subject: MemberId, incarnation: int) -> bytes:
-    """Return kind and body of an accusation. Of several texts by one accuser the smallest hash counts."""
+    """Return the kind and body of an accusation, ready to be signed."""
     return bytes((KIND_ACCUSATION,)) + pack((accuser, subject, incarnation))
 
 
@@ -251,8 +250,8 @@ def decode_statement(raw: bytes) -> Statement:
     """Read a statement's bytes without checking its signature.
 
     Raises:
-        MalformedMessage: any field of another type or beyond its bound, or more than 640 bytes (a fact: 4,096).
-        UnknownStatement: the kind is none of these.
+        MalformedMessage: a field is invalid, or the size exceeds 640 bytes (4,096 for a fact).
+        UnknownStatement: the kind is from a later protocol version.
     """
     kind = raw[SIGNATURE_SIZE] if len(raw) > SIGNATURE_SIZE else 0
     size_max = FACT_SIZE_MAX if kind == KIND_FACT else RECORD_SIZE_MAX
@@ -312,7 +311,7 @@ def check_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]
 
 
 def check_display_name(name: str, what: str = "display name") -> str:
-    """Accept free text of at most 128 characters and 256 bytes; empty means none. `what` begins the error.
+    """Accept free text of at most 128 characters and 256 bytes. `what` names the field in the error.
 
     Raises:
         MalformedMessage: longer, or with control characters.
@@ -374,7 +373,7 @@ def _read_record(raw: bytes, body: object) -> Record:
 
 
 def _tag_text(value: object) -> str:
-    """Accept text, and return the one object that stands for it: most members have the same tags."""
+    """Validate a tag key or value, and intern it, because most members have the same tags."""
     if type(value) is not str:
         raise MalformedMessage("a tag is not text")
     return intern(value)

@@ -39,11 +39,11 @@ from shoal.protocol.wire.message import (
 from shoal.protocol.wire.sync import SYNC_READERS, sync_fields
 
 STREAM_MESSAGE_SIZE_MAX = 60_000
-"""Plaintext of one frame of at most 64 KiB."""
+"""The plaintext of one frame, which is at most 64 KiB."""
 
 
 def encode_stream_message(message: StreamMessage) -> bytes:
-    """Encode one message of a stream."""
+    """Encode a stream message."""
     return pack(_stream_fields(message))
 
 
@@ -63,10 +63,10 @@ def _stream_fields(message: StreamMessage) -> tuple[object, ...]:
 
 
 def decode_stream_message(data: bytes, open_statement: OpenStatement) -> StreamMessage:
-    """Read one message of a stream.
+    """Decode a stream message.
 
     Raises:
-        MalformedMessage: anything out of type or bound.
+        MalformedMessage: a field has the wrong type or is out of range.
     """
     if len(data) > STREAM_MESSAGE_SIZE_MAX:
         raise MalformedMessage(f"a message of {len(data)} bytes, at most {STREAM_MESSAGE_SIZE_MAX}")

@@ -43,19 +43,19 @@ from shoal.protocol.wire.statement import (
 )
 
 KEY_CHANGES_MAX = 32
-"""In one offer: 8 keys added and used, and 16 retired."""
+"""Changes per `KeyringOffer`: an ADD and a USE for 8 keys, and 16 retirements."""
 SUMMARIES_MAX = 1_200
-"""Lines in one SyncSummaries: at most 47 bytes each, below STREAM_MESSAGE_SIZE_MAX."""
+"""Summaries per `SyncSummaries`. At 47 bytes each, they fit in one stream message."""
 CLAIMS_MAX = 512
 """Claims in one SyncClaims."""
 CLAIMS_SIZE_MAX = 16_000
-"""Bytes of the claims in one SyncClaims: some 60 records, verified in about 10 ms, in one go."""
+"""Bytes of claims per `SyncClaims`: about 60 records, which take about 10 ms to verify."""
 WANTED_MAX = SUMMARIES_MAX
-"""Lines wanted in the answer to one stretch of a listing, or gone: no more than it had."""
+"""Entries requested or reported as reaped in response to one page of summaries."""
 POSITION_SIZE = 18
-"""A place in a listing: topic, last byte of the id, id."""
+"""A position in a listing: the topic, the last byte of the ID, and the ID."""
 DIGEST_SIZE = 16
-"""Of a view, a bucket, a mark, a keyring."""
+"""The size of view, bucket and keyring digests, and of fingerprints."""
 BUCKETS_SIZE = 4_096
 BUCKET_COUNT = 256
 
@@ -161,7 +161,7 @@ SYNC_READERS: dict[int, Callable[[tuple[Any, ...], OpenStatement], StreamMessage
 
 
 def _raw_size(item: Any) -> int:
-    """Return how many bytes of a statement an item holds; what is none is refused when it is read."""
+    """Return the size of the statement in an item, or 0 for an invalid item, which is rejected later."""
     raw = item[0] if type(item) is tuple and item else item
     return len(raw) if type(raw) is bytes else 0
 

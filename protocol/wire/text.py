@@ -1,9 +1,11 @@
-"""Which letters text on the wire may have: all but a fixed list, the same under every Python.
+"""The characters that are forbidden in text on the wire.
 
-`str.isprintable` and `str.lower` go by the Unicode tables of the Python that runs: 3.11 holds U+1FAE8 for no letter,
-3.12 for an emoji. Of two members that judge by them one refuses what the other signs, and their lists differ for ever.
-So the list is written down here: what moves, turns, joins or hides text, and what is no letter at all. Whether there is
-a glyph for a letter is no question of the wire. A display filters for itself (`protocol.escape`).
+The list is fixed, so that it is the same under every Python version. `str.isprintable` and `str.lower` depend on the
+interpreter's Unicode tables: U+1FAE8 is unassigned in 3.11 and an emoji in 3.12. If members used them, one would reject
+a record that another had signed, and their lists would never converge.
+
+The list covers control and format characters, direction marks, surrogates and noncharacters. Code that displays text
+escapes it separately (`protocol.escape`).
 """
 
 import re
@@ -11,7 +13,7 @@ from typing import NamedTuple
 
 
 class Refused(NamedTuple):
-    """Code points that no text on the wire has, from the first to the last."""
+    """An inclusive range of forbidden code points."""
 
     first: int
     last: int
@@ -49,7 +51,7 @@ REFUSED = (
     Refused(0xE0000, 0xE007F, "tag character"),
     *(Refused(plane << 16 | 0xFFFE, plane << 16 | 0xFFFF, "noncharacter") for plane in range(17)),
 )
-"""docs/protocol.md has the same. It changes with the version of the protocol alone, whatever Unicode adds."""
+"""This table is part of the protocol (docs/protocol.md). It does not follow new Unicode versions."""
 
 _REFUSED = re.compile("[{}]".format("".join(f"\\U{one.first:08x}-\\U{one.last:08x}" for one in REFUSED)))
 
@@ -57,8 +59,8 @@ _LOWER = {code: code | 0x20 for code in range(ord("A"), ord("Z") + 1)}
 
 
 def find_refused(text: str) -> str | None:
-    """Return what is the first refused letter of a text, as in "U+202E (mark of direction)"; None where none is."""
-    if text.isascii() and text.isprintable():  # most are; of ASCII no table ever changes
+    """Describe the first forbidden character, as in "U+202E (mark of direction)". Return None if there is none."""
+    if text.isascii() and text.isprintable():  # the common case, and the same in every Python
         return None
     found = _REFUSED.search(text)
     if found is None:
@@ -68,5 +70,5 @@ def find_refused(text: str) -> str | None:
 
 
 def fold_name(name: str) -> str:
-    """Return a name with A to Z in lower case; what the lower case of other letters is depends on the Python."""
+    """Lowercase A to Z only. The case mapping of other characters depends on the Python version."""
     return name.lower() if name.isascii() else name.translate(_LOWER)

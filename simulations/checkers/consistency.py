@@ -206,8 +206,8 @@ def _facts(node: Node) -> str:
         return f"{len(facts)} facts are counted, and {count} are held"
     own, own_facts = facts.of(node.engine.context.own_id), node.engine.facts
     standing = [fact for fact in own.values() if fact.value]
-    if (own_facts._standing, own_facts._size) != (len(standing), sum(len(fact.raw) for fact in standing)):
-        return f"{own_facts._standing} own facts of {own_facts._size} bytes are counted, and {len(standing)} stand"
+    if (own_facts._live_count, own_facts._size) != (len(standing), sum(len(fact.raw) for fact in standing)):
+        return f"{own_facts._live_count} own facts of {own_facts._size} bytes are counted, and {len(standing)} stand"
     return ""
 
 

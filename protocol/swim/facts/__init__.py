@@ -1,1 +1,10 @@
-"""What members publish about themselves: the store of all facts, and who writes and merges them."""
+"""Facts: signed key-value pairs that each member publishes about itself, such as its services and checks.
+
+Read in this order:
+
+    store               the merge rules and size limits
+    overflow            extra capacity for long-lived peers
+    publisher           writing this node's facts and merging those of others
+    vivaldi             network coordinates
+    coordinate_tracker  when this node updates and publishes its coordinate
+"""

@@ -1,4 +1,4 @@
-"""Coordinates of this node: answered probes move them, and a large move is published as a fact."""
+"""Updates of this node's network coordinate from probe results. A significant change is published as a fact."""
 
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.swim.context import Context
@@ -9,28 +9,26 @@ from shoal.protocol.ulid import MemberId
 
 COORDINATE_KEY = b"v"
 PUBLISH_FIRST = 30
-"""Probe intervals before this node publishes its coordinates, and in which it measures only while nothing is broadcast.
-(Twenty that started at once on two cores, and published at once, cost each other 2 kB a second until they had
-settled.)"""
+"""Probe intervals before the first publication. Nodes that start together on one host see inflated round-trip times,
+and would flood each other with coordinates until those settled."""
 PUBLISH_PAUSE = 10
-"""Probe intervals between the first two tellings; each pause is twice the one before. (With 60 from the beginning
-distances were 45 % wrong after two minutes, with 10 they are 9 %.)"""
+"""Probe intervals between the first two publications. The pause then doubles each time. Starting at 10 leaves distances
+9 % off after two minutes, compared with 45 % when starting at 60."""
 PUBLISH_DOUBLINGS_MAX = 6
-"""Up to 640 intervals: a hundred members that published each move would gossip without end."""
+"""Caps the pause at 640 intervals. If every change were published, a hundred members would gossip constantly."""
 BUSY_S = 0.002
-"""Timers that are so late, on average, show that this host is busy: round trips then measure that, and do not count."""
+"""If timers are this late on average, round-trip times reflect the host's load and are ignored."""
 QUEUED_MAX = 2
-"""Facts that may wait for gossip when coordinates are published. (Two hundred that started at once on two cores sent 17
-kB a second each for minutes, as each published what its busy host had measured.)"""
+"""The coordinate is not published while more facts than this are waiting to be gossiped."""
 PEERS_MAX = 4_096
-"""Members whose coordinates are kept as read, some 1 MB; when there are more, all are read again."""
+"""The size of the cache of decoded coordinates, about 1 MB. It is cleared when full."""
 NEAR_ONE_IN = 4
-"""Of near round trips to members that never published coordinates, one in so many moves this node: a move is a tenth of
-what an idle node computes, and none is ever published."""
+"""Only one in this many samples is applied for nearby peers that have never published a coordinate. An update is a
+tenth of an idle node's CPU time, and on such a network the result is never published."""
 
 
 class CoordinateTracker:
-    """Owned by one Engine; does nothing where `Settings.coordinates` is off."""
+    """Feeds round-trip times to Vivaldi and publishes the result. Inactive unless `Settings.coordinates` is set."""
 
     def __init__(self, context: Context, gossip: Gossiper, facts: FactPublisher) -> None:
         self._context = context
@@ -38,23 +36,22 @@ class CoordinateTracker:
         self._facts = facts
         self._vivaldi = Vivaldi(context.rng)
         self._publish_at: float | None = None
-        """Before then nothing is published; None before the first round trip."""
+        """The earliest time of the next publication, or None before the first sample."""
         self._settled_at = 0.0
-        """Before then round trips do not count while anything is broadcast: those of a start measure how busy its host
-        is, and what they moved would be published for minutes. (Fifty that started on 0.8 of a core sent 942 bytes a
-        second each a minute later, and send 179 since.)"""
+        """Before this time, samples are ignored while gossip is queued. At startup they mostly measure host load, and
+        the resulting error would take minutes of publications to correct."""
         self._published_count = 0
         self._near_count = 0
         self._read: dict[MemberId, tuple[bytes, Coordinate | None]] = {}
-        """What members last published as coordinates, as bytes and as read, so that it is read once."""
+        """Each peer's last published coordinate, encoded and decoded."""
 
     @property
     def own(self) -> Coordinate | None:
-        """Where this node stands; None: nobody measures."""
+        """This node's coordinate, or None if coordinates are disabled."""
         return self._vivaldi.own if self._context.settings.coordinates else None
 
     def measure(self, now: float, peer: MemberId, rtt_s: float) -> None:
-        """Add the round trip of one answered probe."""
+        """Add the round-trip time of an answered probe."""
         context = self._context
         if not context.settings.coordinates:
             return
@@ -68,7 +65,7 @@ class CoordinateTracker:
         if theirs is ORIGIN and rtt_s < NEAR_S:
             self._near_count += 1
             if self._near_count % NEAR_ONE_IN:
-                self._vivaldi.observe(times, rtt_s, None)  # it moves nobody, but shows that the peer is near
+                self._vivaldi.observe(times, rtt_s, None)  # only feeds the latency filter
                 return
         self._vivaldi.observe(times, rtt_s, theirs)
         if now < self._publish_at or len(self._gossip.fact_queue) > QUEUED_MAX:
@@ -77,13 +74,13 @@ class CoordinateTracker:
             self._publish_at = now + PUBLISH_PAUSE * 2 ** min(self._published_count, PUBLISH_DOUBLINGS_MAX) * interval_s
             try:
                 self._facts.put(now, 0, COORDINATE_KEY, self._vivaldi.own.encode())
-            except InvalidRequest:  # the program that embeds this node publishes as much as it may
+            except InvalidRequest:  # this node's fact quota is used up
                 return
             self._published_count += 1
             self._vivaldi.mark_published()
 
     def _of(self, peer: MemberId) -> Coordinate | None:
-        """Return a peer's coordinates: the origin, if it never published any; None if they make no sense."""
+        """Return a peer's coordinate: the origin if it has not published one, and None if it is invalid."""
         fact = self._context.membership.facts.get(peer, COORDINATE_KEY)
         if fact is None or not fact.value:
             return ORIGIN

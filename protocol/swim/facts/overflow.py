@@ -1,9 +1,9 @@
-"""Facts of old members for which the store has no room.
+"""Overflow store for the facts of long-lived peers, used when the main store is full.
 
-An insider can make up a thousand owners, and the share of each is then 65 facts. So a node keeps beside the store, in
-neither hash nor sync, what has to go of those that it has known for ten minutes. Each has as much room as any other;
-beyond the room of all goes who is known for the shortest time. Deletions are kept, too, so that nobody brings back what
-was deleted.
+An insider that creates a thousand identities reduces each owner's share of the main store to 65 facts. Facts evicted
+from members known for ten minutes or more are therefore kept here, outside the view hash and syncs. Each owner has the
+same quota. If the total limit is reached, the most recently met owner is dropped. Tombstones are kept too, so that
+deleted facts cannot come back.
 """
 
 from bisect import insort
@@ -13,25 +13,25 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 
 OVERFLOW_SIZE_MAX = 256 * 1024
-"""Bytes of one owner's facts here: some thousand services and checks."""
+"""Bytes per owner: about a thousand services and checks."""
 OVERFLOW_TOTAL_MAX = 64 * 1024 * 1024
-"""Bytes of all."""
+"""Bytes for all owners together."""
 KnownS = Callable[[MemberId], float]
-"""Returns for how many seconds this node knows a member."""
+"""Returns how many seconds this node has known a member."""
 
 
 class OverflowStore:
-    """Facts by owner and key."""
+    """Facts evicted from the main store, by owner and key."""
 
     def __init__(self) -> None:
         self._facts: dict[MemberId, dict[bytes, Fact]] = {}
         self._sizes: dict[MemberId, int] = {}
         self._by_age: list[MemberId] = []
-        """The owners, the one that was known for the shortest time when it came here first."""
+        """The owners, most recently met first."""
         self.size = 0
 
     def largest_size(self) -> int:
-        """Return the bytes of the owner that has most."""
+        """Return the size of the largest owner's facts, in bytes."""
         return max(self._sizes.values(), default=0)
 
     def of(self, owner: MemberId) -> Mapping[bytes, Fact]:
@@ -44,7 +44,7 @@ class OverflowStore:
         return None if held is None else held.get(key)
 
     def keep(self, fact: Fact, known_s: KnownS) -> list[Fact]:
-        """Keep a fact in place of an older one; return what had to go, which may be this one."""
+        """Store a fact, replacing an older version. Return the facts that were evicted, possibly including it."""
         self.forget(fact.owner, fact.key)
         size = self._sizes.get(fact.owner, 0) + len(fact.raw)
         if size > OVERFLOW_SIZE_MAX:
@@ -62,7 +62,7 @@ class OverflowStore:
         return gone
 
     def forget(self, owner: MemberId, key: bytes) -> None:
-        """Forget a fact: the store holds it, or a newer one."""
+        """Remove a fact because the main store has it or a newer version."""
         held = self._facts.get(owner)
         fact = None if held is None else held.pop(key, None)
         if fact is not None:

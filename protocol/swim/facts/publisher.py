@@ -1,4 +1,4 @@
-"""Facts as they come and go: this node's own, which it alone writes, and what follows from others'."""
+"""Publishing and compacting this node's facts, and merging and relaying the facts of other members."""
 
 from collections.abc import Callable
 from itertools import chain
@@ -25,32 +25,33 @@ from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import SIGNATURE_SIZE, decode_statement
 
 OWN_FACTS_MAX = FACTS_MAX // 2
-"""Facts that may stand at once; as many places are left for tombstones and for what is published again."""
+"""The limit on this node's live facts. The other half of its quota is for tombstones and compaction."""
 OWN_FACTS_SIZE_MAX = FACTS_SIZE_MAX // 2
 VERSION_SIZE_MAX = 9
-"""Bytes of a version from 2^32 on; one of a clock that begins in 1970 takes fewer."""
+"""The encoded size of a version of 2^32 or more, in bytes."""
 TOMBSTONES_MIN = 64
-"""Tombstones that are not worth publishing the rest again."""
+"""Up to this many tombstones never trigger a compaction."""
 WATERMARK_INTERVALS = 30
-"""Probe intervals between publishing what stands again and the watermark: it is small, and would else arrive first."""
+"""Probe intervals between republishing the live facts and publishing the watermark. The watermark is small and would
+otherwise overtake them."""
 REPUBLISHED_AT_ONCE = 128
-"""Facts that one turn signs and publishes again, some 20 ms."""
+"""Facts republished per batch, about 20 ms of work."""
 REPUBLISH_PAUSE = 0.05
-"""Probe intervals between two such turns: all that a node may publish takes little more than three."""
+"""Probe intervals between batches. A full quota takes just over three intervals."""
 FACTS_BURST = 2_048
 FACTS_PERIOD = 0.0625
-"""News of one owner's taken from gossip at once, and the probe intervals between two after that; a sync brings the
-rest."""
+"""Rate limit per owner for new facts from gossip: the burst, and then the probe intervals per fact. Syncs deliver what
+is dropped."""
 SYNCED_BURST = 2 * FACTS_MAX
 SYNCED_PERIOD = FACTS_PERIOD / 4
-"""The same for syncs: all facts that an owner may have, twice; a later sync brings the rest."""
+"""The same for syncs. The burst is twice an owner's quota."""
 WATERMARKS_BURST = 8
 WATERMARKS_PERIOD = WATERMARK_INTERVALS / 4
-"""The same for watermarks, from whichever source: for each one all facts of its owner are looked at."""
+"""The same for watermarks from any source. Each one requires a scan of its owner's facts."""
 
 
 class FactPublisher:
-    """Owned by one Engine; `now` in seconds of its clock, `unix_ms` by the wall."""
+    """Writes this node's facts and merges incoming ones. `now` is engine time, and `unix_ms` is wall-clock time."""
 
     def __init__(self, context: Context, gossip: Gossiper, local: OwnRecord, sign: Sign) -> None:
         self._context = context
@@ -60,30 +61,30 @@ class FactPublisher:
         self.push: Callable[[float, Fact], None]
         """Receives each new fact (`FactPush.record_fact`). `Components` sets it, because syncs depend on this class."""
         self._version = local.incarnation
-        """The largest that this node has used, or met as its own; incarnations begin at the unix time in ms, too."""
-        self._standing = 0
+        """The highest version seen for this node's facts. It starts at the incarnation, which is also in Unix ms."""
+        self._live_count = 0
         self._size = 0
-        """How many facts of this node's stand, and their bytes."""
+        """The number of this node's live facts, and their size in bytes."""
         self._below = 0
-        """Where the watermark is to be drawn, once its timer is due."""
+        """The version of the pending watermark."""
         self._stale_keys: list[bytes] = []
-        """What is still to be published again before that, the first key last."""
+        """The keys that must be republished before the watermark, in reverse order."""
         interval_s = context.settings.probe_interval_s
         self._gossiped = Budget(interval_s * FACTS_PERIOD, FACTS_BURST)
         self._synced = Budget(interval_s * SYNCED_PERIOD, SYNCED_BURST)
         self._watermarks = Budget(interval_s * WATERMARKS_PERIOD, WATERMARKS_BURST)
         self._ending = 0
-        """Others' facts that the message under way has ended by watermarks."""
+        """How many facts the watermarks in the current message have removed."""
         self._looked_at = 0
-        """Others' facts that it has compared with watermarks."""
+        """How many facts have been scanned for those watermarks."""
 
     # --- this node's own ------------------------------------------------------------------------
 
     def put(self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
-        """Publish a value under a key, or that nothing stands there; the same value again publishes nothing.
+        """Publish a value, or delete the key if `value` is None. An unchanged value is not published again.
 
         Raises:
-            InvalidRequest: no key or value, or out of bounds; nothing changed.
+            InvalidRequest: the key or value is empty or exceeds a limit. Nothing is changed.
         """
         if value is None:
             self.remove(now, unix_ms, key)
@@ -93,12 +94,12 @@ class FactPublisher:
         held = self._context.membership.facts.get(self._context.own_id, key)
         if held is not None and (held.value, held.metadata) == (value, metadata):
             return
-        stands = held is not None and bool(held.value)
+        is_live = held is not None and bool(held.value)
         fact = self._compose(unix_ms, key, value, metadata)
-        grown = len(fact.raw) - (len(held.raw) if held is not None and stands else 0)
-        if (not stands and self._standing >= OWN_FACTS_MAX) or self._size + grown > OWN_FACTS_SIZE_MAX:
+        grown = len(fact.raw) - (len(held.raw) if held is not None and is_live else 0)
+        if (not is_live and self._live_count >= OWN_FACTS_MAX) or self._size + grown > OWN_FACTS_SIZE_MAX:
             raise InvalidRequest(
-                f"this node publishes {self._standing} facts of {self._size} bytes; allowed are {OWN_FACTS_MAX} "
+                f"this node publishes {self._live_count} facts of {self._size} bytes; allowed are {OWN_FACTS_MAX} "
                 f"of {OWN_FACTS_SIZE_MAX} bytes"
             )
         if self._is_crowded(fact):
@@ -109,7 +110,7 @@ class FactPublisher:
         self._publish(now, fact)
 
     def _is_crowded(self, fact: Fact) -> bool:
-        """Return whether tombstones leave no room: others would drop the oldest of this node's facts."""
+        """Return whether tombstones have filled the quota, so that peers would evict this node's oldest facts."""
         own = self._context.membership.facts.of(self._context.own_id)
         if len(own) < FACTS_MAX // 2 and self._size < OWN_FACTS_SIZE_MAX // 2:
             return False
@@ -117,7 +118,7 @@ class FactPublisher:
         return len(own) + 1 >= FACTS_MAX or size + len(fact.raw) > FACTS_SIZE_MAX
 
     def remove(self, now: float, unix_ms: int, key: bytes) -> bool:
-        """Publish that nothing stands under a key any more; return False if nothing did."""
+        """Publish a tombstone for a key. Return False if the key had no value."""
         held = self._context.membership.facts.get(self._context.own_id, key)
         if held is None or not held.value or key == WATERMARK_KEY:
             return False
@@ -127,11 +128,11 @@ class FactPublisher:
 
     def _compact_if_worth(self, now: float, unix_ms: int) -> None:
         own = self._context.membership.facts.of(self._context.own_id)
-        if len(own) - self._standing > max(TOMBSTONES_MIN, self._standing):
+        if len(own) - self._live_count > max(TOMBSTONES_MIN, self._live_count):
             self._compact(now, unix_ms)
 
     def _compact(self, now: float, unix_ms: int) -> None:
-        """Publish all that stands again; a while later the watermark drops the older versions on every member."""
+        """Republish all live facts. The watermark that follows removes older versions and tombstones everywhere."""
         if self._context.timers.deadline(Timer.WATERMARK) is not None:
             return
         self._below = self._version
@@ -140,7 +141,7 @@ class FactPublisher:
         self._republish(now, unix_ms, REPUBLISHED_AT_ONCE)
 
     def _republish(self, now: float, unix_ms: int, count: int) -> None:
-        """Publish so many more again, and arm the timer: for the next ones, or for the watermark."""
+        """Republish up to `count` facts, and set the timer for the next batch or the watermark."""
         context = self._context
         for _ in range(min(count, len(self._stale_keys))):
             fact = context.membership.facts.get(context.own_id, self._stale_keys.pop())
@@ -150,7 +151,7 @@ class FactPublisher:
         context.timers.arm(now + intervals * context.settings.probe_interval_s, Timer.WATERMARK)
 
     def handle_timer(self, now: float) -> None:
-        """Publish the next facts again; when all are, draw the watermark."""
+        """Republish the next batch of facts or, when none are left, publish the watermark."""
         if self._stale_keys:
             self._republish(now, 0, REPUBLISHED_AT_ONCE)
             return
@@ -162,9 +163,7 @@ class FactPublisher:
 
     def _sign_fact(self, key: bytes, version: int, value: bytes, metadata: bytes = b"") -> Fact:
         body = encode_fact(self._context.own_id, key, version, value, metadata)
-        size = (
-            SIGNATURE_SIZE + len(body) + VERSION_SIZE_MAX - len(pack(version))
-        )  # it may have to be published again, above
+        size = SIGNATURE_SIZE + len(body) + VERSION_SIZE_MAX - len(pack(version))  # leave space for a higher version
         fact = decode_statement(self._sign(body) + body) if size <= FACT_SIZE_MAX else None
         if not isinstance(fact, Fact):
             raise InvalidRequest(f"a fact of {size} bytes, at most {FACT_SIZE_MAX}")
@@ -178,7 +177,7 @@ class FactPublisher:
             return
         for said, sign in ((held, -1), (fact, 1)):
             if said is not None and said.value:
-                self._standing += sign
+                self._live_count += sign
                 self._size += sign * len(said.raw)
         self._spread(now, fact)
 
@@ -188,21 +187,21 @@ class FactPublisher:
         self.push(now, fact)
 
     def _merge(self, now: float, fact: Fact) -> FactOutcome:
-        """Merge a fact, and emit which others were dropped for it."""
+        """Merge a fact, and emit an effect for each fact that it evicts."""
         facts = self._context.membership.facts
         outcome = facts.merge(fact, lambda id: self._context.member_s(now, id) or 0.0)
-        for dropped in facts.take_dropped():
+        for dropped in facts.pop_dropped():
             self._context.emit(FactDropped(dropped))
         return outcome
 
-    # --- others' --------------------------------------------------------------------------------
+    # --- incoming facts -------------------------------------------------------------------------
 
     def allows_gossiped(self, now: float, fact: Fact) -> bool:
-        """Spend on news of an owner's that gossip brings; what is held already costs nothing."""
+        """Charge a gossiped fact to its owner's rate limit if it is new. Return whether to merge it."""
         return self._spend(now, fact, self._gossiped)
 
     def allows_synced(self, now: float, fact: Fact) -> bool:
-        """Spend on news of an owner's that a sync brings."""
+        """Charge a synced fact to its owner's rate limit if it is new. Return whether to merge it."""
         return self._spend(now, fact, self._synced)
 
     def _spend(self, now: float, fact: Fact, budget: Budget) -> bool:
@@ -210,21 +209,21 @@ class FactPublisher:
         held = facts.get(fact.owner, fact.key)
         if (held is not None and held.raw == fact.raw) or facts.beats(fact) is not None:
             return True
-        if self._context.membership.get(fact.owner) is None:  # it is not taken
+        if self._context.membership.get(fact.owner) is None:  # it will be ignored
             return True
         if fact.key != WATERMARK_KEY:
             return budget.take(now, fact.owner)
-        return self._watermarks.take(now, fact.owner) and self._allows_watermark(fact)  # to count is what costs
+        return self._watermarks.take(now, fact.owner) and self._allows_watermark(fact)  # the scan is the expensive part
 
     def begin_message(self) -> None:
-        """Note that what is asked to be afforded from here on comes in another message."""
+        """Reset the per-message limits on watermarks."""
         self._ending = self._looked_at = 0
 
     def _allows_watermark(self, watermark: Fact) -> bool:
-        """Return whether a watermark may end its owner's facts: one message ends as many as one owner may have.
+        """Return whether a watermark fits the work limits of the current message.
 
-        Four owners can have published all that a node holds, which took a third of a second to drop. A sync brings the
-        others again. Watermarks that end nothing cost, too: one message looks at as many facts as all may have.
+        One message may remove at most one owner's quota of facts, and scan at most the store's capacity. Emptying a
+        full store would block for a third of a second. A later sync delivers the skipped watermarks.
         """
         facts = self._context.membership.facts
         held, beside = facts.of(watermark.owner), facts.overflow.of(watermark.owner)
@@ -238,7 +237,7 @@ class FactPublisher:
         return True
 
     def merge(self, now: float, fact: Fact) -> Claim | None:
-        """Merge a verified fact; return what beats it, where it is stale."""
+        """Merge a verified fact. If it is stale, return the claim that supersedes it."""
         context = self._context
         if fact.owner == context.own_id:
             return self._answer_own(now, fact)
@@ -255,10 +254,9 @@ class FactPublisher:
         return None
 
     def _answer_own(self, now: float, fact: Fact) -> Claim | None:
-        """Answer a fact of this node's own that others hold: an earlier start's, or a disk's that was lost.
+        """Handle a fact that this node signed in an earlier run and that peers still have.
 
-        What this node does not publish any more gets a tombstone; what it publishes otherwise is published again,
-        above.
+        It is superseded by a tombstone, or by the current value at a higher version.
         """
         facts = self._context.membership.facts
         held = facts.get(fact.owner, fact.key)
@@ -280,7 +278,7 @@ class FactPublisher:
         return None
 
     def drop(self, owner: MemberId) -> None:
-        """Publish that a member is gone with all its facts."""
+        """Emit that all facts of a removed member are gone."""
         facts = self._context.membership.facts
         if facts.of(owner) or facts.overflow.of(owner):
             self._context.emit(FactMerged(owner, None))

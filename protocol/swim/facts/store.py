@@ -1,11 +1,12 @@
-"""The facts of all members by owner and key, merged by version.
+"""The replicated store of all members' facts, by owner and key.
 
-Each key holds its owner's fact of the largest version (ties, of an owner that signs two: the larger digest). A deletion
-is a fact without value, a tombstone. Tombstones are dropped safely by a watermark: the owner publishes all that still
-stands again, with larger versions, and then a fact under the empty key; whatever of its facts is older than that is
-dropped wherever the watermark arrives, and refused from then on. No member has to know who has seen which tombstone.
+For each key, the fact with the highest version wins, and ties go to the larger digest. A deletion is a tombstone: a
+fact without a value. Tombstones are collected with a watermark. The owner republishes its live facts at higher
+versions, and then publishes a fact under the empty key. Every node drops and rejects the owner's facts up to that
+version, so nobody needs to track who has seen which tombstone.
 
-The merge is commutative, associative and idempotent. A fact lives as long as its owner is on the list.
+The merge is commutative, associative and idempotent. Facts are removed when their owner is removed from the member
+list.
 """
 
 from collections import defaultdict
@@ -28,16 +29,15 @@ FACTS_SIZE_MAX = 8 * 1024 * 1024
 """Bytes of one owner's facts."""
 FACTS_TOTAL_MAX = 65_536
 FACTS_TOTAL_SIZE_MAX = 128 * 1024 * 1024
-"""Facts of all members together, and their bytes. An insider can make up owners, as many as it likes, so each has its
-share: beyond the bound the smallest fact goes of the owner that has most. What is kept follows from the facts alone,
-but for this node's own, of which none goes here."""
+"""Limits for all owners together. Beyond them, the largest owner's oldest fact is evicted, so each owner keeps a fair
+share. The result depends only on the facts, except that a node never evicts its own."""
 
 _MARK_PERSON = b"shoal-fact"
 _Rank = tuple[int, bytes]
 NOTHING_RANK: _Rank = (-1, b"")
 _NOTHING: Mapping[bytes, Fact] = {}
 OLD_MIN_S = 600.0
-"""For how long a member must be known, for its facts to be kept beside the others."""
+"""How long a member must have been known for its evicted facts to go to the overflow store."""
 
 
 def _unknown(id: MemberId) -> float:
@@ -51,22 +51,22 @@ class FactOutcome(Enum):
     NEWS = auto()
     KNOWN = auto()
     STALE = auto()
-    """Something that beats it is held: a later fact, or the owner's watermark."""
+    """The store has a newer version or a higher watermark."""
     REFUSED = auto()
-    """Its owner has more than any owner may."""
+    """The fact does not fit in its owner's quota or share."""
 
 
 @dataclass(slots=True)
 class _Owned:
     facts: dict[bytes, Fact] = field(default_factory=dict)
-    """By key, the watermark among them."""
+    """By key, including the watermark."""
     size: int = 0
     weight: int = 0
-    """Its part of what all may have: bytes, a small fact counted as one of average size."""
+    """The bytes charged against the total limit. Small facts are rounded up, which also bounds their count."""
     floor: _Rank = NOTHING_RANK
-    """Of an owner that had more than it may: the largest that was dropped; nothing at or below it is merged."""
+    """The highest rank evicted for exceeding the owner's quota. Facts at or below it are rejected."""
     smallest: list[tuple[_Rank, bytes]] | None = None
-    """A heap of ranks and keys, kept once the owner had too much."""
+    """A heap of ranks and keys, built at the first eviction."""
 
     @property
     def watermark(self) -> int:
@@ -75,20 +75,20 @@ class _Owned:
 
 
 class Facts:
-    """Facts of all owners; each has a mark in the view hash, in the bucket of its id's last byte."""
+    """The facts of all owners. Each has a fingerprint in the view hash, in the bucket of its ID's last byte."""
 
     def __init__(self, hash: ViewHash, own_id: MemberId | None = None) -> None:
         self._hash = hash
         self._own_id = own_id
         self._owned: dict[MemberId, _Owned] = {}
         self._by_id: list[dict[FactId, tuple[Fact, bytes]]] = [{} for _ in range(BUCKET_COUNT)]
-        """By bucket: the fact, and its mark."""
+        """Each fact and its fingerprint, by bucket and ID."""
         self._watermarks: defaultdict[int, set[FactId]] = defaultdict(set)
-        """The ids of those among them, by bucket."""
+        """The IDs of the watermarks, by bucket."""
         self._count = 0
         self._weight = 0
         self._heaviest: list[tuple[int, MemberId]] | None = None
-        """A heap of the other owners, some out of date: less their weight, and who it is. Kept once it is needed."""
+        """A heap of (-weight, owner) for all other owners, built on demand. It may contain stale entries."""
         self._dropped: list[Fact] = []
         self.overflow = OverflowStore()
 
@@ -100,12 +100,12 @@ class Facts:
             yield from owned.facts.values()
 
     def of(self, owner: MemberId) -> Mapping[bytes, Fact]:
-        """Return an owner's facts by key: tombstones and the watermark among them."""
+        """Return an owner's facts by key, including tombstones and the watermark."""
         owned = self._owned.get(owner)
         return _NOTHING if owned is None else owned.facts
 
     def get(self, owner: MemberId, key: bytes) -> Fact | None:
-        """Return an owner's fact under a key, also one that is kept beside the others."""
+        """Return a fact from the main store or the overflow store."""
         owned = self._owned.get(owner)
         held = None if owned is None else owned.facts.get(key)
         return self.overflow.get(owner, key) if held is None and self.overflow.size else held
@@ -116,7 +116,7 @@ class Facts:
         return None if held is None else held[0]
 
     def beats(self, fact: Fact) -> Fact | None:
-        """Return what is held that makes a fact stale; None if nothing does."""
+        """Return the stored fact or watermark that supersedes a fact, if there is one."""
         held = self.get(fact.owner, fact.key)
         if held is not None and held.raw != fact.raw and _rank(held) > _rank(fact):
             return held
@@ -128,10 +128,10 @@ class Facts:
         return None
 
     def merge(self, fact: Fact, known_s: KnownS = _unknown) -> FactOutcome:
-        """Merge a verified fact of a member on the list.
+        """Merge a verified fact whose owner is on the member list.
 
-        Of an owner that has more than it may, those of the largest versions stay, in whatever order they came. What has
-        to go for want of room for all is kept beside the others, if its owner is old.
+        An owner over its quota keeps the facts with the highest versions, regardless of arrival order. Facts evicted
+        because the whole store is full move to the overflow store if their owner is a long-lived peer.
         """
         owned = self._owned.get(fact.owner) or _Owned()
         held = owned.facts.get(fact.key)
@@ -143,11 +143,11 @@ class Facts:
             self._owned[fact.owner] = owned
             self._put(owned, fact)
             old = [old for old in owned.facts.values() if old.version <= fact.version and old is not fact]
-            self._take_away_all(owned, old)
+            self._remove_all(owned, old)
             self._dropped += old
             self._dropped += self.overflow.end(fact.owner, fact.version)
-            self._note_weight(fact.owner)
-            self._cut_all(known_s)
+            self._update_heap(fact.owner)
+            self._enforce_total_limit(known_s)
             return FactOutcome.NEWS
         if _rank(fact) <= owned.floor:
             return FactOutcome.REFUSED
@@ -157,8 +157,8 @@ class Facts:
         self._put(owned, fact)
         while len(owned.facts) > FACTS_MAX or owned.size > FACTS_SIZE_MAX:
             owned.floor = max(owned.floor, self._drop_smallest(owned))
-        self._note_weight(fact.owner)
-        self._cut_all(known_s)
+        self._update_heap(fact.owner)
+        self._enforce_total_limit(known_s)
         if self.get(fact.owner, fact.key) is fact:
             return FactOutcome.KNOWN if is_known else FactOutcome.NEWS
         self._dropped = [old for old in self._dropped if old is not fact]  # it was not published
@@ -167,7 +167,7 @@ class Facts:
         return FactOutcome.REFUSED
 
     def _drop_smallest(self, owned: _Owned) -> _Rank:
-        """Drop the smallest of an owner's facts, but for its watermark; return its rank."""
+        """Evict an owner's lowest-ranked fact other than the watermark, and return its rank."""
         if owned.smallest is None:
             owned.smallest = [(_rank(fact), fact.key) for fact in owned.facts.values() if fact.key != WATERMARK_KEY]
             heapify(owned.smallest)
@@ -175,15 +175,15 @@ class Facts:
             rank, key = heappop(owned.smallest)
             held = owned.facts.get(key)
             if held is not None and _rank(held) == rank:
-                self._take_away(owned, held)
+                self._remove(owned, held)
                 self._dropped.append(held)
                 return rank
         return NOTHING_RANK
 
-    def _cut_all(self, known_s: KnownS) -> None:
-        """Drop the smallest fact of the owner with most, until all fit.
+    def _enforce_total_limit(self, known_s: KnownS) -> None:
+        """Evict the oldest facts of the largest owners until the store is within its limit.
 
-        This node's own facts count as on any other member, which keeps no more of them than of the owner with most.
+        This node's own facts count only up to the size of the largest other owner, which is as much as peers keep.
         """
         if self._weight <= FACTS_TOTAL_SIZE_MAX:
             return
@@ -197,9 +197,9 @@ class Facts:
                 return
             if known_s(owner) >= OLD_MIN_S:
                 self._dropped += self.overflow.keep(self._dropped.pop(), known_s)
-            self._note_weight(owner)
+            self._update_heap(owner)
 
-    def _note_weight(self, owner: MemberId) -> None:
+    def _update_heap(self, owner: MemberId) -> None:
         if self._heaviest is None or owner == self._own_id:
             return
         heappush(self._heaviest, (-self._owned[owner].weight, owner))
@@ -207,7 +207,7 @@ class Facts:
             self._heaviest = None
 
     def _find_heaviest(self) -> MemberId | None:
-        """Return the other owner that has most; places that are out of date are dropped on the way."""
+        """Return the largest owner other than this node, discarding stale heap entries."""
         if self._heaviest is None:
             self._heaviest = [(-owned.weight, owner) for owner, owned in self._owned.items() if owner != self._own_id]
             heapify(self._heaviest)
@@ -219,8 +219,8 @@ class Facts:
             heappop(self._heaviest)
         return None
 
-    def take_dropped(self) -> list[Fact]:
-        """Return and forget the facts that a watermark or want of room dropped: no tombstone replaces them."""
+    def pop_dropped(self) -> list[Fact]:
+        """Remove and return the facts that were dropped without a tombstone, by a watermark or an eviction."""
         dropped, self._dropped = self._dropped, []
         return [fact for fact in dropped if fact.value]
 
@@ -241,7 +241,7 @@ class Facts:
     def _put(self, owned: _Owned, fact: Fact) -> None:
         held = owned.facts.get(fact.key)
         if held is not None:
-            self._take_away(owned, held)
+            self._remove(owned, held)
         id = fact_id(fact.owner, fact.key)
         mark = blake2b(fact.raw, digest_size=DIGEST_SIZE, person=_MARK_PERSON).digest()
         owned.facts[fact.key] = fact
@@ -250,7 +250,7 @@ class Facts:
         owned.size += len(fact.raw)
         if owned.smallest is not None and fact.key != WATERMARK_KEY:
             heappush(owned.smallest, (_rank(fact), fact.key))
-            if len(owned.smallest) > 2 * FACTS_MAX:  # half of them were replaced: it is made again when it is needed
+            if len(owned.smallest) > 2 * FACTS_MAX:  # mostly stale; rebuild on demand
                 owned.smallest = None
         self._by_id[id[-1]][id] = (fact, mark)
         if fact.key == WATERMARK_KEY:
@@ -260,7 +260,7 @@ class Facts:
         self._weight += _weigh(fact)
         self._hash.replace(id, NO_FINGERPRINT, mark)
 
-    def _take_away(self, owned: _Owned, fact: Fact) -> None:
+    def _remove(self, owned: _Owned, fact: Fact) -> None:
         id = fact_id(fact.owner, fact.key)
         _, mark = self._by_id[id[-1]].pop(id)
         if fact.key == WATERMARK_KEY:
@@ -272,8 +272,8 @@ class Facts:
         self._weight -= _weigh(fact)
         self._hash.replace(id, mark, NO_FINGERPRINT)
 
-    def _take_away_all(self, owned: _Owned, facts: Sequence[Fact]) -> None:
-        """As `_take_away`, for thousands at once."""
+    def _remove_all(self, owned: _Owned, facts: Sequence[Fact]) -> None:
+        """Remove many facts in one pass."""
         weight = sum(map(_weigh, facts))
         for fact in facts:
             del owned.facts[fact.key]
@@ -282,7 +282,7 @@ class Facts:
         self._unlist(facts, weight)
 
     def _unlist(self, facts: Collection[Fact], weight: int) -> None:
-        """Remove facts from the buckets, going through each bucket of the view hash once."""
+        """Remove facts from the buckets, visiting each bucket of the view hash once."""
         marks: defaultdict[int, set[bytes]] = defaultdict(set)
         by_id = self._by_id
         for fact in facts:

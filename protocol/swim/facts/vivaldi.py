@@ -1,21 +1,23 @@
-"""Coordinates of members: their distances predict round trips that were never measured (Vivaldi, as in Serf).
+"""Vivaldi network coordinates, as in Serf. The distance between two coordinates estimates the round-trip time.
 
-Vivaldi (Dabek et al., SIGCOMM 2004): a round trip is a spring between two points; each measurement moves this node's
-point a little along its spring, less the surer the node is of itself and the less sure the peer is. With what Serf adds
-to it: heights (Dabek, section 5.4: the way from a host to the core), medians of each peer's round trips and gravity
-towards the origin (Ledlie et al., NSDI 2007), and the mean of what the springs do not explain (Lee et al., 2010).
+Vivaldi (Dabek et al., SIGCOMM 2004) models each round trip as a spring between two points. Each sample moves the local
+point along that spring, further if its own error is high and the peer's is low. Like Serf, we add heights for the
+access link (Dabek, section 5.4), a median filter per peer and gravity toward the origin (Ledlie et al., NSDI 2007), and
+an adjustment term for the mean residual (Lee et al., 2010).
 
-distance = |x - y| + height x + height y            published: + adjustment x + adjustment y, where that stays above 0
-weight   = error / (error + their error)            surprise = round trip - distance
-error    = CE weight |surprise| / round trip + (1 - CE weight) error
-force    = CC weight surprise
+    distance = |x - y| + height x + height y        published: + adjustment x + adjustment y, if that stays above 0
+    weight   = error / (error + their error)        surprise = round trip - distance
+    error    = CE weight |surprise| / round trip + (1 - CE weight) error
+    force    = CC weight surprise
 
-Where we differ from Serf. A surprise counts for at most the longest round trip, and a height changes by its share in
-the whole distance (as in Dabek's paper; Serf divides by the distance without heights, of which a small one makes a
-force without bound): so whatever a peer publishes, one measurement moves this node by at most `CC * RTT_MAX_S`, and
-gravity. Of a peer that was near once in its newest round trips the shortest counts, not the median. A coordinate that
-would leave the bounds is reset to the origin. A restart begins there too: a stored coordinate shows where its host
-stood before.
+Differences from Serf:
+
+* The surprise is clamped, and the height changes by its share of the whole distance, as in the paper. Serf divides by
+  the distance without heights, which makes the force unbounded. Here one sample moves a node by at most
+  `CC * RTT_MAX_S` plus gravity, whatever the peer publishes.
+* If one of a peer's recent samples is below `NEAR_S`, the filter uses the minimum instead of the median.
+* A coordinate that leaves its bounds is reset to the origin. So is the coordinate of a restarted node, whose host may
+  have moved.
 """
 
 from collections import deque
@@ -34,46 +36,45 @@ DIMENSIONS = 8
 """Serf's; Ledlie et al. saw no gain beyond seven."""
 FIELDS = DIMENSIONS + 3
 COORDINATE_SIZE = 1 + 9 * FIELDS
-"""Bytes of an encoded coordinate: an array's head, then doubles of nine bytes each."""
+"""The encoded size in bytes: an array header, and nine bytes per double."""
 COMPONENT_MAX_S = 60.0
-"""Largest component, adjustment and height: round trips are at most 10 s, so nobody honest comes near."""
+"""The bound on each component, the adjustment and the height. Round trips are at most 10 s."""
 ERROR_MAX = 1.5
-"""Error of a node that knows nothing, as a share of the round trip; no larger one is published."""
+"""The initial and maximum error, as a fraction of the round-trip time."""
 ERROR_WEIGHT = 0.25
-"""CE: how much of the error one measurement replaces at most."""
+"""CE: the largest fraction of the error that one sample replaces."""
 FORCE_WEIGHT = 0.25
-"""CC: how much of the way to where it would be explained one measurement moves us at most."""
+"""CC: the largest fraction of the surprise that one sample corrects."""
 HEIGHT_MIN_S = 10e-6
 GRAVITY_RHO_S = 150.0
 """At this distance from the origin the pull would be 1 s per measurement; at 100 ms it is 0.4 us, against drift."""
 WINDOW = 20
-"""Measurements of which the adjustment is the mean."""
+"""The number of samples averaged for the adjustment."""
 MEDIAN_OF = 3
-"""Round trips kept of each peer; few, because a peer is probed once in a round."""
+"""Samples kept per peer. It is small because each peer is probed only once per round."""
 RTT_MAX_S = 10.0
 RTT_MIN_S = 1e-6
-"""Shorter round trips count as this: relative errors divide by them."""
+"""Shorter samples are rounded up to this, because relative errors divide by them."""
 ZERO_S = 1e-6
-"""Points nearer to each other than this lie on one another: the direction between them is drawn."""
+"""Points closer than this coincide, and are pushed apart in a random direction."""
 
 NEAR_S = 0.005
-"""A round trip so short shows that both are on one network, and longer ones to the same peer, that a host was busy.
-(With a quarter of them up to 60 ms longer, each of twenty published 5.8 coordinates in seven minutes; now 3.3.)"""
+"""A round trip this short means that both nodes are on one network. Longer ones to the same peer reflect load."""
 PUBLISH_MIN_S = 0.01
-"""Nearer than this nobody chooses between two hosts by their distance; the jitter of one network is below it, so that
-there nobody ever publishes coordinates."""
+"""The smallest change worth publishing. It exceeds the jitter of a local network, so a cluster on one network publishes
+no coordinates."""
 PUBLISH_SHARE = 0.25
-"""Of the mean round trip: with a tenth of jitter, a coordinate on an idle network rarely wanders as far."""
+"""The same, as a fraction of the mean round-trip time. With 10 % jitter, a coordinate rarely drifts this far."""
 
 
 @dataclass(frozen=True, slots=True)
 class Coordinate:
-    """A point, its height and its error; seconds, except `error`, which is a share of the round trip."""
+    """A point with its height and error. Values are in seconds, except `error`, which is relative."""
 
     vec: tuple[float, ...] = (0.0,) * DIMENSIONS
     error: float = ERROR_MAX
     adjustment: float = 0.0
-    """May be below 0."""
+    """May be negative."""
     height: float = HEIGHT_MIN_S
 
     @classmethod
@@ -101,16 +102,16 @@ class Coordinate:
 
     @property
     def is_sound(self) -> bool:
-        """Whether all is finite and within its bounds."""
+        """Whether all values are finite and within bounds."""
         return (
-            all(map(COMPONENT_MAX_S.__ge__, map(abs, self.vec)))  # no NaN is
+            all(map(COMPONENT_MAX_S.__ge__, map(abs, self.vec)))  # also false for NaN
             and abs(self.adjustment) <= COMPONENT_MAX_S
             and 0.0 <= self.error <= ERROR_MAX
             and 0.0 <= self.height <= COMPONENT_MAX_S
         )
 
     def distance_s(self, other: "Coordinate") -> float:
-        """Foretell the round trip to another; never below 0, and the same seen from there."""
+        """Estimate the round-trip time to another coordinate. The result is symmetric and never negative."""
         distance = self.spring_s(other)
         adjusted = distance + (self.adjustment + other.adjustment)
         return adjusted if adjusted > 0.0 else distance
@@ -120,7 +121,7 @@ class Coordinate:
         return hypot(*_difference(self.vec, other.vec)) + (self.height + other.height)
 
     def shift_s(self, other: "Coordinate") -> float:
-        """Return by how much any distance may differ between two coordinates of one node."""
+        """Return an upper bound on how much any distance changes when a node moves between two coordinates."""
         return (
             hypot(*_difference(self.vec, other.vec))
             + abs(self.height - other.height)
@@ -132,26 +133,26 @@ ORIGIN = Coordinate()
 
 
 class Vivaldi:
-    """This node's own coordinate, moved by its round trips."""
+    """Maintains this node's coordinate."""
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng
         self._own = Coordinate()
         self._published = ORIGIN
-        """The coordinates that others have of this node: the origin, until it publishes some."""
+        """The coordinate that peers know. It is the origin until the first publication."""
         self._window: deque[tuple[float, float]] = deque(maxlen=WINDOW)
-        """What the springs did not explain, and the round trip, of the newest measurements."""
+        """The residual and round-trip time of the most recent samples."""
 
     @property
     def own(self) -> Coordinate:
-        """Where this node stands now; always sound."""
+        """The current coordinate. It is always within bounds."""
         return self._own
 
     def observe(self, peer: PeerTimes, rtt_s: float, theirs: Coordinate | None) -> bool:
-        """Add a round trip to a peer that stands at `theirs`; return whether this node moved.
+        """Add a sample for a peer at `theirs`. Return whether this node's coordinate changed.
 
-        A round trip that is not above 0 or beyond `RTT_MAX_S`, and a coordinate that is not sound, change nothing.
-        Without a coordinate the round trip only joins those whose median counts next time.
+        Invalid samples and coordinates are ignored. If `theirs` is None, the sample only feeds the peer's latency
+        filter.
         """
         if not (isfinite(rtt_s) and 0.0 < rtt_s <= RTT_MAX_S) or (theirs is not None and not theirs.is_sound):
             return False
@@ -167,20 +168,20 @@ class Vivaldi:
         return moved != before
 
     def is_worth_publishing(self) -> bool:
-        """Return whether this node's coordinates are to be published now.
+        """Return whether the coordinate has moved far enough to be published.
 
-        Only once distances that others compute may be wrong by `PUBLISH_SHARE` of this node's usual round trip, and by
-        `PUBLISH_MIN_S` at least: each publication costs a signed fact at every member.
+        Each publication costs every member a signed fact. The move must exceed both `PUBLISH_MIN_S` and `PUBLISH_SHARE`
+        of this node's mean round-trip time.
         """
         usual_s = sum(rtt_s for _, rtt_s in self._window) / max(1, len(self._window))
         return self._own.shift_s(self._published) > max(PUBLISH_MIN_S, PUBLISH_SHARE * usual_s)
 
     def mark_published(self) -> None:
-        """Note that the present coordinates were published."""
+        """Record that the current coordinate was published."""
         self._published = self._own
 
     def _filter(self, peer: PeerTimes, rtt_s: float) -> float:
-        """Return the median of the peer's newest round trips; if one of them was near, the shortest."""
+        """Return the median of the peer's recent samples, or their minimum if it is below `NEAR_S`."""
         kept = peer.latest_s = (*peer.latest_s, rtt_s)[-MEDIAN_OF:]
         shortest, *_ = ordered = sorted(kept)
         return shortest if shortest < NEAR_S else ordered[len(kept) // 2]
@@ -194,19 +195,19 @@ class Vivaldi:
         return Coordinate(vec, error, own.adjustment, height)
 
     def _adjust(self, own: Coordinate, theirs: Coordinate, rtt_s: float) -> Coordinate:
-        """Keep what the spring still does not explain; divided by the whole window, so the first few count little."""
+        """Update the adjustment from the residual. Dividing by the full window damps the first few samples."""
         self._window.append((_bounded(rtt_s - own.spring_s(theirs)), rtt_s))
-        # not sum(): from Python 3.12 on it rounds otherwise, and a simulated run would differ
+        # not sum(): from Python 3.12 on it rounds differently, which would change simulated runs
         adjustment = reduce(add, [surprise for surprise, _ in self._window]) / (2.0 * WINDOW)
         return Coordinate(own.vec, own.error, adjustment, own.height)
 
     def _fall(self, own: Coordinate) -> Coordinate:
-        """Pull towards the origin: springs hold members to each other, and nothing else holds them all in place."""
+        """Apply gravity. Springs only fix relative positions, so the whole cluster would otherwise drift."""
         vec, height = self._push(own, ORIGIN, -((own.distance_s(ORIGIN) / GRAVITY_RHO_S) ** 2))
         return Coordinate(vec, own.error, own.adjustment, height)
 
     def _push(self, own: Coordinate, theirs: Coordinate, force_s: float) -> tuple[tuple[float, ...], float]:
-        """Return where this node stands, and how high, moved away from another point, or with a force below 0 to it."""
+        """Return the position and height after a force pushes away from another point. A negative force pulls."""
         difference = _difference(own.vec, theirs.vec)
         length = hypot(*difference)
         height = own.height
@@ -221,7 +222,7 @@ class Vivaldi:
 
 
 def _difference(from_vec: Sequence[float], to_vec: Sequence[float]) -> tuple[float, ...]:
-    return tuple(map(sub, from_vec, to_vec))  # maps run in C: a node moves once a second, with cold caches
+    return tuple(map(sub, from_vec, to_vec))  # map runs in C, which matters with cold caches
 
 
 def _bounded(surprise_s: float) -> float:

@@ -1,1 +1,1 @@
-"""Dissemination: what is still to be sent to others."""
+"""Dissemination. Read `broadcast_queue`, then `gossiper`, which sends from it, then `fact_push` for large facts."""

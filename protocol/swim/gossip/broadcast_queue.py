@@ -1,7 +1,7 @@
-"""The broadcast queue: claims that are still to be sent; every outgoing packet piggybacks what fits.
+"""The queue of claims that are waiting to be gossiped. Every outgoing packet piggybacks as many as fit.
 
-Each broadcast is sent a bounded number of times (SWIM section 4.1), the ones sent least first; newer evidence about a
-member replaces older.
+Each claim is transmitted a bounded number of times (SWIM, section 4.1), and the least transmitted go first. A newer
+record of a member replaces everything that was queued about it.
 """
 
 from collections.abc import Iterator
@@ -16,22 +16,22 @@ from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Accusation, Eviction, Record, Revocation, Statement
 
 BROADCASTS_MAX = 8_192
-"""Beyond it the most often sent is dropped; the sync carries what gossip could not."""
+"""Beyond this size, the most transmitted claim is dropped. Syncs deliver what gossip does not."""
 LOOK_AHEAD_MAX = 32
-"""Broadcasts tried for one packet after the first that does not fit."""
+"""How many claims that do not fit are skipped before a packet counts as full."""
 KEYS_FACTOR = 2
-"""Times as often a change of keys is sent as another claim: no hash in an ack shows that one was missed (one of eight
-members in some 2,000 rotations, and it found out at the next slow sync)."""
+"""Multiplies the retransmit limit for key changes. The view hash does not cover them, so an ack does not reveal a
+missed one."""
 CLAIM_SIZE_MIN = 80
-"""No claim is smaller: its signature alone has 64 bytes."""
+"""A lower bound on the size of a claim. The signature alone takes 64 bytes."""
 
 BroadcastKey = tuple[MemberId | None, int, MemberId | None]
 KEYS_KIND = 4
 
 
 RETRANSMITS_MIN = 6
-"""Two rounds of gossip to three members. Memberlist's formula gives 2 or 4 below ten members, and the second accusation
-then missed one of five nodes, whose suspicion ran to its longest (local profile)."""
+"""Two gossip rounds to three members. memberlist's formula gives only 2 or 4 below ten members, which can lose a
+confirmation and leave a suspicion at its maximum timeout."""
 
 
 def retransmit_limit(mult: int, member_count: int) -> int:
@@ -49,14 +49,14 @@ def _key_of(statement: Statement) -> BroadcastKey:
             return (statement.subject, 3, None)
         case KeyChange():
             return (None, KEYS_KIND, MemberId(bytes((statement.step,)) + statement.key_id))
-        case Revocation():  # not about a membership: no record of its subject's replaces it
+        case Revocation():  # no subject in the key, so that a record cannot replace it
             return (None, 5, statement.subject)
         case Fact():
             return (None, 6, fact_id(statement.owner, statement.key))
 
 
 class BroadcastQueue:
-    """Broadcasts by (subject, kind, author), in classes by how often they were sent."""
+    """Claims keyed by (subject, kind, author), and grouped by their number of transmissions."""
 
     def __init__(self, broadcasts_max: int | None = None) -> None:
         self._broadcasts_max = BROADCASTS_MAX if broadcasts_max is None else broadcasts_max
@@ -64,21 +64,21 @@ class BroadcastQueue:
         self._classes: list[dict[BroadcastKey, tuple[Claim, int]]] = [{}]
         self._by_subject: dict[MemberId | None, set[BroadcastKey]] = {}
         self.size = 0
-        """Encoded bytes of all that is queued."""
+        """The encoded size of all queued claims, in bytes."""
 
     def __len__(self) -> int:
         return len(self._sent)
 
     def add(self, claim: Claim) -> None:
-        """Queue a claim as new; a record drops what was queued about older incarnations of its subject."""
+        """Queue a claim. A record replaces all queued claims about its subject."""
         if isinstance(claim.statement, Record):
             self.drop(claim.statement.id)
         self._put(_key_of(claim.statement), claim, encoded_claim_size(claim))
 
     def record_heard(self, statement: Statement, limit: int) -> None:
-        """Count a claim that came back from another member as sent: that member sends it, too.
+        """Count a claim received from another member as one transmission, since that member is spreading it too.
 
-        At least `RETRANSMITS_MIN` times it is sent in any case.
+        This node still sends it at least `RETRANSMITS_MIN` times.
         """
         key = _key_of(statement)
         sent = self._sent.get(key)
@@ -88,7 +88,7 @@ class BroadcastQueue:
                 self._count_sent(key, limit)
 
     def forget_fact(self, fact: Fact) -> None:
-        """Remove the fact that stood under a key before."""
+        """Remove any queued fact with the same owner and key."""
         self._remove((None, 6, fact_id(fact.owner, fact.key)))
 
     def forget_revocation(self, subject: MemberId) -> None:
@@ -96,15 +96,16 @@ class BroadcastQueue:
         self._remove((None, 5, subject))
 
     def drop(self, subject: MemberId) -> None:
-        """Forget what is queued about a member."""
+        """Remove all queued claims about a member."""
         for key in list(self._by_subject.get(subject, ())):
             self._remove(key)
 
     def take(self, room: int, limit: int | None, *, reserve: int = 0) -> list[Claim]:
-        """Choose what fits into `room` bytes, the least sent first; count it, and remove what was sent `limit` times.
+        """Select claims that fit in `room` bytes, least transmitted first, and count one transmission for each.
 
-        Without a limit nothing is counted: the receiver may well be dead. Ages are those of the moment of queueing, at
-        most some seconds behind. What has only `reserve` transmissions left is not chosen.
+        A claim is removed after `limit` transmissions. If `limit` is None nothing is counted, because the receiver may
+        be dead. Claims with only `reserve` transmissions left are skipped. Ages date from when the claim was queued, so
+        they can be a few seconds too low.
         """
         below = None if limit is None or not reserve else max(0, limit - reserve)
         claims: list[Claim] = []
@@ -125,7 +126,7 @@ class BroadcastQueue:
         return claims
 
     def _fewest_first(self, below: int | None = None) -> Iterator[tuple[BroadcastKey, tuple[Claim, int]]]:
-        """Yield the broadcasts, or those that were sent fewer than `below` times."""
+        """Yield the queued claims, optionally only those with fewer than `below` transmissions."""
         return chain.from_iterable(map(dict.items, self._classes[:below]))
 
     def _put(self, key: BroadcastKey, broadcast: Claim, size: int) -> None:

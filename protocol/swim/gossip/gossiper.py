@@ -1,7 +1,8 @@
-"""Gossip: every datagram of this node leaves here, and takes along what is still to be broadcast (piggyback).
+"""Sending of datagrams, with queued claims piggybacked on them, and the periodic gossip rounds.
 
-While anything is queued a round of gossip runs each interval, to some members drawn by chance (SWIM 4.1; memberlist's
-gossip). A member whose address is not proven gets questions, answers of no more bytes than came, and no gossip.
+While the queue is not empty, each gossip interval sends it to a few random members (SWIM, section 4.1, and memberlist's
+gossip). To prevent amplification attacks, an unverified address gets no gossip, and responses to it are no larger than
+what it has sent.
 """
 
 from collections import OrderedDict
@@ -36,40 +37,41 @@ from shoal.protocol.wire.statement import Statement
 MESSAGE_SIZE_MAX = 48
 """Encoded size of any control message, rounded up."""
 ACCUSATIONS_MAX = 2
-"""Accusations sent to their subject: one is enough to refute, a second survives an unknown accuser."""
+"""Accusations sent to their subject. One suffices; the second helps if the subject does not know the accuser."""
 FACT_BROADCASTS_MAX = 256
-"""Facts in the queue, behind all that is broadcast about members; beyond it a sync brings them."""
+"""The size of the fact queue, which has lower priority than claims about members. Syncs deliver the excess."""
 FACT_RETRANSMITS = 6
-"""Times each member sends a fact, in clusters of any size: what that misses, a sync finds. At memberlist's 12 one
-change a second in a hundred members cost each of them 5,400 B/s."""
+"""Transmissions of a fact per member, regardless of cluster size. Syncs repair any misses. With memberlist's 12, one
+change per second would cost each of 100 members 5,400 B/s."""
 FACT_BROADCAST_SIZE_MAX = 1_150
 """Bytes. A larger fact does not fit one datagram and is pushed by sync (`fact_push`)."""
 PIGGYBACKS_BURST = 3
 """How many pings and acks in a burst may carry one of a claim's last `RETRANSMITS_MIN` transmissions; after that, one
 per gossip round. Without this limit, a member that pings continuously would receive every copy."""
 FORMER_KEYS_MAX = 512
-"""Keys of the last revoked peers, kept until what was sent to them is sealed; no one message revokes more."""
+"""Public keys of recently revoked peers, kept so that the driver can encrypt a last datagram to them. No single message
+revokes more."""
 
 Room = Callable[[MemberId, bool], int]
-"""Returns how many bytes of payload one datagram to a peer can carry; with True, as an introduction."""
+"""Returns the payload capacity, in bytes, of a datagram to a peer. The flag asks for that of an introduction."""
 
 INTRODUCTION_SIZE = 400
-"""What an introduction takes of it: the record, and a second seal."""
+"""The typical overhead of an introduction: the record and a second layer of encryption."""
 PAYLOAD_CAPACITY = 1_300
-"""Payload bytes of one datagram where the shell does not know: 1,400 less header, nonce, tag and prefix."""
+"""The default payload capacity: 1,400 bytes minus the header, nonce, tag and prefix."""
 
 
 def default_capacity(peer: MemberId, introduce: bool) -> int:
-    """Return the room that is left beside a record of usual size."""
+    """Estimate the payload capacity of a datagram, assuming a record of typical size."""
     del peer
     return PAYLOAD_CAPACITY - (INTRODUCTION_SIZE if introduce else 0)
 
 
 class Gossiper:
-    """Owned by one Engine; its components send through it."""
+    """Builds the datagrams of all components, and runs the gossip rounds."""
 
     def __init__(self, context: Context, room: Room, credit: Credit | None) -> None:
-        """Send through a shell that knows how much room a datagram has; without `credit` each address is believed."""
+        """`room` gives the capacity of a datagram. Without `credit`, every address counts as verified."""
         self._context = context
         self.room = room
         self.proofs = AddressProofs(credit, context.shared_view.contacts)
@@ -77,7 +79,7 @@ class Gossiper:
         """Claims about members."""
         self.fact_queue = BroadcastQueue(FACT_BROADCASTS_MAX)
         self.quiet_since = 0.0
-        """When the queue last ran empty."""
+        """When the queue last became empty."""
         self._last_round_at = float("-inf")
         self._piggybacks = Budget(context.settings.gossip_interval_s, PIGGYBACKS_BURST)
         self._former_keys: OrderedDict[MemberId, bytes] = OrderedDict()
@@ -85,7 +87,7 @@ class Gossiper:
     # --- sending --------------------------------------------------------------------------------
 
     def public_key(self, id: MemberId) -> bytes | None:
-        """Return the key of a peer that was ever met; of a revoked one until what was sent to it is sealed."""
+        """Return the public key of a known peer, including one that was just revoked."""
         return self._context.public_key(id) or self._former_keys.get(id)
 
     def send(
@@ -98,7 +100,7 @@ class Gossiper:
         introduce: bool = False,
         piggyback: bool = True,
     ) -> None:
-        """Send messages, the claims that must go with them, and broadcasts that still fit."""
+        """Send messages and required claims to a peer, and fill the remaining space from the queue."""
         context = self._context
         address = context.address(to)
         if address is None or to == context.own_id:
@@ -107,7 +109,7 @@ class Gossiper:
             self._send_unproven(now, to, address, messages, claims, introduce=introduce)
             return
         packed: tuple[Claim, ...] = ()
-        if claims or (piggyback and self.has_broadcasts):  # without either there is always room: no need to ask
+        if claims or (piggyback and self.has_broadcasts):  # messages alone always fit
             packed = self._pack(now, to, len(messages), claims, introduce=introduce, piggyback=piggyback)
         if messages or packed:
             context.emit(Send(to, address, Packet(messages, packed), introduce))
@@ -122,7 +124,7 @@ class Gossiper:
         *,
         introduce: bool,
     ) -> None:
-        """Send a question of this node's, or an answer of no more bytes than came; either asks for a proof."""
+        """Send a request, or a size-limited response, to an unverified address. A ping in it verifies the address."""
         context, proofs = self._context, self.proofs
         asked = next((message for message in messages if isinstance(message, Ping | PingReq | TwinPing)), None)
         if asked is not None or any(type(message) in (ShowKeys, RecordReq) for message in messages):
@@ -152,7 +154,7 @@ class Gossiper:
         introduce: bool,
         piggyback: bool,
     ) -> tuple[Claim, ...]:
-        """Fill one datagram, beside its messages, with the claims that must go and those that may go."""
+        """Return the claims for one datagram: the required ones first, then queued ones."""
         room = self.room(to, introduce) - 4 - MESSAGE_SIZE_MAX * message_count
         chosen = list(_fitting(claims, room))
         if piggyback and self.has_broadcasts:
@@ -163,7 +165,7 @@ class Gossiper:
         return tuple(chosen)
 
     def _dequeue(self, now: float, to: MemberId, room: int, *, is_round: bool) -> list[Claim]:
-        """Return the broadcasts that fit so many bytes; what is sent to a member that is not alive is not counted."""
+        """Return queued claims that fit in `room` bytes. Only transmissions to alive members are counted."""
         membership = self._context.membership
         member = membership.get(to)
         counts = member is not None and member.status is Status.ALIVE
@@ -179,7 +181,7 @@ class Gossiper:
         return chosen
 
     def send_to_former(self, id: MemberId, public_key: bytes, address: Address, claim: Claim) -> None:
-        """Send a claim to a peer that is no member any more, or never was; its key is kept until it is sealed."""
+        """Send a claim to a peer that is not a member. Its public key is kept so that the driver can encrypt it."""
         self._former_keys[id] = public_key
         if len(self._former_keys) > FORMER_KEYS_MAX:
             self._former_keys.popitem(last=False)
@@ -188,7 +190,7 @@ class Gossiper:
     # --- accusations to refute ------------------------------------------------------------------
 
     def accusations_against(self, now: float, id: MemberId) -> tuple[Claim, ...]:
-        """Return what a member must refute, few enough to go with a ping or an ack (Lifeguard's buddy system)."""
+        """Return the claims that a member must refute, few enough to fit in a ping or ack."""
         member = self._context.membership.get(id)
         if member is None or not (member.entry.accusations or member.entry.eviction):
             return ()
@@ -197,14 +199,14 @@ class Gossiper:
         return tuple(dict.fromkeys((*accusations, *rest)))
 
     def buddy_claims(self, now: float, id: MemberId) -> tuple[Claim, ...]:
-        """Return what an ordinary ping carries of this: nothing where the buddy system is off."""
+        """Return the accusations to attach to an ordinary ping, if Lifeguard's buddy system is enabled."""
         return self.accusations_against(now, id) if self._context.settings.buddy else ()
 
     def request_refutation(self, now: float, id: MemberId) -> None:
-        """Ask a member that answers to rise above its incarnation, though it did not refute its accusations.
+        """Ask a member that responds but has not refuted its accusations to increment its incarnation.
 
-        It may not be able to read them: their author is known here and was made to be forgotten there. (Three made-up
-        accusers had a healthy member of ten held failed for good, by 30 datagrams and 5 % loss.)
+        The member may be unable to verify the accusations, because it no longer knows their author. Without this
+        request it would stay failed forever.
         """
         member = self._context.membership.get(id)
         if member is not None and member.status is not Status.ALIVE and not member.record.has_left:
@@ -219,23 +221,23 @@ class Gossiper:
 
     @property
     def queued_size(self) -> int:
-        """Bytes of all that is queued."""
+        """The encoded size of all queued claims, in bytes."""
         return self.queue.size + self.fact_queue.size
 
     def broadcast(self, now: float, *claims: Claim) -> None:
-        """Queue claims about members, and arm a round."""
+        """Queue claims about members and schedule a gossip round."""
         for claim in claims:
             self.queue.add(claim)
         self.arm(now)
 
     def record_heard(self, statement: Statement) -> None:
-        """Note that another member sends a claim that this node holds already."""
+        """Record that another member is spreading a claim that this node already has."""
         if self.has_broadcasts:
             limit = retransmit_limit(self._context.settings.retransmit_mult, self._context.membership.live_count)
             self.queue.record_heard(statement, limit)
 
     def broadcast_fact(self, now: float, fact: Fact) -> None:
-        """Queue a fact behind what is broadcast about members, if it fits a datagram."""
+        """Queue a fact, if it fits in a datagram."""
         if len(fact.raw) > FACT_BROADCAST_SIZE_MAX:
             self.fact_queue.forget_fact(fact)
             return
@@ -243,7 +245,7 @@ class Gossiper:
         self.arm(now)
 
     def arm(self, now: float) -> None:
-        """Arm the next round: at once after a pause, else an interval after the last."""
+        """Schedule the next round one interval after the last, or immediately if that time has passed."""
         context = self._context
         if context.silent or context.timers.deadline(Timer.GOSSIP) is not None:
             return
@@ -251,7 +253,7 @@ class Gossiper:
         context.timers.arm(max(now, self._last_round_at + pause_s), Timer.GOSSIP)
 
     def handle_timer(self, now: float) -> None:
-        """Run one round: some members get what is queued; another round follows while anything is."""
+        """Run a gossip round, and schedule another if claims remain."""
         context = self._context
         self._last_round_at = now
         if context.silent or not self.has_broadcasts:
@@ -269,7 +271,7 @@ class Gossiper:
                 self.quiet_since = now
 
     def _choose_targets(self, now: float) -> list[MemberId]:
-        """Return members drawn by chance, an old acquaintance among them, and now and then one that just failed."""
+        """Choose random members. Include a long-lived peer if needed, and occasionally a recently failed member."""
         context, settings = self._context, self._context.settings
         targets = self._sample_proven(settings.gossip_fanout)
         recent = context.book.failed_since(now - settings.gossip_to_failed_s)
@@ -281,7 +283,7 @@ class Gossiper:
         return targets
 
     def _sample_proven(self, count: int) -> list[MemberId]:
-        """Return members whose addresses are proven: of all by chance, or of those alone where many are not."""
+        """Sample live members, replacing those with unverified addresses by verified ones."""
         context, proofs = self._context, self.proofs
         chosen = context.membership.sample_live(context.rng, count, frozenset((context.own_id,)))
         proven = [id for id in chosen if (address := context.address(id)) and proofs.is_proven(id, address)]
@@ -292,7 +294,7 @@ class Gossiper:
 
 
 def _fitting(claims: Sequence[Claim], room: int) -> tuple[Claim, ...]:
-    """Return the claims that fit so many bytes."""
+    """Return the claims that fit in `room` bytes."""
     chosen = []
     for claim in claims:
         size = encoded_claim_size(claim)

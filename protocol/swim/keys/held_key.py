@@ -1,4 +1,4 @@
-"""One cluster key as a node holds it or remembers it, its form on the disk, and whose keys go where too many are."""
+"""The values that make up a keyring, their stored form, and the order in which excess keys are evicted."""
 
 from collections import Counter
 from collections.abc import Callable, Iterable
@@ -12,32 +12,32 @@ from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KEY_VE
 from shoal.protocol.wire.statement import RECORD_SIZE_MAX, decode_statement
 
 FORMER_SIZE_MAX = 16_384 * ULID_SIZE
-"""Bytes of the ids of who may still come with a retired key."""
+"""The size in bytes of the member IDs that may still use a former key."""
 
-Acquaintance = Callable[[MemberId], float]
-"""Returns for how many seconds this node knows a member; infinity for itself."""
+KnownS = Callable[[MemberId], float]
+"""Returns how many seconds this node has known a member. It is infinite for the node itself."""
 Changes = dict[tuple[KeyStep, bytes], KeyChange]
 """The newest change of each step and key id."""
 
 
 class HeldKey(NamedTuple):
-    """One key with what changed it last."""
+    """An installed key."""
 
     key: bytes
     added: int
-    """Version of the change that added it."""
+    """The version of its ADD."""
     used: int
-    """Largest version of a change that put it in use; 0: none did."""
+    """The highest version of a USE, or 0 if it has never been primary."""
     sponsor: MemberId | None
-    """Which member brought it; None for a key of the key file."""
+    """The member that is accountable for it (`KeySharing.sponsor`), or None for a key from the key file."""
 
     def is_filed_after(self, change: KeyChange) -> bool:
-        """Return whether it is a key of the key file, was put in use, and was added after a change."""
+        """Return whether this key came from the key file, has been primary, and is newer than a change."""
         return self.sponsor is None and self.used > 0 and self.added > change.version
 
 
 class KeyLine(NamedTuple):
-    """One line of a listing: nothing secret in it."""
+    """The public description of a key."""
 
     key_id: bytes
     stamp: int
@@ -46,14 +46,14 @@ class KeyLine(NamedTuple):
 
 
 class FormerKey(NamedTuple):
-    """A retired key, and who may still come with it."""
+    """A retired key, and the members that may still use it."""
 
     one: HeldKey
     changes: Changes
-    """What added it, and put it in use."""
+    """Its ADD and USE changes."""
     members: frozenset[MemberId]
     is_ended: bool = False
-    """Whether a rotation came after it: then somebody who was revoked may know it."""
+    """Whether a rotation has superseded it. If so, a revoked member may know it."""
 
     @property
     def key(self) -> bytes:
@@ -61,8 +61,8 @@ class FormerKey(NamedTuple):
         return self.one.key
 
 
-def rank_by_share(keys: Iterable[HeldKey], known_s: Acquaintance) -> Callable[[HeldKey], tuple[int, float]]:
-    """Return what ranks keys by how many their sponsor has among them, and how short a time it is known."""
+def rank_by_share(keys: Iterable[HeldKey], known_s: KnownS) -> Callable[[HeldKey], tuple[int, float]]:
+    """Return a sort key that ranks keys by their sponsor's number of keys, then by how new the sponsor is."""
     counts = Counter(one.sponsor for one in keys if one.sponsor is not None)
 
     def rank(one: HeldKey) -> tuple[int, float]:
@@ -71,11 +71,11 @@ def rank_by_share(keys: Iterable[HeldKey], known_s: Acquaintance) -> Callable[[H
     return rank
 
 
-# --- on the disk: each reader raises MalformedMessage for a field of another type or size -----------
+# --- stored form: each reader raises MalformedMessage for an invalid field ---------------------
 
 
 def held_row(one: HeldKey) -> tuple[bytes, int, int, bytes]:
-    """Return [key, added, used, who brought it or nothing]."""
+    """Return [key, added, used, sponsor or empty bytes]."""
     return one.key, one.added, one.used, one.sponsor or b""
 
 
@@ -119,5 +119,5 @@ def read_key_ids(ids: object) -> list[bytes]:
 
 
 def read_rows(rows: object) -> tuple[object, ...]:
-    """Return the items of an array; of anything else, none."""
+    """Return the items of an array, or nothing for any other value."""
     return rows if type(rows) is tuple else ()

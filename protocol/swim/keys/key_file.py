@@ -1,15 +1,14 @@
-"""The key file: the admission ticket to a cluster, as text that people copy between machines.
+"""The key file: the text form of a keyring, which operators copy to a node to let it join the cluster.
 
     shoal-key-file: 1
-    cluster: <26 letters>
-    key: <key id, 8 hex letters> <added, unix ms> <64 hex letters>
-    primary: <key id> <in use since, unix ms>
-    check: <16 hex letters>
+    cluster: <26 characters>
+    key: <key ID, 8 hex digits> <added, Unix ms> <64 hex digits>
+    primary: <key ID> <in use since, Unix ms>
+    check: <16 hex digits>
 
-One to eight key lines, the key in use first. `check` is BLAKE2b (8 bytes, person "shoal-key-file") over the
-lines before it, joined by one newline each, without the blank lines and lines that begin with "#", which
-are free. Retired keys are not in it: after a retire, the first sync with a member that a held key still
-reaches brings the rest.
+There are one to eight key lines, with the primary key first. `check` is the 8-byte BLAKE2b hash, personalized with
+"shoal-key-file", of the preceding lines joined by newlines. Blank lines and lines that begin with "#" are ignored.
+Retired keys are not included. As long as one key in the file is still accepted, the first sync delivers the rest.
 """
 
 from hashlib import blake2b
@@ -20,7 +19,7 @@ from shoal.protocol.ulid import ClusterId, format_ulid, parse_ulid
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_COUNT_MAX, KEY_VERSION_MAX, derive_key_id
 
 KEY_FILE_SIZE_MAX = 16_384
-"""Characters: eight keys take 1,000, the rest is room for remarks."""
+"""In characters. Eight keys take 1,000, and the rest is for comments."""
 
 _FIRST_LINE = "shoal-key-file: 1"
 _REMARK = "# Whoever holds this file can join the cluster and read its traffic: keep it secret."
@@ -43,7 +42,7 @@ def parse_key_file(text: str) -> Keyring:
     """Read a key file.
 
     Raises:
-        InvalidRequest: with one sentence that names what is wrong and where.
+        InvalidRequest: the file is invalid. The message says what is wrong and where.
     """
     if len(text) > KEY_FILE_SIZE_MAX:
         raise InvalidRequest(f"a key file of {len(text)} characters, at most {KEY_FILE_SIZE_MAX}")

@@ -1,17 +1,12 @@
-"""The cluster's keys as one node holds them, and how a signed change merges into them.
+"""A node's keyring, and the rules for merging key changes into it. The package docstring has the state table.
 
-held      at most 8 keys: one in use, which seals first contacts, and others that are accepted beside it
-retired   ids of keys that were held here, and do not come back
-former    retired keys that still admit former members, so that one that was away finds its way back
-ended     former keys that a rotation came after (`succession`): they are never in use again
+Changes converge in any order, regardless of clocks:
 
-Changes merge in any order to the same end, whatever any clock shows:
-
-* the key in use is the one of the largest version of all that were put in use, and not retired
-* a retired key does not come back, but for one case: where two are retired at once and no third one was ever in use,
-  the one that was put in use last stays. So a node that lacks the key that comes after its own goes on with that
-* an insider can add keys without end. They are counted by who brought them: when a ninth one comes, a key goes of the
-  member that brought most; of several such the one that this node knows for the shortest time. The key in use stays.
+* The primary key is the installed key with the highest USE version.
+* A retired key does not come back, with one exception. If two keys are retired concurrently and no third was ever
+  primary, the more recently used one stays. A node that lacks the successor of its key therefore keeps working.
+* An insider can add any number of keys, so keys are counted per sponsor. When a ninth arrives, one key of the sponsor
+  with the most keys is evicted. Ties go against the most recently met sponsor. The primary key is never evicted.
 """
 
 from collections.abc import Callable, Iterable
@@ -22,7 +17,7 @@ from typing import Self
 
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.swim.keys import held_key
-from shoal.protocol.swim.keys.held_key import Acquaintance, Changes, FormerKey, HeldKey, KeyLine, rank_by_share
+from shoal.protocol.swim.keys.held_key import Changes, FormerKey, HeldKey, KeyLine, KnownS, rank_by_share
 from shoal.protocol.swim.keys.succession import Origin, Succession
 from shoal.protocol.ulid import ULID_SIZE, ClusterId, MemberId, compose_ulid
 from shoal.protocol.wire.field import expect_bytes, expect_tuple, pack, unpack
@@ -36,21 +31,21 @@ from shoal.protocol.wire.key_change import (
 )
 
 RETIRED_MAX = 16
-"""Retired keys remembered: that many rotations may pass before a member that was away brings an old key back."""
+"""Retired key IDs to remember. After this many rotations, a returning member could reintroduce an old key."""
 FORMER_MAX = 4
-"""Retired keys that still admit members."""
+"""Retired keys that existing members may still use to reconnect."""
 DIGEST_SIZE = 16
 
 _VERSION = 4
 _LACKING = {2: 3, 3: 2}
-"""How many fields the earlier versions lack at their end."""
+"""The number of trailing fields that each earlier storage version lacks."""
 _DIGEST_PERSON = b"shoal-keyring"
 _RANDOM_SIZE = 10
 _NOBODY: frozenset[MemberId] = frozenset()
 
 
 class Keyring:
-    """A cluster's id and keys. Every change bumps `generation`, so that caches know they are stale."""
+    """A cluster's ID and keys. Every change increments `generation`, which invalidates derived keys."""
 
     __slots__ = (
         "_changes", "_filed", "_former", "_held", "_retired", "_succession", "cluster_id", "digest", "generation",
@@ -58,29 +53,29 @@ class Keyring:
     )  # fmt: skip
 
     def __init__(self, cluster_id: ClusterId, held: dict[bytes, HeldKey]) -> None:
-        """Hold some keys by id, at least one of them in use."""
+        """Create a keyring from keys by ID. At least one must have been made primary."""
         self.cluster_id = cluster_id
         self.generation = 0
         self._held = held
         self._retired: dict[bytes, None] = {}
-        """The one retired first at the beginning."""
+        """Retired key IDs, oldest first."""
         self._changes: Changes = {}
-        """The newest of each step and key, for those that lack it."""
+        """The newest change for each step and key, kept for peers that lack it."""
         self._former: dict[bytes, FormerKey] = {}
         self._succession = Succession()
         self._filed = frozenset(held)
-        """Ids of the keys in the key file that was merged last: each start merges it again."""
+        """The key IDs in the most recently merged key file. Every start merges that file again."""
         self.key_ids: tuple[bytes, ...]
-        """Ids of the held keys, at most 8: the one in use first, then the newest first."""
+        """The IDs of the installed keys: the primary first, then the rest from newest to oldest."""
         self.digest: bytes
-        """16 bytes, the same on two nodes if and only if they hold and use the same keys (but for chance)."""
+        """A 16-byte hash of the installed keys and the choice of primary."""
         self.newest_key_id: bytes
-        """Id of the held key that was added last: what datagrams show."""
+        """The ID of the most recently added key. Every datagram carries it."""
         self._derive()
 
     @classmethod
     def generate(cls, now_ms: int, entropy: Callable[[int], bytes]) -> Self:
-        """Make a new cluster: an id and one key, in use."""
+        """Create the keyring of a new cluster, with a random ID and one key."""
         cluster_id = ClusterId(compose_ulid(now_ms, entropy(_RANDOM_SIZE)))
         return cls.from_keys(cluster_id, [(now_ms, entropy(CLUSTER_KEY_SIZE))], 0, now_ms)
 
@@ -94,9 +89,9 @@ class Keyring:
         *,
         retired: Iterable[bytes] = (),
     ) -> Self:
-        """Make a keyring of (stamp, key) pairs; `in_use` is the index of the key used since `used_ms`.
+        """Create a keyring from (timestamp, key) pairs. `in_use` is the index of the primary key, set at `used_ms`.
 
-        `retired` are ids of keys that do not come back, the one retired first at the beginning.
+        `retired` lists the IDs of retired keys, oldest first.
         """
         held = {
             derive_key_id(key): HeldKey(key, stamp, max(used_ms, 1) if place == in_use else 0, None)
@@ -110,35 +105,35 @@ class Keyring:
 
     @property
     def primary(self) -> bytes:
-        """Id of the key in use."""
+        """The ID of the primary key."""
         return self.key_ids[0]
 
     @property
     def primary_stamp(self) -> int:
-        """Since when it is in use, unix ms."""
+        """When the primary key was put in use, in Unix ms."""
         return self._held[self.primary].used
 
     @property
     def changes(self) -> tuple[KeyChange, ...]:
-        """What a member has to be sent that holds other keys, in the order in which it is to be merged."""
+        """The changes that bring a peer up to date, in merge order."""
         return tuple(self._changes[key] for key in sorted(self._changes))
 
     @property
     def former_members(self) -> frozenset[MemberId]:
-        """Return who may still come with the key that was retired last."""
+        """The members that may still use the most recently retired key."""
         return next((former.members for former in reversed(self._former.values())), _NOBODY)
 
     @property
     def earlier(self) -> frozenset[bytes]:
-        """Ids of the keys that a rotation under way is going to end: they are sent to nobody."""
+        """The IDs of the keys that a rotation in progress will supersede. They are not sent to anyone."""
         return self._succession.earlier
 
     def former(self, key_id: bytes) -> FormerKey | None:
-        """Return a retired key, if it is remembered."""
+        """Return a former or ended key, if it is still kept."""
         return self._former.get(key_id)
 
     def key_for(self, key_id: bytes, peer: MemberId | None = None) -> bytes | None:
-        """Return the 32 bytes of a held key, or of a former one that a peer may still use."""
+        """Return an installed key, or a former key that the peer may still use."""
         held = self._held.get(key_id)
         if held is not None:
             return held.key
@@ -146,26 +141,26 @@ class Keyring:
         return former.key if former is not None and peer in former.members else None
 
     def keys_for(self, peer: MemberId | None) -> dict[bytes, bytes]:
-        """Return the keys by id that may seal what is exchanged with a peer, the held ones first, at most 8."""
+        """Return up to 8 keys that may be used with a peer, by ID, with installed keys first."""
         keys = {key_id: self._held[key_id].key for key_id in self.key_ids}
         keys |= {key_id: one.key for key_id, one in reversed(self._former.items()) if peer in one.members}
         return dict(islice(keys.items(), KEY_COUNT_MAX))
 
     def all_keys(self) -> dict[bytes, bytes]:
-        """Return all keys by id, the held ones first: to read who asks, and not yet whether it may (`key_for`)."""
+        """Return all keys by ID, with installed keys first. Use `key_for` to check a peer once it is identified."""
         former = {key_id: one.key for key_id, one in reversed(self._former.items())}
         return {key_id: self._held[key_id].key for key_id in self.key_ids} | former
 
     def listing(self) -> tuple[KeyLine, ...]:
-        """Describe the held keys in the order of `key_ids`."""
+        """Describe the installed keys, in the order of `key_ids`."""
         return tuple(KeyLine(key_id, self._held[key_id].added, key_id == self.primary) for key_id in self.key_ids)
 
     def sponsors(self) -> frozenset[MemberId]:
-        """Return who brought the keys that are not in use."""
+        """Return the sponsors of the keys that have never been primary."""
         return frozenset(one.sponsor for one in self._held.values() if one.sponsor is not None and not one.used)
 
     def knows(self, change: KeyChange) -> bool:
-        """Return whether a change is no news: merged already, or about a key that is not here."""
+        """Return whether a change has no effect, because it is already merged or concerns an unknown key."""
         key_id = change.key_id
         if change.step is KeyStep.ADD:
             return key_id in self._retired or key_id in self._former or (change.step, key_id) in self._changes
@@ -177,10 +172,10 @@ class Keyring:
     # --- what may be asked for ------------------------------------------------------------------
 
     def plan_add(self, key: bytes, now_ms: int) -> int:
-        """Return the version of a change that adds a key.
+        """Return the version for a change that adds a key.
 
         Raises:
-            InvalidRequest: not 32 bytes, or the key, or another of its id, is held or was retired.
+            InvalidRequest: the key is not 32 bytes long, or its ID is already installed or retired.
         """
         if len(key) != CLUSTER_KEY_SIZE:
             raise InvalidRequest(f"a cluster key has {CLUSTER_KEY_SIZE} bytes, not {len(key)}")
@@ -192,19 +187,19 @@ class Keyring:
         return _later(now_ms, max(held.added for held in self._held.values()))
 
     def plan_use(self, key_id: bytes, now_ms: int) -> int:
-        """Return the version of a change that puts a key in use.
+        """Return the version for a change that makes a key primary.
 
         Raises:
-            InvalidRequest: the key is not held.
+            InvalidRequest: the key is not installed.
         """
         self._check_held(key_id)
         return _later(now_ms, self.primary_stamp)
 
     def plan_retire(self, key_id: bytes, now_ms: int) -> int:
-        """Return the version of a change that retires a key.
+        """Return the version for a change that retires a key.
 
         Raises:
-            InvalidRequest: the key is not held, or it is the one in use, and another could take its place.
+            InvalidRequest: the key is not installed, or it is primary and could be replaced with a USE.
         """
         if not self._lacks_retirement(key_id):
             self._check_held(key_id)
@@ -214,19 +209,19 @@ class Keyring:
 
     # --- merging --------------------------------------------------------------------------------
 
-    def take(
+    def merge_change(
         self,
         change: KeyChange,
-        known_s: Acquaintance,
+        known_s: KnownS,
         members: frozenset[MemberId] = _NOBODY,
         origin: Origin | None = None,
     ) -> bool:
-        """Merge a verified change; return whether keys were added, retired or put in use. `settle` is to follow.
+        """Merge a verified change, and return whether the installed or primary keys changed. Call `settle` next.
 
         Args:
-            known_s: for how long this node knows the members that brought keys.
-            members: who may still come with the key, if the change retires it.
-            origin: where it comes from; None for a request to this node itself.
+            known_s: how long this node has known each sponsor.
+            members: who may still use the key, if the change retires it.
+            origin: where the change came from, or None for a local request.
         """
         if self.knows(change):
             return False
@@ -245,15 +240,15 @@ class Keyring:
 
     def settle(
         self,
-        known_s: Acquaintance,
+        known_s: KnownS,
         admitted: Callable[[KeyChange], frozenset[MemberId]],
         outranks: Callable[[KeyChange, KeyChange], bool],
     ) -> bool:
-        """End the keys that are earlier than a rotation whose key was put in use; return whether held ones were.
+        """End the keys that are superseded by a rotation whose key is now in use. Return whether any was installed.
 
         Args:
-            admitted: who may have the key that a change adds. Ended keys admit nobody else.
-            outranks: whether the first of two rotations stays, where neither knew of the other.
+            admitted: returns who may have the key that a change adds. Only they may use the ended keys.
+            outranks: returns whether the first of two concurrent rotations wins.
         """
         adds = {key_id: self._changes[KeyStep.ADD, key_id] for key_id in self._succession}
         for rotation in filter(self._was_used, adds):
@@ -266,10 +261,10 @@ class Keyring:
         return self._changed()
 
     def merge(self, other: Self) -> bool:
-        """Merge all that another keyring of this cluster holds, which is trusted; return whether anything changed.
+        """Merge a trusted keyring of the same cluster, such as a key file. Return whether anything changed.
 
-        A new key file whose key in use was never here replaces all keys: this node may have missed a rotation.
-        But if that key was put in use before this node's, the file is stale, and changes nothing.
+        If its primary key is unknown here, this node may have missed a rotation, and all keys are replaced. If that key
+        is older than this node's primary, however, the file is stale and is ignored.
         """
         if other.primary not in {*self._held, *self._retired, *self._filed}:
             if other.primary_stamp <= self.primary_stamp:
@@ -292,10 +287,10 @@ class Keyring:
         return self._changed()
 
     def drop_keys_of(self, id: MemberId, members: Callable[[], frozenset[MemberId]]) -> bool:
-        """Retire the keys that a revoked member added or brought; return whether there were any.
+        """Retire the keys that a revoked member issued or sponsored. Return whether there were any.
 
-        One that was put in use goes only where another such one is held. It still admits `members`: the other one may
-        be a key that nobody else has.
+        A key that has been primary is retired only if another such key is installed. `members` may still use it,
+        because they might not have the other key.
         """
         added = {one.key_id for one in self._changes.values() if one.step is KeyStep.ADD and one.issuer == id}
         for key_id, held in tuple(self._held.items()):
@@ -310,10 +305,10 @@ class Keyring:
     # --- as bytes -------------------------------------------------------------------------------
 
     def encode(self) -> bytes:
-        """Return the whole state as it is stored, secrets included.
+        """Return the stored form, including the secret keys.
 
-        msgpack [4, cluster id, [held key, ...], [retired id, ...], [change, ...], [former key, ...], rotations,
-        [id in the key file, ...]]; `held_key` and `succession` have the forms of the parts.
+        It is the msgpack array [4, cluster ID, [installed key, ...], [retired ID, ...], [change, ...], [former key,
+        ...], rotations, [ID in the key file, ...]]. `held_key` and `succession` define the parts.
         """
         held = [held_key.held_row(one) for _, one in sorted(self._held.items())]
         former = [held_key.former_row(former) for former in self._former.values()]
@@ -347,7 +342,7 @@ class Keyring:
         return keyring
 
     def copy(self) -> Self:
-        """Return an equal keyring that changes by itself."""
+        """Return an independent copy."""
         return self.decode(self.encode())
 
     # --- inside ---------------------------------------------------------------------------------
@@ -363,22 +358,22 @@ class Keyring:
         return (KeyStep.USE, key_id) in self._changes or (key_id in self._held and self._held[key_id].used > 0)
 
     def _lacks_retirement(self, key_id: bytes) -> bool:
-        """Return whether a rotation ended a key here, and no change that retires it is there for other members."""
+        """Return whether a rotation has ended a key, but there is no RETIRE change to send to other members."""
         is_ended = key_id in self._former and self._former[key_id].is_ended
         return is_ended and key_id in self._retired and (KeyStep.RETIRE, key_id) not in self._changes
 
     def _changes_of(self, key_id: bytes) -> Changes:
         return {place: one for place, one in self._changes.items() if one.key_id == key_id}
 
-    def _add(self, change: KeyChange, known_s: Acquaintance, origin: Origin) -> None:
+    def _add(self, change: KeyChange, known_s: KnownS, origin: Origin) -> None:
         key_id, held = change.key_id, self._held.get(change.key_id)
-        if held is not None and held.key != change.key:  # made to have the id of another: the first one stays
+        if held is not None and held.key != change.key:  # a forged ID collision: keep the first key
             return
         earlier: set[bytes] = set()
         if held is None:
             later = {id for id, one in self._held.items() if id in origin.sent or one.is_filed_after(change)}
             earlier = {*self._former, *self._succession, *(self._held.keys() - later)}
-            self._place(change, origin)
+            self._record_order(change, origin)
             self._held[key_id] = HeldKey(change.key, change.version, 0, origin.sponsor)
         self._changes[change.step, key_id] = change
         if change.rotates:
@@ -386,19 +381,19 @@ class Keyring:
         if len(self._held) > KEY_COUNT_MAX:
             self._drop_surplus(known_s)
 
-    def _place(self, change: KeyChange, origin: Origin) -> None:
-        """Note which rotations a new key is earlier than. A rotation that knew of another has a larger version."""
+    def _record_order(self, change: KeyChange, origin: Origin) -> None:
+        """Record which rotations supersede a new key. A rotation that knew of another has a higher version."""
         if origin.known is None:
             return
-        self._succession.note_key(change.key_id, origin.known)
+        self._succession.record_key(change.key_id, origin.known)
         for rotation in self._succession if change.rotates and change.version < KEY_VERSION_MAX else ():
             if rotation in self._held and (change.version, change.key_id) < (self._held[rotation].added, rotation):
-                self._succession.note_earlier(change.key_id, rotation)
+                self._succession.mark_earlier(change.key_id, rotation)
 
     def _end(self, key_id: bytes, members: frozenset[MemberId]) -> None:
-        """End a key, held or retired. One that was never in use may come again, from a peer that knows better."""
+        """End an installed or former key. One that was never primary may be added again later."""
         held, former = self._held.get(key_id), self._former.get(key_id)
-        if held is not None and not self._has_other_used(key_id):  # the key of the rotation is gone itself
+        if held is not None and not self._has_other_used(key_id):  # the rotation's own key is gone
             return
         self._succession.forget(key_id)
         self._remove(key_id)
@@ -431,7 +426,7 @@ class Keyring:
         self._former[change.key_id] = FormerKey(held, changes, members)
 
     def _revive(self, key_id: bytes) -> None:
-        """Hold a retired key again."""
+        """Reinstall a former key."""
         former = self._former.pop(key_id)
         self._held[key_id] = former.one
         self._retired.pop(key_id, None)
@@ -439,7 +434,7 @@ class Keyring:
         self._changes |= former.changes
 
     def _drop(self, key_id: bytes) -> None:
-        """Remove a key for good."""
+        """Remove a key and remember its ID as retired."""
         self._remove(key_id)
         self._retired[key_id] = None
         while len(self._retired) > RETIRED_MAX:
@@ -447,17 +442,17 @@ class Keyring:
             del self._retired[oldest]
             self._changes.pop((KeyStep.RETIRE, oldest), None)
 
-    def _drop_surplus(self, known_s: Acquaintance) -> None:
-        """Remove the key that has to go where too many are held; it may come back when there is room."""
+    def _drop_surplus(self, known_s: KnownS) -> None:
+        """Evict one key from a full keyring. It may be added again when there is space."""
         in_use = self._find_primary()
         share = rank_by_share(self._held.values(), known_s)
         others = (key_id for key_id in self._held if key_id != in_use)
         self._remove(max(others, key=lambda key_id: (share(self._held[key_id]), self._held[key_id].added, key_id)))
 
-    def _drop_surplus_former(self, known_s: Acquaintance) -> None:
-        """Forget former keys beyond their number: first those never in use, then by the same rule, the oldest first.
+    def _drop_surplus_former(self, known_s: KnownS) -> None:
+        """Drop excess former keys: first those that were never primary, then by sponsor share, then the oldest.
 
-        Who brought a key may be on no list any more: machines are replaced.
+        A sponsor that is no longer on the list counts as long known, because machines get replaced.
         """
         while len(self._former) > FORMER_MAX:
             ones = {key_id: former.one for key_id, former in self._former.items()}
@@ -465,7 +460,7 @@ class Keyring:
             del self._former[max(ones, key=lambda key_id: (not ones[key_id].used, share(ones[key_id])))]
 
     def _remove(self, key_id: bytes) -> None:
-        """Stop holding a key. The changes of the last rotation stay: a member that was away has to end its keys."""
+        """Uninstall a key. The last rotation's changes are kept, so that a returning member ends its old keys."""
         is_kept = key_id in self._succession and self._was_used(key_id)
         self._held.pop(key_id, None)
         if is_kept:
@@ -478,7 +473,7 @@ class Keyring:
         return max(self._held, key=lambda key_id: (self._held[key_id].used, key_id))
 
     def _changed(self) -> bool:
-        """Work out what follows from the state; return whether it is other keys that are held or in use."""
+        """Recompute the derived fields, and return whether the installed or primary keys changed."""
         before = self.digest
         self._succession.keep_only({*self._held, *self._former, *self._succession})
         self._derive()
@@ -497,5 +492,5 @@ class Keyring:
 
 
 def _later(now_ms: int, than: int) -> int:
-    """Return the version of a change that follows one; at the end of all numbers it is the same."""
+    """Return a version after `than`, saturating at the maximum."""
     return min(max(now_ms, than + 1), KEY_VERSION_MAX)

@@ -40,7 +40,7 @@ class _Check:
 
 
 class KeyRepair:
-    """Owned by one Engine. It has no timer: probe traffic drives it."""
+    """Checks and repairs the keys of probe partners. It has no timer, because probe traffic drives it."""
 
     def __init__(self, context: Context, keys: KeySharing) -> None:
         self._context = context

@@ -1,16 +1,16 @@
-"""Replacing the cluster key after a revocation: a revoked member holds the old one, and can create identities with it.
+"""Rotation of the cluster key. It follows a revocation, because the old key would let its holder create new identities.
 
-This file has the steps, without a clock and without a disk: a node and the simulator carry them out.
+`rotate` is a generator of steps that a node or the simulator carries out:
 
-    1. wait until all live members know the revocations, 10 s at most
-    2. add the new key, and send it to each member that was there before, until all have shown it, 30 s at most
-    3. put it in use, retire all others, and send that to each member until all follow, 10 s at most
+    1. Wait up to 10 s for all live members to learn the revocations.
+    2. Add the new key, and send it to each existing member until all confirm it, up to 30 s from the start.
+    3. Make it primary, retire all other keys, and wait up to 10 s for all members to confirm that.
 
-With its use each node ends all keys that came before, also those that this node never saw
-(`protocol.swim.keys.succession`). That decides between two rotations at once, too: neither retires the other's key.
+When a node starts using the new key, it ends all earlier keys, including any that the rotating node never saw (see
+`succession`). That also settles concurrent rotations, so neither needs to retire the other's key.
 
-A member that has not shown the key by then gets it as soon as it answers, and one that is away when it returns: the old
-key still admits former members (`protocol.swim.keys.keyring`).
+A member that is slow or away gets the key when it next responds, because existing members may still use the old key to
+reconnect.
 """
 
 from collections.abc import Callable, Generator, Sequence
@@ -28,38 +28,38 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KEY_COUNT_MAX, KeyChange, KeyStep
 
 AGREE_LONGEST_S = 10.0
-"""For all to show that they know the revocations; an idle cluster does so within a second."""
+"""The timeout for step 1. An idle cluster needs less than a second."""
 FOLLOW_LONGEST_S = 10.0
-"""For all to show that they use the new key alone."""
+"""The timeout for step 3."""
 ASK_BATCH = 64
-"""Members that are sent keys at once, and asked which ones they hold."""
+"""Members contacted per batch."""
 ASK_PAUSE_S = 0.2
-"""Between two batches: 1,000 members take some 3 s."""
+"""The pause between batches. 1,000 members take about 3 s."""
 NOBODY_FOLLOWS = (
     f"no other member has shown the new key in {CLOSED_S:g} s, and the old one stays in use: try again in a minute, or "
     "at a member that has been up for longer"
 )
 
 Step = float | tuple[MemberId, ...] | KeyChange
-"""Wait for some seconds; send the keys to some members; or store and apply a change."""
+"""Sleep for this many seconds, send keys to these members, or store and apply this change."""
 Sign = Callable[[KeyStep, bytes], KeyChange]
-"""Returns a signed change of a key, by the key itself (ADD) or its id."""
+"""Signs a change. It takes the key itself for ADD, and its ID otherwise."""
 
 
 class RotationIncomplete(InvalidRequest):
-    """Another key than the new one is in use, or held; the text states why, and what to do."""
+    """The rotation did not make its key primary. The message says why, and what to do."""
 
 
 @dataclass(frozen=True, slots=True)
 class RotationDone:
-    """The new key is in use, and those held before are retired."""
+    """The result of a rotation: the new key is primary, and the previous keys are retired."""
 
     key_id: bytes
     retired: tuple[bytes, ...]
     added: tuple[bytes, ...]
-    """Keys that members added meanwhile, and that are not in use."""
+    """Keys that other members added during the rotation."""
     missing: tuple[MemberId, ...]
-    """Live members that have not shown that they use the new key alone."""
+    """Live members that have not confirmed the rotation."""
     away: tuple[MemberId, ...]
     """Failed members."""
     left_out: tuple[MemberId, ...]
@@ -70,27 +70,27 @@ Rotation = Generator[Step, InvalidRequest | None, RotationDone]
 
 
 def choose_batch(ids: Sequence[MemberId], turn: int) -> tuple[MemberId, ...]:
-    """Return the members to ask in a turn: each has its turn, even if many never answer."""
+    """Return the members for the nth batch, round-robin, so that unresponsive members cannot starve the rest."""
     start = turn * ASK_BATCH % len(ids) if ids else 0
     return (*ids[start:], *ids[:start])[:ASK_BATCH]
 
 
-def rotate(intake: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Sign) -> Rotation:
-    """Yield the steps of a rotation to a new key; return its result.
+def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Sign) -> Rotation:
+    """Yield the steps of a rotation to a new key, and return its result.
 
-    The caller sends in the InvalidRequest with which a change was refused, if any.
+    If a yielded change is rejected, the caller sends the InvalidRequest into the generator.
 
     Raises:
         RotationIncomplete: no other member accepted the new key, or keys were changed elsewhere meanwhile.
         InvalidRequest: the new key is refused; no key was changed.
     """
-    engine, keyring = intake.engine, intake.keyring
+    engine, keyring = updater.engine, updater.keyring
     began = clock()
     engine.keys.begin_rotation(began)
     try:
         yield from _ask(clock, began + AGREE_LONGEST_S, lambda: engine.context.disagreeing_since(began))
         sponsors = keyring.sponsors()
-        yield from _make_room(keyring, sign)
+        yield from _free_slots(keyring, sign)
         before = keyring.key_ids
         added = sign(KeyStep.ADD, key)
         key_id = added.key_id
@@ -107,12 +107,12 @@ def rotate(intake: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Sig
         others = tuple(other for other in keyring.key_ids if other != key_id and other not in rivals)
         try:
             yield from _put_in_use(keyring, sign, key_id)
-        except InvalidRequest:  # the new key had to go: for another rotation's, or as the ring was filled again
+        except InvalidRequest:  # the new key lost to another rotation, or was evicted from a full keyring
             if keyring.primary in rivals:
                 raise _changed_elsewhere(keyring, key_id) from None
             raise _refused(engine, sponsors | keyring.sponsors()) from None
         for other in others:
-            with suppress(InvalidRequest):  # retired elsewhere, too
+            with suppress(InvalidRequest):  # already retired elsewhere
                 yield sign(KeyStep.RETIRE, other)
         behind = yield from _ask(clock, clock() + FOLLOW_LONGEST_S, engine.keys.behind)
     finally:
@@ -129,19 +129,19 @@ def rotate(intake: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Sig
     )
 
 
-def _make_room(keyring: Keyring, sign: Sign) -> Generator[Step, InvalidRequest | None, None]:
-    """Retire the keys that are not in use, where no further one is held: somebody has filled the ring."""
+def _free_slots(keyring: Keyring, sign: Sign) -> Generator[Step, InvalidRequest | None, None]:
+    """Retire all keys except the primary if the keyring is full."""
     for key_id in keyring.key_ids[1:] if len(keyring.key_ids) >= KEY_COUNT_MAX else ():
-        with suppress(InvalidRequest):  # retired elsewhere, too
+        with suppress(InvalidRequest):  # already retired elsewhere
             yield sign(KeyStep.RETIRE, key_id)
 
 
 def _put_in_use(keyring: Keyring, sign: Sign, key_id: bytes) -> Generator[Step, InvalidRequest | None, None]:
-    """Put a key in use. Where another one's use is the last that there can be, that key is retired before."""
+    """Make a key primary. If the current primary has the highest possible version, retire that one first."""
     for _ in range(KEY_COUNT_MAX):
         if (yield sign(KeyStep.USE, key_id)) is None or keyring.primary == key_id:
             return
-        with suppress(InvalidRequest):  # retired elsewhere, too
+        with suppress(InvalidRequest):  # already retired elsewhere
             yield sign(KeyStep.RETIRE, keyring.primary)
 
 
@@ -157,7 +157,7 @@ def _refused(engine: Engine, sponsors: frozenset[MemberId]) -> RotationIncomplet
 
 
 def _explain_refusal(engine: Engine, sponsors: frozenset[MemberId]) -> str:
-    """Return why no member took the new key, as far as can be seen here."""
+    """Explain, as far as this node can tell, why no member accepted the new key."""
     others = [engine.membership.get(id) for id in sponsors if id != engine.context.own_id]
     names = sorted({engine.membership.shown_name(member) for member in others if member is not None})
     if not names:
@@ -168,7 +168,7 @@ def _explain_refusal(engine: Engine, sponsors: frozenset[MemberId]) -> str:
 def _ask(
     clock: Callable[[], float], until: float, find: Callable[[], list[MemberId]]
 ) -> Generator[Step, InvalidRequest | None, list[MemberId]]:
-    """Send members their keys until none needs them, or the time is up; return those that still do."""
+    """Send keys to the members that `find` returns, until there are none or time is up. Return those that remain."""
     for turn in count():
         found = find()
         if not found or clock() >= until:
@@ -179,5 +179,5 @@ def _ask(
 
 
 def _is_shown(engine: Engine, key_id: bytes) -> bool:
-    """Return whether any other member has shown a key."""
+    """Return whether any other member has confirmed a key."""
     return any(engine.keys.has_shown(id, key_id) for id in engine.membership.live_ids() if id != engine.context.own_id)

@@ -1,18 +1,21 @@
-"""Who is sent the cluster's keys, and when.
+"""The policy for distributing cluster keys: who may change them, and who may receive them.
 
-The statement that adds a key carries the key, so it is not gossiped. The node that adds one sends it to each live
-member until that has shown it (`send_to`); members that were away get it in a sync, behind the revocations of that
-sync. Any member repairs what these two miss (`key_repair`).
+An ADD contains the secret key, so it is not gossiped. The node that adds a key sends it to each live member until that
+member confirms it (`send_to`). Members that were away receive it in a sync, after that sync's revocations. `repair`
+covers whatever these two miss.
 
-The key of a rotation goes only to those who were members before it began, and not to an id that came since. The node
-that rotates knows when that was. The others receive it later, and count only those that they had known for SETTLED_S by
-then: a revoked member can have made itself another identity in between. A node that was cut off meanwhile counts those
-whom it knew before that. One that starts again goes by those who may still come with the key before.
+The key of a rotation goes only to members that predate the rotation, because a revoked member may have created a new
+identity since. Each node works out that set for itself:
 
-For the same reason a change counts only if its issuer is a member that was not revoked, and known for as long. A node
-that has just started knows nobody for so long: it goes by the members that it knew in its former life, as issuer or as
-sender, and a new one by anybody. The issuer may have left since: then the member that sends its change answers for it.
-Nobody signs another's change again, so a key that an insider planted never passes for an honest member's.
+* The rotating node uses the time at which the rotation, or the revocations that prompted it, began.
+* Other nodes use the members that they had known for SETTLED_S when the key arrived.
+* A node that was cut off uses the members that it knew before the partition.
+* A restarted node uses the members that may still use the previous key.
+
+For the same reason, a change is accepted only from an unrevoked member that has been known for SETTLED_S. A node that
+has just started knows nobody that well. It accepts a change if it knew the issuer or the sender in its previous run,
+and a brand-new node accepts any. If the issuer has left, the sender becomes the change's sponsor. Changes are never
+re-signed, so a key planted by an insider cannot pass as an honest member's.
 """
 
 from collections import deque
@@ -35,20 +38,20 @@ from shoal.protocol.wire.statement import Revocation
 from shoal.protocol.wire.sync import KEY_CHANGES_MAX
 
 SETTLED_S = 60.0
-"""Seconds that a member must have been listed before this node learnt of a rotation, to be sent its key by this node.
-The rotation is known to all within seconds, in a cluster of any size."""
+"""How long a member must have been known when a rotation's key arrives, for this node to forward it the key. A rotation
+reaches a cluster of any size within seconds."""
 CLOSED_S = 30.0
-"""Newcomers wait so long at most while a key is rotated: with the old key they would be cut off at its end."""
+"""The longest that joins are paused during a rotation. A node that joined with the old key would be cut off."""
 CLOSED_EVERY_S = 300.0
-"""And not again before this time: an insider that began ever new rotations would else keep newcomers out."""
+"""The minimum time between such pauses, so that an insider cannot block joins by rotating repeatedly."""
 CUT_MARGIN_S = 10.0
-"""Before others were suspected, for somebody to count as known before a cut: its first seconds are not noticed."""
+"""How long before the first suspicion a partition is assumed to have begun."""
 ADMITTED_MAX = 16_384
-"""Members that may have a key, or still come with a retired one: as many as one node is sized for."""
+"""The limit on the members that may receive a key or use a former one. It matches the largest cluster."""
 ANSWER_LONGEST_S = 5.0
-"""After a member was asked which keys it holds; what it shows later, or unasked, is ignored."""
+"""The timeout for a response to `ShowKeys`. Late and unsolicited responses are ignored."""
 RECENT_REVOCATIONS = 4
-"""Sent with a key; they fit one datagram with it."""
+"""Revocations sent along with a key. This many fit in the same datagram."""
 
 
 def _first_seen(member: Member) -> float:
@@ -56,14 +59,14 @@ def _first_seen(member: Member) -> float:
 
 
 def _was_lost(now: float, member: Member) -> bool:
-    """Return whether a member is not live, or came back within the last minute."""
+    """Return whether an established member is unreachable, or came back within the last minute."""
     if member.status is Status.LEFT or now - member.first_seen < SETTLED_S:
         return False
     return not member.is_live or now - member.since < SETTLED_S
 
 
 def _lost_at(now: float, member: Member) -> float:
-    """Return when a member was suspected first, since it last lived for a minute."""
+    """Return when a member was first suspected after its last full minute of being alive."""
     lost_at, later = member.since, now
     for one in reversed(tuple(member.evidence)):
         if one.status is Status.ALIVE and later - one.at >= SETTLED_S:
@@ -75,7 +78,7 @@ def _lost_at(now: float, member: Member) -> float:
 
 
 class KeySharing:
-    """Owned by one Engine; the keys themselves are the shell's (`protocol.swim.keys.keyring`)."""
+    """Decides which key changes to accept and to send. It works on a snapshot of the driver's `Keyring`."""
 
     def __init__(self, context: Context, gossip: Gossiper) -> None:
         self._context = context
@@ -83,37 +86,37 @@ class KeySharing:
         self._operator: MemberId | None = None
         self._changes: tuple[KeyChange, ...] = ()
         self.key_ids: tuple[bytes, ...] = ()
-        """Ids of the keys that this node holds, the one in use first."""
+        """The IDs of the installed keys, with the primary first."""
         self.digest = bytes(16)
-        """What a sync compares: equal where the same keys are held and in use."""
+        """The keyring digest that syncs compare."""
         self.newest_key_id = b""
-        """The held key that was added last. Every datagram names it."""
+        """The ID of the most recently added key. Every datagram carries it."""
         self.changed_at = -inf
-        """When the held keys or the key in use last changed; never, if not since the start."""
+        """When the installed or primary keys last changed, or -inf if they have not since the start."""
         self.may_differ = False
         """True once this node's keys have changed or a member has been checked. Until then, repair is idle."""
         self._members: dict[bytes, frozenset[MemberId]] = {}
-        """Who may have the key of a rotation, by its id."""
+        """The members that may receive each rotation's key, by key ID."""
         self._kept: dict[bytes, tuple[MemberId, float]] = {}
-        """Who added a key of a rotation that was not put in use yet, and until when nobody else may retire it."""
+        """For each rotation key not yet in use: its issuer, and until when nobody else may retire it."""
         self._came_at: dict[bytes, float] = {}
-        """When the key of a rotation came; long ago, if it was on the disk."""
+        """When each rotation's key arrived, or -inf if it was loaded from disk."""
         self._earlier: frozenset[bytes] = frozenset()
-        """Ids of the keys that a rotation under way is going to end."""
+        """The IDs of the keys that a rotation in progress will supersede."""
         self._before: tuple[float, frozenset[MemberId]] = (-inf, frozenset())
-        """Who was known before, as worked out last, and when that was."""
+        """The last result of `_known_before`, and when it was computed."""
         self._shown: dict[MemberId, tuple[bytes, ...]] = {}
-        """Ids of the keys that members hold, the one in use first."""
+        """The key IDs that each member last reported, with the primary first."""
         self._asked: dict[MemberId, float] = {}
-        """When members were asked for them last."""
+        """When each member was last sent `ShowKeys`."""
         self._began_at: float | None = None
-        """Members that came later get no key of the rotation that runs here."""
+        """The cutoff of the rotation that this node is running. Members that joined later do not get its key."""
         self._revoking: tuple[float, float] = (-inf, -inf)
-        """When the latest revocations that were made here began and ended."""
+        """When the latest batch of local revocations began and ended."""
         self._revoked: dict[MemberId, None] = {}
-        """Their subjects."""
+        """The subjects of that batch."""
         self._just_revoked: set[MemberId] = set()
-        """Whose keys this node may still hold: they are dropped as soon as this input was handled."""
+        """Revoked members whose keys may still be installed. The driver drops them after the current input."""
         self._closed_until = self._opens_at = -inf
         self._met_before: frozenset[MemberId] = frozenset()
         self._recent: deque[Revocation] = deque(maxlen=RECENT_REVOCATIONS)
@@ -129,12 +132,12 @@ class KeySharing:
         earlier: frozenset[bytes] = frozenset(),
         newest_key_id: bytes = b"",
     ) -> None:
-        """Go by the keys that this node holds now.
+        """Update the snapshot of the keyring.
 
         Args:
-            operator: the only one that may change them, if there is one.
-            former_members: who may still come with the key that was retired last.
-            earlier: ids of the keys that a rotation under way is going to end; they are sent to nobody.
+            operator: the ID of the operator key. If it is set, nobody else may change keys.
+            former_members: the members that may still use the most recently retired key.
+            earlier: the IDs of the keys that a rotation in progress will supersede. They are not sent to anyone.
         """
         is_start = not self.key_ids
         if not is_start and digest != self.digest:
@@ -152,7 +155,7 @@ class KeySharing:
                 else:
                     self._members[change.key_id] = self._known_before(now, change.issuer)
                 self._kept[change.key_id] = (change.issuer, now + CLOSED_S)
-                if len(key_ids) > 1:  # else it is a start, long after the rotation
+                if len(key_ids) > 1:  # otherwise the rotation is already complete
                     self._close(now)
         self._members = {id: members for id, members in self._members.items() if id in rotations}
         self._came_at = {id: at for id, at in self._came_at.items() if id in rotations}
@@ -162,26 +165,26 @@ class KeySharing:
             self._closed_until = -inf
 
     def restore(self, contacts: Sequence[Contact]) -> None:
-        """Store the members that this node knew before it started."""
+        """Record the members that this node knew in its previous run."""
         self._met_before = frozenset(contact.id for contact in contacts)
 
     # --- a rotation that runs here --------------------------------------------------------------
 
     def begin_rotation(self, now: float) -> None:
-        """Count only those as members that came before, or before the revocations for which this is done."""
+        """Pause joins, and set the cutoff to now or to the start of the revocations that prompted the rotation."""
         first, last = self._revoking
-        if now - last > SETTLED_S:  # for somebody else: who was revoked then may be in again
+        if now - last > SETTLED_S:  # those revocations are unrelated, and may have been undone
             first = now
             self._revoked.clear()
         self._began_at = first
         self._close(now)
 
     def end_rotation(self) -> None:
-        """Admit newcomers again."""
+        """Resume joins."""
         self._began_at, self._closed_until = None, -inf
 
     def record_own_revocation(self, now: float, revocation: Revocation) -> None:
-        """Store who was revoked at this node, and when: an id that comes from now on may be the same owner's."""
+        """Record a revocation made on this node. Any ID that joins from now on could belong to the same attacker."""
         if not revocation.revoked:
             self._revoked.pop(revocation.subject, None)
             return
@@ -193,16 +196,17 @@ class KeySharing:
         self._revoked[revocation.subject] = None
 
     def shut_out(self) -> list[MemberId]:
-        """Return who is to have no key of a rotation that begins here: those revoked for it, then the newest others.
+        """Return the IDs to exclude from a new rotation: those just revoked here, then other recent revocations.
 
-        Anybody with the old key can still reinstate them, and a member that was away would take them for old members.
+        Anyone with the old key can still reinstate them, and a member that was away would then treat them as
+        established.
         """
         revocations = sorted(self._context.membership.revocations.listing(), key=lambda one: one.version, reverse=True)
         named = self._revoked | dict.fromkeys(one.subject for one in revocations if one.revoked)
         return list(named)[:SHUT_OUT_MAX]
 
     def record_revocation(self, revocation: Revocation) -> None:
-        """Remember a revocation that is news: the next key is sent together with it."""
+        """Remember a new revocation, to be sent along with the next key."""
         self._recent.append(revocation)
         self._just_revoked.add(revocation.subject)
 
@@ -213,22 +217,23 @@ class KeySharing:
             return self._listed_since(self._began_at)
         settled = self._listed_since(now - SETTLED_S)
         before_cut = self._listed_since(min(now - SETTLED_S, self._cut_at(now, issuer) - CUT_MARGIN_S))
-        # an old identity of an insider that comes back would else name a time before the others came
+        # require a majority, or an insider's returning identity could move the cutoff to before the others joined
         before = before_cut if 2 * len(before_cut) > len(settled) else settled
         self._before = (now, before)
         return before
 
     def _listed_since(self, at: float) -> frozenset[MemberId]:
-        """Return who was on the list at a time and has not left, those known for longest, as many as a key admits."""
+        """Return the members that were known at `at` and have not left, limited to the longest known."""
         found = [one for one in self._context.membership if one.first_seen <= at and one.status is not Status.LEFT]
         if len(found) > ADMITTED_MAX:
             found = nsmallest(ADMITTED_MAX, found, key=_first_seen)
         return frozenset(member.id for member in found)
 
     def _cut_at(self, now: float, issuer: MemberId) -> float:
-        """Return since when this node may have been cut off from who rotates: now, if it was not.
+        """Return since when this node may have been cut off from a rotation's issuer, or `now` if it was not.
 
-        It was, if the issuer is not live, or came back within the last minute; where an operator signs, if anybody did.
+        It was cut off if the issuer is unreachable or came back within the last minute. For an issuer that is not a
+        member, such as the operator, any member in that state counts.
         """
         member = self._context.membership.get(issuer)
         others = self._context.membership if member is None else (member,)
@@ -237,7 +242,7 @@ class KeySharing:
     # --- newcomers ------------------------------------------------------------------------------
 
     def is_closed(self, now: float) -> bool:
-        """Return whether newcomers have to wait."""
+        """Return whether joins are paused."""
         return now < self._closed_until
 
     def _close(self, now: float) -> None:
@@ -247,11 +252,11 @@ class KeySharing:
     # --- who may change keys --------------------------------------------------------------------
 
     def sponsor(self, issuer: MemberId, sender: MemberId) -> MemberId:
-        """Return who answers for a change of keys: its issuer, or its sender if the issuer is not on the list."""
+        """Return the member accountable for a change: its issuer, or its sender if the issuer is not on the list."""
         return sender if self._operator is None and self._context.membership.get(issuer) is None else issuer
 
     def accepts(self, now: float, issuer: MemberId, sender: MemberId) -> bool:
-        """Return whether a change of keys is merged that somebody signed, and somebody sent."""
+        """Return whether to accept a change with this issuer and sender."""
         context, issuer = self._context, self.sponsor(issuer, sender)
         if self._operator is not None or issuer == context.own_id:
             return True
@@ -263,29 +268,29 @@ class KeySharing:
         is_young = now - own.first_seen < SETTLED_S
         return is_young and (not self._met_before or issuer in self._met_before or sender in self._met_before)
 
-    def keeps(self, now: float, change: KeyChange) -> bool:
-        """Return whether a change would retire the key of a rotation while another member hands it out.
+    def is_premature_retire(self, now: float, change: KeyChange) -> bool:
+        """Return whether a change would retire a rotation's key while another member is still distributing it.
 
-        An insider ended each rotation so. No rotation hands its key out for longer than CLOSED_S; what was refused till
-        then comes again with a sync.
+        An insider could abort every rotation that way. Distribution takes at most CLOSED_S, and a sync delivers the
+        rejected change again afterward.
         """
         issuer, until = self._kept.get(change.key_id, (change.issuer, now))
         return change.step is KeyStep.RETIRE and change.issuer != issuer and now < until and self._operator is None
 
     def accepts_late(self, change: KeyChange, admitted: frozenset[MemberId]) -> bool:
-        """Return whether a change counts whose sender knows only keys that a rotation ended, which admit some members.
+        """Return whether to accept a change from a sender that only knows ended keys, which `admitted` may use.
 
-        It may be planted. But the other side of a partition may have rotated, too: that counts if the new key would
-        have been sent to the issuer anyway.
+        The key could be planted, but the other side of a partition may also have rotated. It is accepted if its issuer
+        would have received this side's new key anyway.
         """
         is_revoked = self._context.membership.revocations.is_revoked(change.issuer)
         return change.rotates and (self._operator is not None or (change.issuer in admitted and not is_revoked))
 
     def outranks(self, one: KeyChange, other: KeyChange) -> bool:
-        """Return whether the first of two rotations stays, where neither knew of the other.
+        """Return whether the first of two concurrent rotations wins.
 
-        That is the one whose issuer may have the other's key; of two such, the one of the larger version. A node that
-        has just started may know neither issuer: then one that came long before the other gives way.
+        A rotation wins if only its issuer may have the other's key. Otherwise the higher version wins. A node that has
+        just started may know neither issuer; there, a rotation that arrived much later wins.
         """
         stands, other_stands = self._stands(one, other), self._stands(other, one)
         if stands != other_stands:
@@ -301,7 +306,7 @@ class KeySharing:
     # --- who may have what ----------------------------------------------------------------------
 
     def may_have(self, peer: MemberId, change: KeyChange) -> bool:
-        """Return whether a peer may be sent a change. That it claims to hold the key already is no reason."""
+        """Return whether a change may be sent to a peer. A peer's claim to have the key already does not count."""
         if change.issuer in self._just_revoked:
             return False
         if change.step is KeyStep.ADD and change.key_id in self._earlier and not self._runs_here(change):
@@ -313,27 +318,27 @@ class KeySharing:
         return peer in self._members.get(change.key_id, ())
 
     def _runs_here(self, change: KeyChange) -> bool:
-        """Return whether a change adds the key of the rotation that runs here: no other rotation holds that up."""
+        """Return whether a change adds the key of this node's own rotation, which other rotations must not block."""
         is_own = change.issuer in (self._context.own_id, self._operator)
         return is_own and self._began_at is not None and self._came_at.get(change.key_id, -inf) >= self._began_at
 
     def admitted(self, change: KeyChange) -> frozenset[MemberId]:
-        """Return who may have the key that a rotation adds, and so may come with the keys that it ends.
+        """Return the members that may receive a rotation's key, and therefore may use the keys that it ends.
 
-        An id that it shuts out stays if it was never revoked: an insider's rotation would else name all members.
+        An excluded ID is ignored unless it was revoked at some point. Otherwise an insider could exclude every member.
         """
         revocations = self._context.membership.revocations.listing()
         excluded = {one.subject for one in revocations if one.revoked or change.shuts_out(one.subject)}
         return self._members.get(change.key_id, frozenset()) - excluded
 
     def listed(self) -> frozenset[MemberId]:
-        """Return who may still come with a key that no rotation retires: all that have not left. They may be away."""
+        """Return the members that may use a key that was retired outside a rotation: all that have not left."""
         return self._listed_since(inf)
 
     def members_before(self, change: KeyChange) -> frozenset[MemberId]:
-        """Return who may still come with a key that a change retires.
+        """Return the members that may still use the key that a change retires.
 
-        After a rotation that is who may have the new key.
+        In a rotation, these are the members that may receive the new key.
         """
         sets = {id(members): members for key_id, members in self._members.items() if key_id != change.key_id}
         if not change.rotates or not sets:
@@ -341,7 +346,7 @@ class KeySharing:
         return frozenset(islice(reduce(or_, sets.values(), frozenset()), ADMITTED_MAX))
 
     def offer(self, peer: MemberId) -> KeyringOffer:
-        """Return what a peer is sent in a sync."""
+        """Return the changes to send to a peer in a sync."""
         return KeyringOffer(tuple(change for change in self._changes if self.may_have(peer, change))[:KEY_CHANGES_MAX])
 
     # --- sending --------------------------------------------------------------------------------
@@ -358,11 +363,11 @@ class KeySharing:
         self._gossip.send(now, peer, (ShowKeys(),), claims, piggyback=False)
 
     def is_behind(self, peer: MemberId) -> bool:
-        """Return whether a member, by its last answer, lacks a change that it may have."""
+        """Return whether a member's last response shows that it lacks a change that it may receive."""
         return bool(self._unseen_by(peer))
 
     def _unseen_by(self, peer: MemberId) -> list[KeyChange]:
-        """Return the changes without which a peer holds other keys than this node, as far as it has shown them."""
+        """Return the changes that a peer needs, according to its last response, and may receive."""
         shown = self._shown.get(peer, ())
 
         def is_unseen(change: KeyChange) -> bool:
@@ -375,7 +380,7 @@ class KeySharing:
         unseen = [change for change in self._changes if is_unseen(change) and self.may_have(peer, change)]
         gone = [one for one in unseen if one.step is KeyStep.ADD and one.key_id not in self.key_ids]
         lacks_key = any(one.step is KeyStep.ADD and one not in gone for one in unseen)
-        # the last rotation's key may be retired: it goes along with a later key, as the peer may have missed it
+        # the last rotation's key may be retired by now; send it only with a later key, in case the peer missed it
         return unseen if lacks_key else [one for one in unseen if one not in gone]
 
     def answer(self, now: float, peer: MemberId) -> None:
@@ -384,9 +389,9 @@ class KeySharing:
         self._gossip.send(now, peer, (KeysShown(self.key_ids, context.membership.hash.hint),), piggyback=False)
 
     def record_shown(self, now: float, peer: MemberId, key_ids: Sequence[bytes]) -> bool:
-        """Remember which keys a member holds; return False, and remember nothing, of one that is none or was not asked.
+        """Record which keys a member has. Return False for a non-member or an unsolicited response.
 
-        With each answer comes a view hash, and one that differs costs this node a sync.
+        Each response includes a view hash, and a mismatch triggers a sync, so unsolicited ones must be ignored.
         """
         if self._context.membership.get(peer) is None or now - self._asked.get(peer, -inf) > ANSWER_LONGEST_S:
             return False
@@ -394,28 +399,28 @@ class KeySharing:
         return True
 
     def has_shown(self, peer: MemberId, key_id: bytes) -> bool:
-        """Return whether a member, or this node itself, has shown a key."""
+        """Return whether a member has confirmed that it has a key. This node counts too."""
         return key_id in (self.key_ids if peer == self._context.own_id else self._shown.get(peer, ()))
 
     def forget(self, peer: MemberId) -> None:
-        """Forget what one showed that is off the list."""
+        """Drop the state of a removed member."""
         self._shown.pop(peer, None)
         self._asked.pop(peer, None)
 
     def lacking(self, key_id: bytes) -> list[MemberId]:
-        """Return the live members that may have a key, and have not shown it."""
+        """Return the live members that may receive a key but have not confirmed it."""
         left_out = frozenset(self.left_out(key_id))
         live = self._context.membership.live_ids()
         return [id for id in live if id not in left_out and not self.has_shown(id, key_id)]
 
     def behind(self) -> list[MemberId]:
-        """Return the live members that have not shown that they follow all changes of keys."""
+        """Return the live members that have not confirmed all key changes."""
         own_id, left_out = self._context.own_id, frozenset(self.left_out(self.key_ids[0]))
         live = self._context.membership.live_ids()
         return [id for id in live if id != own_id and id not in left_out and self.is_behind(id)]
 
     def left_out(self, key_id: bytes) -> list[MemberId]:
-        """Return the live members that are not sent a key, as they came after the rotation that made it."""
+        """Return the live members that do not get a key because they joined after its rotation began."""
         members = self._members.get(key_id)
         if members is None:
             return []

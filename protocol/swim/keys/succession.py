@@ -1,11 +1,11 @@
-"""Which keys a rotation ends: all that are not shown to come after it.
+"""Tracks which keys a rotation supersedes: every key that is not proven to be newer.
 
-The node that rotates cannot name them. An insider may have given a key to one member alone, or to one that is away, and
-with any version. So each node keeps, for the key of each rotation, the ids of its *earlier* keys: those that it had
-when that key came, and those that came since from somebody who did not prove to know it. It sends these to nobody, and
-ends them as soon as the key of the rotation is in use. So a peer that knows that key never passes an earlier one on.
+The rotating node cannot list those keys, because an insider may have planted one, with any version, on a single or
+absent member. Each node therefore keeps its own set of *earlier* keys per rotation. It contains the keys that the node
+had when the rotation's key arrived, and those that arrived later from a sender that did not prove knowledge of that
+key. Earlier keys are never forwarded, and are ended as soon as the rotation's key is in use.
 
-Two rotations that did not know of each other are earlier than each other. Then one outranks the other, and stays.
+Two concurrent rotations are each earlier than the other. `KeySharing.outranks` decides which one survives.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -18,18 +18,18 @@ from shoal.protocol.wire.key_change import KEY_ID_SIZE
 
 
 class Origin(NamedTuple):
-    """Where a change of keys comes from."""
+    """Where a key change came from."""
 
     sponsor: MemberId
-    """Who answers for it."""
+    """The member that is accountable for it."""
     known: frozenset[bytes] | None = None
-    """Ids of the keys that its sender proved to know; None for a request to this node itself."""
+    """The IDs of the keys that its sender has proven to know, or None for a local request."""
     sent: frozenset[bytes] = frozenset()
-    """Ids of the keys that came in the same message."""
+    """The IDs of the keys that arrived in the same message."""
 
 
 class Succession:
-    """The rotations that one keyring knows, by the id of their key: the last one in use, and those under way."""
+    """The earlier keys of the last completed rotation and of those in progress, by the rotation's key ID."""
 
     __slots__ = ("_earlier",)
 
@@ -44,25 +44,25 @@ class Succession:
 
     @property
     def earlier(self) -> frozenset[bytes]:
-        """Ids of the keys that some rotation is going to end."""
+        """The IDs of the keys that any rotation will supersede."""
         return frozenset().union(*self._earlier.values())
 
     def begin(self, key_id: bytes, earlier: Iterable[bytes]) -> None:
-        """Add a rotation, with the keys that were here before it."""
+        """Add a rotation, with the keys that precede it."""
         self._earlier[key_id] = set(earlier) - {key_id}
 
-    def note_key(self, key_id: bytes, known: Collection[bytes]) -> None:
-        """Count a new key as earlier than each rotation of which its sender knew neither the key nor a later one."""
+    def record_key(self, key_id: bytes, known: Collection[bytes]) -> None:
+        """Mark a new key as earlier than each rotation, unless its sender knew that rotation's key or a later one."""
         for earlier in self._earlier.values():
             if earlier.issuperset(set(known) - {key_id}):
                 earlier.add(key_id)
 
-    def note_earlier(self, key_id: bytes, rotation: bytes) -> None:
-        """Count a key as earlier than one rotation."""
+    def mark_earlier(self, key_id: bytes, rotation: bytes) -> None:
+        """Mark a key as earlier than one rotation."""
         self._earlier[rotation].add(key_id)
 
     def finish(self, rotation: bytes, outranks: Callable[[bytes, bytes], bool]) -> list[bytes]:
-        """Return the keys that a rotation ends now that its key is in use, and forget them."""
+        """Remove and return the keys that a rotation ends, now that its key is in use."""
         earlier = self._earlier.get(rotation, set())
         ended = [id for id in sorted(earlier) if not (rotation in self._earlier.get(id, ()) and outranks(id, rotation))]
         earlier.difference_update(ended)
@@ -73,12 +73,12 @@ class Succession:
         self._earlier.pop(rotation, None)
 
     def keep_only(self, key_ids: Collection[bytes]) -> None:
-        """Forget the earlier keys that are not here any more."""
+        """Forget all earlier keys except these."""
         for earlier in self._earlier.values():
             earlier.intersection_update(key_ids)
 
     def rows(self) -> list[tuple[bytes, list[bytes]]]:
-        """Return the form on the disk: [[id of a rotation's key, [earlier id, ...]], ...]."""
+        """Return the stored form: [[rotation's key ID, [earlier ID, ...]], ...]."""
         return [(key_id, sorted(earlier)) for key_id, earlier in self._earlier.items()]
 
     @classmethod

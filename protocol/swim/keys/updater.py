@@ -1,4 +1,4 @@
-"""Applying a change of the cluster's keys at one node: to its keyring, and to its engine."""
+"""Applies a key change to a node's keyring and engine, whether it was received or requested locally."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -16,21 +16,24 @@ from shoal.protocol.wire.key_change import KeyChange, KeyStep
 
 CHANGES_BURST = 16
 CHANGES_PERIOD_S = 1.0
-"""Changes of keys merged from one member at once, and then one a second: each costs an fsync, and derives the keys
-of all pairs again. A sync brings what is dropped here."""
+"""Rate limit per sponsor: the burst, and then the seconds per change. Each change costs an fsync and invalidates all
+pairwise keys. A later sync delivers what is dropped."""
 
 
 def tag_key_changes(effects: list[Effect], key_id: bytes) -> list[Effect]:
-    """Return the effects of one message, with what it proves noted in each change of keys; `key_id` sealed it."""
+    """Return a message's effects, with evidence of which keys the sender knows added to each key change.
+
+    `key_id` is the cluster key that encrypted the message.
+    """
     changes = [one.change for one in effects if type(one) is KeyChangeReceived]
     if not changes:
         return effects
     adds = tuple(change for change in changes if change.step is KeyStep.ADD)
-    return [replace(one, sealed_with=key_id, beside=adds) if type(one) is KeyChangeReceived else one for one in effects]
+    return [replace(one, sealed_with=key_id, adds=adds) if type(one) is KeyChangeReceived else one for one in effects]
 
 
 class KeyUpdater:
-    """Applies changes of keys, without a clock and without a disk."""
+    """Keeps the keyring and the engine's snapshot of it in step. The caller persists the keyring."""
 
     def __init__(
         self, engine: Engine, keyring: Keyring, open_statement: OpenStatement, operator: MemberId | None
@@ -42,15 +45,19 @@ class KeyUpdater:
         self._budget = Budget(CHANGES_PERIOD_S, CHANGES_BURST)
 
     def known_s(self, now: float) -> Callable[[MemberId], float]:
-        """Return the function from an id to the seconds that this node has known it; operator and itself: for ever."""
+        """Return a function that gives how long an ID has been known: forever for this node and the operator."""
         context, always = self.engine.context, (self.engine.context.own_id, self._operator)
         return lambda id: inf if id in always else context.member_s(now, id) or 0.0
 
     def receive(self, now: float, effect: KeyChangeReceived) -> list[Effect] | None:
-        """Merge a change that a member sent; return the effects, or None if no key was added, removed or put in use."""
+        """Merge a change from a peer. Return the effects, or None if the installed and primary keys are unchanged."""
         change = effect.change
         keys = self.engine.keys
-        if self.keyring.knows(change) or not keys.accepts(now, change.issuer, effect.sender) or keys.keeps(now, change):
+        if (
+            self.keyring.knows(change)
+            or not keys.accepts(now, change.issuer, effect.sender)
+            or keys.is_premature_retire(now, change)
+        ):
             return None
         origin = self._find_origin(effect)
         if not origin.known:
@@ -60,21 +67,21 @@ class KeyUpdater:
         return self.apply(now, change, origin) if self._budget.take(now, origin.sponsor) else None
 
     def _find_origin(self, effect: KeyChangeReceived) -> Origin:
-        """Return who answers for a change, and which keys its sender knows: by its seal, or as it sent them."""
+        """Determine a change's sponsor, and which keys its sender knows from having used or sent them."""
         keyring = self.keyring
         sealed_with = keyring.primary if effect.sealed_with is None else effect.sealed_with
-        known = {one.key_id for one in effect.beside if keyring.key_for(one.key_id) == one.key}
+        known = {one.key_id for one in effect.adds if keyring.key_for(one.key_id) == one.key}
         former = keyring.former(sealed_with)
         if sealed_with in keyring.key_ids or (former is not None and not former.is_ended):
             known.add(sealed_with)
         sponsor = self.engine.keys.sponsor(effect.change.issuer, effect.sender)
-        sent = frozenset(one.key_id for one in effect.beside) & known
+        sent = frozenset(one.key_id for one in effect.adds) & known
         return Origin(sponsor, frozenset(known), sent)
 
     def apply(self, now: float, change: KeyChange, origin: Origin | None = None) -> list[Effect] | None:
-        """Apply a change as `receive`, without a limit; without an origin it is a request to this node itself."""
+        """Merge a change like `receive`, but without its checks. A change without an origin is a local request."""
         members = self.engine.keys.members_before(change) if change.step is KeyStep.RETIRE else frozenset()
-        has_changed = self.keyring.take(change, self.known_s(now), members, origin)
+        has_changed = self.keyring.merge_change(change, self.known_s(now), members, origin)
         self.update_engine(now)
         if self._settle(now, self.keyring):
             self.update_engine(now)
@@ -86,7 +93,7 @@ class KeyUpdater:
         return keyring.settle(self.known_s(now), self.engine.keys.admitted, self.engine.keys.outranks)
 
     def update_engine(self, now: float) -> None:
-        """Update the engine with the present keyring."""
+        """Give the engine a new snapshot of the keyring."""
         keyring = self.keyring
         self.engine.keys.set_keys(
             now,
@@ -100,15 +107,15 @@ class KeyUpdater:
         )
 
     def drop_keys_of(self, now: float, id: MemberId) -> bool:
-        """Retire the keys of a revoked member that others can replace; return whether there were any."""
+        """Retire a revoked member's keys where others can replace them. Return whether there were any."""
         has_changed = self.keyring.drop_keys_of(id, self.engine.keys.listed)
         self.update_engine(now)
         return has_changed
 
     def sign(self, step: KeyStep, key: bytes, now_ms: int, *, rotates: bool = False) -> KeyChange | None:
-        """Return a change signed by this node; None if only the operator's key may sign it.
+        """Sign a change as this node. Return None if changes require the operator key.
 
-        `key` is the key itself for ADD, and else its id.
+        `key` is the key itself for ADD, and its ID otherwise.
 
         Raises:
             InvalidRequest: the keyring does not allow it.
@@ -122,13 +129,13 @@ class KeyUpdater:
         return change if isinstance(change, KeyChange) else None
 
     def check(self, now: float, change: KeyChange) -> Keyring:
-        """Return the keyring as a change made here would leave it.
+        """Return a copy of the keyring with a local change applied.
 
         Raises:
             InvalidRequest: the change would have no effect.
         """
         wanted = self.keyring.copy()
-        has_changed = wanted.take(change, self.known_s(now))
+        has_changed = wanted.merge_change(change, self.known_s(now))
         if not (self._settle(now, wanted) or has_changed):
             raise InvalidRequest(_explain(change, wanted))
         return wanted

@@ -47,7 +47,7 @@ class JoinCheck:
         gossip: Gossiper,
         pinger: Pinger,
         suspicion_table: SuspicionTable,
-        twins: DuplicateCheck,
+        duplicates: DuplicateCheck,
         updates: UpdateHandler,
         keys: KeySharing,
     ) -> None:
@@ -55,7 +55,7 @@ class JoinCheck:
         self._gossip = gossip
         self._pinger = pinger
         self._suspicion_table = suspicion_table
-        self._twins = twins
+        self._duplicates = duplicates
         self._updates = updates
         self._keys = keys
         self._introductions = Budget(context.settings.probe_interval_s, INTRODUCTIONS_BURST)
@@ -86,7 +86,7 @@ class JoinCheck:
             return
         if candidate.purpose in (Purpose.JOIN, Purpose.INVITE):
             context.membership.admission.promise(now, candidate.id)
-        if self._twins.is_contested(candidate.id, candidate.process, candidate.address):
+        if self._duplicates.is_contested(candidate.id, candidate.process, candidate.address):
             self._ask_twin(now, stream, candidate, lets_in=lets_in)
         else:
             self._check_name(now, stream, candidate, lets_in=lets_in)
@@ -102,10 +102,10 @@ class JoinCheck:
             else:
                 self._check_name(at, stream, candidate, lets_in=lets_in)
 
-        if self._twins.is_busy:
+        if self._duplicates.is_busy:
             context.emit(StreamVerdict(stream, Refusal.BUSY))
         else:
-            self._twins.ask(now, candidate.id, candidate.process, candidate.address, done)
+            self._duplicates.ask(now, candidate.id, candidate.process, candidate.address, done)
 
     def hold_back(self, now: float, introduction: Record, messages: Sequence[Message]) -> None:
         """Delay an introduction from a new process until the listed process with its id has failed to respond.
@@ -125,8 +125,8 @@ class JoinCheck:
             for message in messages:  # a live process sends an ack with its record; a replay does not
                 if isinstance(message, Ack):
                     self._pinger.handle_ack(now, id, message.number)
-        elif not self._twins.is_busy and self._introductions.take(now, id):
-            self._twins.ask(now, id, introduction.process, introduction.address, done)
+        elif not self._duplicates.is_busy and self._introductions.take(now, id):
+            self._duplicates.ask(now, id, introduction.process, introduction.address, done)
 
     def _ask_newcomer(self, now: float, introduction: Record, asks_left: int) -> None:
         """Ping a new process at its own address up to `asks_left` times, and accept it once it responds."""

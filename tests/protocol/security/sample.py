@@ -163,7 +163,7 @@ def sign_change(
 
 def change_keys(keyring: Keyring, change: KeyChange, members: frozenset[MemberId] = frozenset()) -> bool:
     """Merge a change of a member that has been known for a day."""
-    return keyring.take(change, lambda _: 86_400.0, members)
+    return keyring.merge_change(change, lambda _: 86_400.0, members)
 
 
 def add_key(keyring: Keyring, key: bytes, now_ms: int) -> bytes:

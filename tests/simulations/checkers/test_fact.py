@@ -17,7 +17,7 @@ from shoal.simulations.attackers.signer import own_signer
 from shoal.simulations.world import Node
 from tests.simulations.checkers.checker_harness import CheckerHarness
 
-merge, put, take_away = Facts.merge, Facts._put, Facts._take_away
+merge, put, take_away = Facts.merge, Facts._put, Facts._remove
 
 
 def publish(
@@ -81,7 +81,7 @@ def test_facts_grow_reports_an_engine_that_stores_the_last_fact(monkeypatch: pyt
     def take_any(self: Facts, fact: Fact, known_s: KnownS) -> FactOutcome:
         before = self.get(fact.owner, fact.key)
         if before is not None and before.raw != fact.raw:
-            self._take_away(self._owned[fact.owner], before)
+            self._remove(self._owned[fact.owner], before)
         return merge(self, fact, known_s)
 
     harness = CheckerHarness()
@@ -132,7 +132,7 @@ def test_facts_grow_reports_a_fact_that_is_lost() -> None:
     fact = publish(harness, 1)
     facts = harness.nodes[0].engine.membership.facts
     assert fact is not None
-    facts._take_away(facts._owned[fact.owner], fact)
+    facts._remove(facts._owned[fact.owner], fact)
     assert harness.complainers() == {"facts-grow"}
 
 
@@ -162,7 +162,7 @@ def _hash_no_fact(self: ViewHash, id: MemberId, old_mark: bytes, new_mark: bytes
 DEFECTS: dict[str, tuple[type, str, Callable[..., object]]] = {
     "bytes are counted wrongly": (Facts, "_put", _forget_size),
     "facts are counted wrongly": (Facts, "_put", _forget_to_count),
-    "watermarks take nothing away": (Facts, "_take_away", _leave_what_is_below),
+    "watermarks take nothing away": (Facts, "_remove", _leave_what_is_below),
     "facts have no share of the hash": (ViewHash, "replace", _hash_no_fact),
     "facts outlive their owner": (Facts, "drop", lambda self, owner: None),
 }

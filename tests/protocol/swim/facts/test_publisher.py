@@ -145,7 +145,7 @@ def test_bytes_are_counted_as_facts_come_and_go() -> None:
     for n in range(1, 20):
         engine.put_fact(0.0, T, b"%d" % n, None)
     standing = [fact for fact in engine.membership.facts.of(ME.id).values() if fact.value]
-    assert engine.facts._standing == len(standing) == 10
+    assert engine.facts._live_count == len(standing) == 10
     assert engine.facts._size == sum(len(fact.raw) for fact in standing)
 
 

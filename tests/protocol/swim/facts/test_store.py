@@ -298,9 +298,9 @@ def test_owner_with_the_most_facts_loses_some_beyond_the_total_bound(monkeypatch
     fill(held, ONE, 6)
     fill(held, newcomer, 2)
     assert set(held.of(ONE.id)) == {b"2", b"3", b"4", b"5"}
-    assert [fact.key for fact in held.take_dropped()] == [b"0", b"1"]
+    assert [fact.key for fact in held.pop_dropped()] == [b"0", b"1"]
     assert held.merge(sign_fact(ONE, b"1", 11, b"v")) is FactOutcome.REFUSED
-    assert not held.take_dropped()
+    assert not held.pop_dropped()
     fill(held, OTHER, 20)
     assert [len(held.of(who.id)) for who in (ONE, OTHER, newcomer)] == [2, 20, 2]
 
@@ -314,11 +314,11 @@ def test_facts_of_a_long_lived_peer_are_kept_beside_the_others(monkeypatch: pyte
     for number in range(20, 26):
         held.merge(sign_fact(author(number), b"x", 1, b"v"), lambda id: 1_000.0 * (id == ONE.id))
     assert len(held.of(ONE.id)) < 6
-    assert not [fact for fact in held.take_dropped() if fact.owner == ONE.id]
+    assert not [fact for fact in held.pop_dropped() if fact.owner == ONE.id]
     assert all(held.get(ONE.id, b"%d" % number) for number in range(6))
     assert held.merge(sign_fact(ONE, b"0", 10, b"v"), lambda id: 1_000.0 * (id == ONE.id)) is FactOutcome.KNOWN
     assert held.merge(sign_fact(ONE, b"0", 9, b"old"), lambda id: 1_000.0 * (id == ONE.id)) is FactOutcome.STALE
     assert held.merge(sign_fact(ONE, b"0", 50, b""), lambda id: 1_000.0 * (id == ONE.id)) is FactOutcome.NEWS
     assert held.merge(sign_fact(ONE, b"0", 10, b"v"), lambda id: 1_000.0 * (id == ONE.id)) is FactOutcome.STALE
     held.merge(sign_watermark(ONE, 100), lambda id: 1_000.0 * (id == ONE.id))
-    assert sorted(fact.key for fact in held.take_dropped() if fact.owner == ONE.id) == [b"%d" % n for n in range(1, 6)]
+    assert sorted(fact.key for fact in held.pop_dropped() if fact.owner == ONE.id) == [b"%d" % n for n in range(1, 6)]

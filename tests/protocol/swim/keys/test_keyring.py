@@ -168,7 +168,7 @@ def flood(keyring: Keyring, names: list[str], first: int = 100) -> None:
     """Add one key by each of some members that have been known for a minute."""
     for number, name in enumerate(names, first):
         change = sign_change(keyring, KeyStep.ADD, key_of(number), NOW_MS + 1_000 + number, name)
-        keyring.take(change, known_for)
+        keyring.merge_change(change, known_for)
 
 
 def known_for(id: MemberId) -> float:
@@ -183,7 +183,7 @@ def test_keyring_cannot_be_filled_by_recent_members(names: list[str]) -> None:
     flood(keyring, names)
     assert len(keyring.key_ids) == KEY_COUNT_MAX
     change = sign_change(keyring, KeyStep.ADD, key_of(1), keyring.plan_add(key_of(1), NOW_MS))
-    assert keyring.take(change, known_for)
+    assert keyring.merge_change(change, known_for)
     flood(keyring, [f"{name} again" for name in names], 200)
     use_key(keyring, id_of(1), NOW_MS)
     flood(keyring, [f"{name} once more" for name in names], 300)
