@@ -17,7 +17,7 @@ states:
                                            and ended keys; the revocation of its
                                            sponsor, if it was never primary
 
-"Encrypts" refers to first contacts; a peer that has not caught up is answered with the key that it used. A key that was
+"Encrypts" refers to first contacts; datagrams to a known peer use the newest key that it has named. A key that was
 never primary is simply removed when a rotation supersedes it. A former key becomes primary again only if concurrent
 retirements would otherwise leave no primary key. An ended key never does, because a revoked member may know it. The key
 of a rotation is sent only to members that predate the rotation.
