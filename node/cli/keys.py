@@ -7,17 +7,13 @@ import click
 
 from shoal.node.cli.completion import complete_keys
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.operator_signature import OperatorSignature, parse_key_id
 from shoal.node.cli.output import print_text
 from shoal.node.cli.parameter import PathParam, operator_option
 from shoal.node.cli.root import Failure
 from shoal.node.cli.session import KEYS_PATH, Session, agent_command
 from shoal.node.client.exchange import segment
 from shoal.node.process.shell import quote_path
-from shoal.node.storage.key_file import write_key_file, write_signing_key
 from shoal.protocol.escape import escape
-from shoal.protocol.license.signing_key import format_public_key
-from shoal.protocol.wire.key_change import KeyStep
 
 KEY_STATES = {"primary": "in use", "held": "installed"}
 """Labels for the key states that the API reports."""
@@ -55,6 +51,8 @@ def new(file: Path) -> None:
     Example:
       shoal keys new cluster.key
     """
+    from shoal.node.storage.key_file import write_key_file
+
     write_key_file(file)
     print_text(f"wrote {file}; keep it secret, and start each node with `shoal agent --key-file {quote_path(file)}`")
 
@@ -72,6 +70,9 @@ def operator(file: Path) -> None:
     Example:
       shoal keys operator operator.key
     """
+    from shoal.node.storage.key_file import write_signing_key
+    from shoal.protocol.license.signing_key import format_public_key
+
     key = write_signing_key(file)
     print_text(f"wrote {file}; start each node with --revocation-operator-key {format_public_key(key.public_key)}")
 
@@ -106,6 +107,8 @@ def add(session: Session, operator_key: Path | None) -> None:
     Example:
       shoal keys add
     """
+    from shoal.node.cli.operator_signature import OperatorSignature
+
     body = {} if operator_key is None else {"statement": OperatorSignature.read(session, operator_key).new_key()}
     response = session.client.send("POST", KEYS_PATH, body=body)
     key_id = response.get("id", "?") if isinstance(response, dict) else "?"
@@ -162,6 +165,9 @@ def _change_key(session: Session, step: str, key_id: str, operator_key: Path | N
     params = {"force": "true"} if force else {}
     if operator_key is None:
         return session.client.send("POST", f"{KEYS_PATH}/{segment(key_id)}/{step}", params)
+    from shoal.node.cli.operator_signature import OperatorSignature, parse_key_id
+    from shoal.protocol.wire.key_change import KeyStep
+
     row = next((row for row in session.fetch_rows(KEYS_PATH, "keys") if row.get("id") == key_id), None)
     if row is None:
         raise Failure(f"unknown key {escape(key_id)}; see `shoal keys list`")

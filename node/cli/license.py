@@ -2,7 +2,7 @@
 
 import re
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 import msgspec
@@ -13,15 +13,14 @@ from shoal.node.cli.parameter import NEVER, PathParam, read_lifetime_ms
 from shoal.node.cli.session import Session, agent_command
 from shoal.node.client.response import expect
 from shoal.node.clock import unix_ms
-from shoal.node.cluster.license_file import describe_expiry, read_license_file
 from shoal.node.process.shell import quote_path
-from shoal.node.storage.file import write_new_file
-from shoal.node.storage.key_file import read_signing_key, write_signing_key
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
-from shoal.protocol.license.license import License, issue_license
-from shoal.protocol.license.signing_key import SigningKey, format_public_key, parse_public_key
 from shoal.protocol.license.utc_time import format_utc, parse_utc
+
+if TYPE_CHECKING:  # the license modules load libsodium, so they are imported where they are needed
+    from shoal.protocol.license.license import License
+    from shoal.protocol.license.signing_key import SigningKey
 
 LICENSE_PATH = "/v1/cluster/license"
 LICENSE_MODE = 0o644
@@ -80,6 +79,8 @@ def issue(
       shoal license issue acme.license --id acme --max-nodes 5 --expires 365d \\
         --new-issuer issuer.key
     """
+    from shoal.node.cluster.license_file import describe_expiry
+
     made = _issue(file, license_id, max_nodes, expires, issuer, new_issuer)
     if as_json:
         print_json({"file": str(file)} | _as_json(made))
@@ -101,7 +102,7 @@ def show(session: Session, file: Path | None) -> None:
       shoal license show
       shoal license show acme.license --json | jq .max_nodes
     """
-    shown = _as_json(read_license_file(file, ())) if file else _in_response(session.client.get(LICENSE_PATH))
+    shown = _as_json(_read(file, ())) if file else _in_response(session.client.get(LICENSE_PATH))
     if session.as_json:
         print_json(shown)
     elif shown is None:
@@ -125,11 +126,13 @@ def verify(file: Path, issuers: tuple[str, ...], as_json: bool) -> None:
       shoal license verify acme.license \\
         --issuer A6EHv/POEL4dcN0Y50vAmWfk1jCbpQ1fHdyGZBJVMbg=
     """
+    from shoal.protocol.license.signing_key import parse_public_key
+
     try:
         trusted = tuple(parse_public_key(key) for key in issuers)
     except InvalidRequest as error:
         raise click.BadParameter(str(error), param_hint="--issuer") from None
-    found = read_license_file(file, trusted)
+    found = _read(file, trusted)
     shown = _as_json(found)
     if as_json:
         print_json(shown)
@@ -153,7 +156,7 @@ def apply(session: Session, file: Path) -> None:
     Example:
       shoal license apply acme-2.license
     """
-    body = msgspec.Raw(read_license_file(file, ()).text.encode())
+    body = msgspec.Raw(_read(file, ()).text.encode())
     shown = expect(session.client.send("PUT", LICENSE_PATH, body=body), dict[str, Any], "a license", "license")
     if session.as_json:
         print_json(shown)
@@ -164,8 +167,12 @@ def apply(session: Session, file: Path) -> None:
 
 def _issue(
     file: Path, license_id: str, max_nodes: int, expires: str, issuer: Path | None, new_issuer: Path | None
-) -> License:
+) -> "License":
     """Sign and write a license. If that fails, no file is left behind, including a newly created issuer key."""
+    from shoal.node.storage.file import write_new_file
+    from shoal.node.storage.key_file import read_signing_key, write_signing_key
+    from shoal.protocol.license.license import issue_license
+
     if file.exists():
         raise InvalidRequest(f"{file} exists: it is never overwritten")
     if file == new_issuer:
@@ -173,7 +180,7 @@ def _issue(
     now_ms = unix_ms()
     expires_at_ms = _read_expiry(expires, now_ms)
 
-    def issue_with(key: SigningKey) -> License:
+    def issue_with(key: "SigningKey") -> "License":
         made = issue_license(
             key, license_id=license_id, max_nodes=max_nodes, issued_at_ms=now_ms, expires_at_ms=expires_at_ms
         )
@@ -204,8 +211,16 @@ def _read_expiry(text: str, now_ms: int) -> int | None:
         raise click.BadParameter(f"{error}, or {NEVER}", param_hint="--expires") from None
 
 
-def _as_json(license: License) -> dict[str, Any]:
+def _read(file: Path, trusted: tuple[bytes, ...]) -> "License":
+    from shoal.node.cluster.license_file import read_license_file
+
+    return read_license_file(file, trusted)
+
+
+def _as_json(license: "License") -> dict[str, Any]:
     """Return a license in the format of the agent's response, without the fields that only an agent knows."""
+    from shoal.protocol.license.signing_key import format_public_key
+
     expires_at_ms = license.expires_at_ms
     return {
         "license_id": license.license_id,
@@ -217,7 +232,9 @@ def _as_json(license: License) -> dict[str, Any]:
     }
 
 
-def _expiry(license: License) -> str:
+def _expiry(license: "License") -> str:
+    from shoal.node.cluster.license_file import describe_expiry
+
     if license.expires_at_ms is not None and license.expires_at_ms <= unix_ms():
         return f"expired {format_utc(license.expires_at_ms)}"
     return describe_expiry(license)

@@ -1,6 +1,6 @@
 """The options of `shoal agent`, generated from the fields of Config."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
@@ -11,8 +11,8 @@ from shoal.node.config.schema import GROUPS, MANY, UNGROUPED, Kind, Setting
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-_FILE = "TOML file with settings, services and checks."
-_DIRECTORY = (
+FILE_HELP = "TOML file with settings, services and checks."
+DIRECTORY_HELP = (
     "Directory of additional TOML files (*.toml) and Consul service and check definitions (*.json, *.hcl). They are "
     "read in name order, after --config."
 )
@@ -48,9 +48,9 @@ def config_flags(command: Command) -> Command:
         command = click.option(_switch(alias), RENAMED[old], default=None, hidden=True)(command)
     for setting in reversed(SETTINGS):
         command = _option(setting)(command)
-    directory = f"{_DIRECTORY} [env: {DIRECTORY_VARIABLE}]"
+    directory = f"{DIRECTORY_HELP} [env: {DIRECTORY_VARIABLE}]"
     command = click.option("--config-dir", metavar="DIR", multiple=True, help=directory)(command)
-    return click.option("--config", metavar="FILE", help=f"{_FILE} [env: {CONFIG_VARIABLE}]")(command)
+    return click.option("--config", metavar="FILE", help=f"{FILE_HELP} [env: {CONFIG_VARIABLE}]")(command)
 
 
 def _option(setting: Setting) -> Callable[[Command], Command]:
@@ -60,7 +60,7 @@ def _option(setting: Setting) -> Callable[[Command], Command]:
     return click.option(
         setting.flag,
         setting.key,
-        metavar=_metavar(setting),
+        metavar=metavar(setting),
         multiple=setting.kind in MANY,
         default=None,
         help=described,
@@ -71,25 +71,7 @@ def _switch(setting: Setting) -> str:
     return f"{setting.flag}/--no-{setting.flag.removeprefix('--')}"
 
 
-def settings_table() -> str:
-    """Return the settings as the Markdown table of docs/settings.md."""
-    return "\n".join(_table_lines()) + "\n"
-
-
-def _table_lines() -> Iterator[str]:
-    yield "| Flag | Environment variable | TOML key | Default | Description |"
-    yield "|---|---|---|---|---|"
-    yield f"| `--config FILE` | `{CONFIG_VARIABLE}` | | none | {_FILE} Reloadable. |"
-    yield f"| `--config-dir DIR` | `{DIRECTORY_VARIABLE}` | | none | {_DIRECTORY} Reloadable. |"
-    for setting in SETTINGS:
-        reload = " Reloadable." if setting.is_reloaded else ""
-        is_code = " " not in setting.default and setting.default != "none"
-        default = f"`{setting.default}`" if is_code else setting.default
-        flag = setting.flag + ("" if setting.kind is Kind.FLAG else f" {_metavar(setting)}").replace("|", "\\|")
-        yield f"| `{flag}` | `{setting.variable}` | `{setting.key}` | {default} | {setting.meaning}{reload} |"
-
-
-def _metavar(setting: Setting) -> str:
+def metavar(setting: Setting) -> str:
     """Return the word that stands for the value in the help."""
     return _METAVARS.get(setting.kind, setting.kind.name)
 

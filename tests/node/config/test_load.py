@@ -12,11 +12,12 @@ from hypothesis import strategies as st
 
 from shoal.node.config.config import SETTINGS
 from shoal.node.config.files import FILE_SIZE_MAX
-from shoal.node.config.flags import SettingsCommand, config_flags, settings_table
+from shoal.node.config.flags import SettingsCommand, config_flags
 from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError, parse_duration
 from shoal.node.config.schema import GROUPS, UNGROUPED, Kind
 from shoal.protocol.address import Address
+from tests.pages.reference import settings_table
 
 HOME = {"HOME": "/h"}
 KEY = "A6EHv/POEL4dcN0Y50vAmWfk1jCbpQ1fHdyGZBJVMbg="

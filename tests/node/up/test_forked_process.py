@@ -89,7 +89,7 @@ def test_forked_agent_shows_its_own_command_line_and_limits(tmp_path: Path) -> N
     finally:
         process.kill()
     assert process.wait(END_TIMEOUT_S) == -signal.SIGKILL
-    process.terminate()  # the process is gone
+    process.kill()  # the process is gone
 
 
 def test_forked_agents_end_with_their_server(tmp_path: Path, output: IO[bytes]) -> None:
