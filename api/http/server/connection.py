@@ -1,290 +1,376 @@
-"""One HTTP/1.1 connection: requests one after the other, until either side closes it.
+"""One HTTP/1.1 connection: parses requests with h11, runs the ASGI app, and sends its responses.
 
-A repeated request is answered from `replay`; every other goes through h11 and the app. Offers to upgrade are ignored,
-as HTTP allows.
+The connection's own task runs the app, and the socket is read only when the app calls `receive`, so a plain request
+needs no extra task. Upgrade offers are ignored, as HTTP allows.
+
+**The head cache.** A client that polls sends the same request line and headers every time, byte for byte. Parsing,
+validating and routing them costs more than answering from memory, and always gives the same result. The app therefore
+offers a `Replay` for such a request, which the server stores under the head's bytes. A replay runs the rest of the
+pipeline, including the handler and its token check, so the cache never changes a response.
 """
 
 import logging
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import trio
 
 from shoal.api.http.pipeline import REPLAY, Replay
-from shoal.api.http.responses import TEXT_TYPE, Response
-from shoal.api.http.server.exchange import JOINED_SIZE_MAX, RequestExchange
+from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Response
+from shoal.api.http.server.connection_limit import ConnectionLimit
 from shoal.api.http.server.malformed import VERSION, describe
-from shoal.api.http.server.places import Places
-from shoal.api.http.server.replay import Replays
-from shoal.api.http.server.transport import Gone, Transport
-from shoal.api.http.server.wire import answer_bytes, escape_target, make_scope
+from shoal.api.http.server.transport import Disconnected, Transport
+from shoal.api.http.server.wire import encode_head, escape_target, http_date, make_scope, reason_of, wire_headers
 from shoal.http_parser import h11, make_server_parser
 from shoal.scheduler import yield_if_busy, yield_now
 
 HEAD_SIZE_MAX: Final = 64 << 10
-"""The request line and headers. A query that the middleware refuses as too long still fits."""
+"""The request line and headers. A query that the app rejects as too long still fits."""
 LINES_MAX: Final = 256
-"""Of a head; each costs some microseconds to parse, in the thread that answers probes too."""
+"""Header lines; each takes a few microseconds to parse."""
 SHOWN_SIZE_MAX: Final = 1 << 10
-"""Received bytes that are kept, to quote them where they are malformed."""
+"""The start of a request is kept for the error message in case it is malformed."""
+CHUNKS_PER_ITERATION: Final = 64
+"""Body chunks read before other tasks run. A chunk may hold a single byte."""
+PIPELINED_SIZE_MAX: Final = 64 << 10
+"""Bytes read ahead while a request waits. A client that sends more is dropped unless answered within `PIPELINED_S`."""
+PIPELINED_S: Final = 30.0
+HALF_CLOSED_S: Final = 1.0
+"""How long a request may still wait after the client has closed its sending half, and has probably disconnected."""
 LINGER_S: Final = 1.0
-"""Seconds that the client's remaining bytes are read after the last answer: a close with unread bytes is a reset, and
-may discard the answer before the client has read it."""
+"""How long input is discarded before closing. Unread input causes a reset, which can destroy the last response."""
 LINGER_SIZE_MAX: Final = 1 << 20
+JOINED_SIZE_MAX: Final = 128 << 10
+"""A larger body is sent separately from its head, because copying it would cost more than a second send."""
 
-SPOKEN: Final = (b"1.0", b"1.1")
+CACHED_HEADS_MAX: Final = 512
+"""A monitoring system sends one distinct head per service."""
+CACHED_HEAD_SIZE_MAX: Final = 2 << 10
+"""A typical head has 300 bytes."""
+CACHED_BODY_SIZE_MAX: Final = 32 << 10
 
 SUPERVISED: Final = (b"/livez", b"/readyz")
-"""The paths that are answered where no place is free."""
-CROWDED: Final = (
-    "every place for a connection is taken, and none of them is idle: only /livez and /readyz are answered here; "
-    "try again later"
+"""The only paths served on a reserved connection."""
+OVERLOADED: Final = Response(
+    b"the connection limit is reached and no connection is idle: only /livez and /readyz are served; try again later",
+    503,
+    TEXT_TYPE,
+    (("Retry-After", "1"),),
 )
-FAILED: Final = "this node failed to answer: its log has the reason"
+
+_CLOSE: Final = (b"connection", b"close")
+_DISCONNECT: Final = {"type": "http.disconnect"}
 
 App = Callable[[Any, Any, Any], Awaitable[None]]
+"""An ASGI application."""
 
 _log: Final = logging.getLogger("shoal.http")
 
 
+class _CachedHead:
+    """A request that can be replayed, and the bytes of its last response."""
+
+    __slots__ = ("_date", "_encoded", "_response", "replay")
+
+    def __init__(self, replay: Replay) -> None:
+        self.replay = replay
+        self._response: Response | None = None
+        self._date = b""
+        self._encoded: tuple[bytes, ...] = ()
+
+    def encode(self, response: Response) -> tuple[bytes, ...]:
+        if len(response.body) > CACHED_BODY_SIZE_MAX:  # not copied, because thousands may request it at once
+            return encode_head(response.status, response.header_list()), response.body
+        date = http_date()
+        if response is not self._response or date is not self._date:
+            self._encoded = (encode_head(response.status, response.header_list()) + response.body,)
+            self._response, self._date = response, date
+        return self._encoded
+
+
 @dataclass(frozen=True, slots=True)
-class ServerListener:
-    """What the connections share that one listener accepted at one of its addresses."""
+class Listener:
+    """What the connections of one listener share."""
 
     app: App
     scheme: str
     state: dict[str, Any]
-    """Copied into the scope of each request."""
-    places: Places
-    replays: Replays
+    """The `state` of every ASGI scope."""
+    limit: ConnectionLimit
+    heads: dict[tuple[str, bytes], _CachedHead] = field(default_factory=dict)
+    """The head cache, oldest first. A key includes the local IP address, which some responses show."""
 
 
 class Connection:
-    """Serves one client until it ends, from either side."""
+    """Serves one client's requests in order, until either side closes."""
 
     def __init__(
-        self, transport: Transport, listener: ServerListener, client: tuple[str, int], server: tuple[str, int]
+        self, transport: Transport, listener: Listener, client: tuple[str, int], server: tuple[str, int]
     ) -> None:
-        self._transport = transport
+        self.transport = transport
+        self.parser = make_server_parser(HEAD_SIZE_MAX)
+        self.is_ending = False
+        """Whether the connection closes after the current response."""
         self._listener = listener
-        self._places = listener.places
-        self._replays = listener.replays
+        self._limit = listener.limit
         self._client = client
         self._server = server
-        self._parser = make_server_parser(HEAD_SIZE_MAX)
         self._is_reserved = False
-        self._is_ending = False
 
     def abort(self) -> None:
-        """Close at once; the task that serves is woken, and ends."""
-        self._transport.abort()
+        """Close at once, which ends `run`."""
+        self.transport.abort()
 
     def end_when_idle(self) -> None:
-        """Close now if no request is in service, else after it."""
-        self._is_ending = True
-        if self._places.is_idle(self):
+        """Close now if idle, otherwise after the current request."""
+        self.is_ending = True
+        if self._limit.is_idle(self):
             self.abort()
 
     async def run(self) -> None:
-        """Serve requests one after the other; never raises, whatever the client does."""
-        self._is_reserved = self._places.enter(self)
+        """Serve the connection. Nothing that the client does makes this raise."""
+        self._is_reserved = self._limit.add(self)
+        heads, host = {} if self._is_reserved else self._listener.heads, self._server[0]
         try:
-            await self._transport.begin()
-            self._places.await_first(self)
-            await self._serve()
-        except Gone:
+            await self.transport.handshake()
+            self._limit.mark_new(self)
+            while not self.is_ending:
+                data = await self.transport.receive()
+                if (cached := heads.get((host, data))) is not None:
+                    await self._replay(cached)
+                elif not await self._parse(data):
+                    await self._linger()
+                    return
+        except Disconnected:
             pass
         finally:
-            self._places.leave(self)
-            self._transport.abort()
+            self._limit.remove(self)
+            self.transport.abort()
 
-    async def _serve(self) -> None:
-        is_replayed = not self._is_reserved
-        while not self._is_ending:
-            data = await self._transport.receive()
-            if not (is_replayed and await self._replay(data)) and not await self._parse(data):
-                await self._linger()
-                return
-
-    async def _replay(self, head: bytes) -> bool:
-        """Answer a head as the last time; return False if it takes the long way. No answer outlives this call."""
-        known = self._replays.find(head)
-        if known is None:
-            return False
-        self._places.begin(self)
-        for piece in await known.answer():
-            if (sent := self._transport.send_now(piece)) < len(piece):
-                await self._send_rest(piece, sent)
-        self._places.end(self)
-        return True
-
-    async def _send(self, data: bytes) -> None:
-        """Send all of it.
+    async def send(self, data: bytes) -> None:
+        """Send all of `data`.
 
         Raises:
-            Gone: the client does not read it; the connection is closed.
+            Disconnected: the client is gone or does not read; the connection is closed.
         """
-        if len(data) > JOINED_SIZE_MAX:  # one change may wake thousands that all get a large answer
+        if len(data) > JOINED_SIZE_MAX:  # one change may wake thousands of queries for a large response
             await yield_if_busy()
-        sent = self._transport.send_now(data)
-        if sent < len(data):
+        if (sent := self.transport.send_now(data)) < len(data):
             await self._send_rest(data, sent)
 
     async def _send_rest(self, data: bytes, sent: int) -> None:
-        self._places.begin_sending(self)
-        self._places.hold(self, data)
+        self._limit.begin_sending(self, data)
         try:
-            await self._transport.send(memoryview(data)[sent:], lambda: self._places.begin_sending(self))
-        except Gone:
+            await self.transport.send(memoryview(data)[sent:], lambda: self._limit.record_progress(self))
+        except Disconnected:
             self.abort()
             raise
         finally:
-            self._places.end_sending(self)
+            self._limit.end_sending(self)
 
-    # --- the long way ---------------------------------------------------------------------------
+    async def _replay(self, cached: _CachedHead) -> None:
+        self._limit.mark_busy(self)
+        response = await cached.replay()
+        if response is None:
+            raise Disconnected
+        for data in cached.encode(response):
+            if (sent := self.transport.send_now(data)) < len(data):
+                await self._send_rest(data, sent)
+        self._limit.mark_idle(self)
 
     async def _parse(self, data: bytes) -> bool:
-        """Serve what h11 finds in received bytes, and read on until it needs no more; return whether to go on."""
+        """Serve the requests that begin in `data`, reading more as needed. Return whether to keep the connection."""
         if data and not (data := data.lstrip(b"\r\n")):  # RFC 9112, 2.2: empty lines before a request are ignored
             return True
-        head, begin, line_count = data, data[:SHOWN_SIZE_MAX], 0
+        head, start, line_count = data, data[:SHOWN_SIZE_MAX], 0
         while True:
             line_count += data.partition(b"\r\n\r\n")[0].count(b"\n")
-            if line_count > LINES_MAX and self._parser.their_state is h11.IDLE:
-                await self._refuse(h11.RemoteProtocolError("too many headers", error_status_hint=431), begin)
+            if line_count > LINES_MAX and self.parser.their_state is h11.IDLE:
+                await self._reject(h11.RemoteProtocolError("too many headers", error_status_hint=431), start)
                 return False
-            self._parser.receive_data(data)
+            self.parser.receive_data(data)
             while True:
-                parser = self._prepare_parser()
+                self._escape_target()
                 try:
-                    event = parser.next_event()
+                    event = self.parser.next_event()
                 except h11.RemoteProtocolError as error:
-                    await self._refuse(error, begin)
+                    await self._reject(error, start)
                     return False
                 if not isinstance(event, h11.Request):
                     break
-                if not await self._answer(event, head):
+                if not await self._serve(event, head):
                     return False
-                head, begin, line_count = b"", parser.trailing_data[0][:SHOWN_SIZE_MAX], 0
-                if begin:
-                    await yield_now()  # other tasks run between pipelined requests
+                head, start, line_count = b"", self.parser.trailing_data[0][:SHOWN_SIZE_MAX], 0
+                if start:
+                    await yield_now()  # between pipelined requests
             if event is not h11.NEED_DATA:  # the client has closed
                 return False
-            if not parser.trailing_data[0]:
+            if not self.parser.trailing_data[0]:
                 return True
-            data = await self._transport.receive()
-            head, begin = b"", (begin + data)[:SHOWN_SIZE_MAX]  # a head ends with an empty line
+            data = await self.transport.receive()
+            head, start = b"", (start + data)[:SHOWN_SIZE_MAX]
 
-    def _prepare_parser(self) -> h11.Connection:
-        """Return the parser for the next request, with any raw non-ASCII bytes in its target percent-encoded.
+    def _escape_target(self) -> None:
+        """Percent-encode raw non-ASCII bytes in the next request's target.
 
         Go accepts such bytes and curl sends them, but h11 rejects them. Its buffer cannot be edited, so a new parser
         takes over; between requests it has no other state.
         """
-        buffered, is_closed = self._parser.trailing_data
+        buffered, is_closed = self.parser.trailing_data
         if not buffered.isascii() and (escaped := escape_target(buffered)) != buffered:
-            self._parser = make_server_parser(HEAD_SIZE_MAX)
-            self._parser.receive_data(escaped)
+            self.parser = make_server_parser(HEAD_SIZE_MAX)
+            self.parser.receive_data(escaped)
             if is_closed:
-                self._parser.receive_data(b"")
-        return self._parser
+                self.parser.receive_data(b"")
 
-    async def _answer(self, request: h11.Request, head: bytes) -> bool:
-        """Serve one request; return whether the connection can be used again.
+    async def _serve(self, request: h11.Request, head: bytes) -> bool:
+        """Serve one request, and return whether the connection can be reused.
 
-        `head` is all that was received, if nothing was left before it: if it is exactly this request, the next one like
-        it can be replayed.
+        `head` holds the bytes that were read, if they arrived together and start with this request.
         """
-        listener, parser = self._listener, self._parser
-        self._places.begin(self)
-        scope = make_scope(request, listener.scheme, self._client, self._server, listener.state)
-        offer: list[Replay] = []
-        scope["extensions"][REPLAY] = offer.append
-        is_alone = bool(head) and not parser.trailing_data[0] and not _has_body(request)
-        exchange = RequestExchange(parser, request.method, self._transport.receive, self._send, self._is_reserved)
-        exchange.is_last |= _is_framed_twice(request)
-        if request.http_version not in SPOKEN:
-            exchange.is_last = True
-            await self._answer_plainly(exchange, 505, VERSION.format(version=request.http_version.decode("ascii")))
-            return False
+        listener, parser = self._listener, self.parser
+        self._limit.mark_busy(self)
+        framing = {name for name, _ in request.headers} & {b"content-length", b"transfer-encoding"}
+        is_cacheable = request.method == b"GET" and not framing and not parser.trailing_data[0]
+        exchange = _Exchange(self, request)
+        self.is_ending |= self._is_reserved or len(framing) > 1  # RFC 9112, 6.1
+        if request.http_version not in (b"1.0", b"1.1"):
+            return await exchange.fail(_text(505, VERSION.format(version=request.http_version.decode("ascii"))))
         if self._is_reserved and request.target.partition(b"?")[0] not in SUPERVISED:
-            await self._answer_plainly(exchange, 503, CROWDED, ((b"retry-after", b"1"),))
-            return False
+            return await exchange.fail(OVERLOADED)
+        replays: list[Replay] = []
+        scope = make_scope(request, listener.scheme, self._client, self._server, listener.state)
+        scope["extensions"][REPLAY] = replays.append
         try:
-            await listener.app(scope, exchange.receive, self._notice_end(exchange))
+            await listener.app(scope, exchange.receive, exchange.send)
         except Exception:
             _log.exception("HTTP failed to answer %s", request.target[:80].decode("ascii"))
-            if not exchange.is_begun:
-                exchange.is_last = True
-                await self._answer_plainly(exchange, 500, FAILED)
+            return await exchange.fail(_text(500, INTERNAL_ERROR))
+        if exchange.body_error is not None:
+            return await exchange.fail(_text(*describe(exchange.body_error, request.target, HEAD_SIZE_MAX)))
+        if not exchange.is_complete or parser.our_state is not h11.DONE:
             return False
-        if exchange.wrong is not None and not exchange.is_begun:
-            status, sentence = describe(exchange.wrong, request.target, HEAD_SIZE_MAX)
-            exchange.is_last = True
-            await self._answer_plainly(exchange, status, sentence)
-        if not exchange.is_complete:
+        if parser.their_state is h11.SEND_BODY:  # the app has not read the end of the request
+            parser.next_event()
+        if parser.their_state is not h11.DONE:
             return False
-        if parser.our_state is not h11.DONE or parser.their_state is not h11.DONE:
-            event = parser.next_event() if parser.their_state is h11.SEND_BODY else None
-            if not isinstance(event, h11.EndOfMessage) or parser.our_state is not h11.DONE:
-                return False
         parser.start_next_cycle()
-        self._places.end(self)
-        if is_alone and offer and request.method == b"GET":
-            self._replays.keep(head, offer[0])
-        return not self._is_ending
+        self._limit.mark_idle(self)
+        # A replay does not notice a disconnect, so a request that has waited, and may do so again, is not cached.
+        if is_cacheable and replays and not exchange.has_waited and 0 < len(head) <= CACHED_HEAD_SIZE_MAX:
+            listener.heads[self._server[0], head] = _CachedHead(replays[0])
+            if len(listener.heads) > CACHED_HEADS_MAX:
+                del listener.heads[next(iter(listener.heads))]
+        return not self.is_ending
 
-    def _notice_end(self, exchange: RequestExchange) -> Callable[[dict[str, Any]], Awaitable[None]]:
-        """Wrap the app's `send`: while the server stops, answers announce the close of the connection."""
-
-        async def send(message: dict[str, Any]) -> None:
-            if self._is_ending:
-                exchange.is_last = True
-            await exchange.send(message)
-
-        return send
-
-    # --- the end --------------------------------------------------------------------------------
-
-    async def _refuse(self, wrong: h11.RemoteProtocolError, begin: bytes) -> None:
-        """Answer a malformed request with the reason, unless the client has disconnected."""
-        if self._parser.their_state is h11.CLOSED or not begin:
-            return
-        status, sentence = describe(wrong, begin, HEAD_SIZE_MAX)
-        if self._parser.our_state is h11.IDLE:
-            body = sentence.encode()
-            headers = (*_plain_headers(body), (b"connection", b"close"))
-            await self._send(answer_bytes(status, headers, body))
-
-    async def _answer_plainly(
-        self, exchange: RequestExchange, status: int, sentence: str, headers: tuple[tuple[bytes, bytes], ...] = ()
-    ) -> None:
-        body = sentence.encode()
-        await exchange.send(
-            {"type": "http.response.start", "status": status, "headers": [*_plain_headers(body), *headers]}
-        )
-        await exchange.send({"type": "http.response.body", "body": body})
+    async def _reject(self, error: h11.RemoteProtocolError, start: bytes) -> None:
+        """Explain what is malformed, unless the client has disconnected."""
+        if start and self.parser.their_state is not h11.CLOSED and self.parser.our_state is h11.IDLE:
+            response = _text(*describe(error, start, HEAD_SIZE_MAX))
+            await self.send(encode_head(response.status, [*response.header_list(), _CLOSE]) + response.body)
 
     async def _linger(self) -> None:
-        """Close the sending half, and discard for a short while what the client still sends."""
-        self._places.begin(self)
+        self._limit.mark_busy(self)
         with trio.move_on_after(LINGER_S):
-            await self._transport.send_end()
+            await self.transport.send_eof()
             size = 0
-            while size < LINGER_SIZE_MAX and (data := await self._transport.receive()):
+            while size < LINGER_SIZE_MAX and (data := await self.transport.receive()):
                 size += len(data)
 
 
-def _is_framed_twice(request: h11.Request) -> bool:
-    """Return whether a request has both a length and chunks: no further one is read behind it (RFC 9112, 6.1)."""
-    names = {name for name, _ in request.headers}
-    return b"content-length" in names and b"transfer-encoding" in names
+class _Exchange:
+    """ASGI's `receive` and `send` for one request."""
+
+    def __init__(self, connection: Connection, request: h11.Request) -> None:
+        self._connection = connection
+        self._parser = connection.parser
+        self._is_head = request.method == b"HEAD"
+        self._start: dict[str, Any] = {}
+        self._is_body_read = self._is_started = self._is_disconnected = False
+        self._chunk_count = 0
+        self.is_complete = False
+        """Whether the whole response was sent."""
+        self.has_waited = False
+        """Whether the app has listened for a disconnect."""
+        self.body_error: h11.RemoteProtocolError | None = None
+
+    async def receive(self) -> dict[str, Any]:
+        """Return the next part of the body. After its end, wait for a disconnect."""
+        try:
+            if not self._is_body_read:
+                return await self._receive_body()
+            await self._wait_for_disconnect()
+        except Disconnected:
+            pass
+        except h11.RemoteProtocolError as error:
+            self.body_error = error
+        return _DISCONNECT
+
+    async def _receive_body(self) -> dict[str, Any]:
+        while True:
+            self._chunk_count += 1
+            if self._chunk_count % CHUNKS_PER_ITERATION == 0:
+                await yield_now()
+            event = self._parser.next_event()
+            if isinstance(event, h11.Data):
+                return {"type": "http.request", "body": bytes(event.data), "more_body": True}
+            if event is not h11.NEED_DATA:
+                self._is_body_read = True
+                return {"type": "http.request", "body": b"", "more_body": False}
+            if self._parser.they_are_waiting_for_100_continue:
+                go_on = h11.InformationalResponse(status_code=100, headers=[], reason=b"Continue")
+                await self._connection.send(self._parser.send(go_on) or b"")
+            self._parser.receive_data(await self._connection.transport.receive())
+
+    async def _wait_for_disconnect(self) -> None:
+        self.has_waited = True
+        size = len(self._parser.trailing_data[0])
+        while size < PIPELINED_SIZE_MAX:
+            data = await self._connection.transport.receive()
+            self._parser.receive_data(data)
+            size += len(data)
+            if not data:
+                return await trio.sleep(HALF_CLOSED_S)
+        return await trio.sleep(PIPELINED_S)
+
+    async def send(self, message: dict[str, Any]) -> None:
+        """Send the head together with the first part of the body. Do nothing once the client has disconnected."""
+        if message["type"] == "http.response.start":
+            self._start = message
+            return
+        if not self._start or self.is_complete or self._is_disconnected:
+            return
+        has_more, body = message.get("more_body", False), b"" if self._is_head else message.get("body", b"")
+        pieces = [] if self._is_started else [self._encode_head(self._start["status"], self._start.get("headers", ()))]
+        self._is_started = True
+        if body:
+            pieces.append(self._parser.send(h11.Data(data=body)) or b"")
+        if not has_more:
+            pieces.append(self._parser.send(h11.EndOfMessage()) or b"")
+        try:
+            for piece in filter(None, pieces if len(body) > JOINED_SIZE_MAX else [b"".join(pieces)]):
+                await self._connection.send(piece)
+            self.is_complete = not has_more
+        except Disconnected:
+            self._is_disconnected = True
+
+    def _encode_head(self, status: int, headers: Sequence[tuple[bytes, bytes]]) -> bytes:
+        if self._connection.is_ending:
+            headers = [*(header for header in headers if header[0] != _CLOSE[0]), _CLOSE]
+        response = h11.Response(status_code=status, headers=wire_headers(headers), reason=reason_of(status))
+        return self._parser.send(response) or b""
+
+    async def fail(self, response: Response) -> bool:
+        """Send an error unless a response has started. Return False, because the connection must close."""
+        self._connection.is_ending = True
+        if not self._is_started:
+            await self.send(
+                {"type": "http.response.start", "status": response.status, "headers": response.header_list()}
+            )
+            await self.send({"type": "http.response.body", "body": response.body})
+        return False
 
 
-def _has_body(request: h11.Request) -> bool:
-    return any(name in (b"content-length", b"transfer-encoding") for name, _ in request.headers)
-
-
-def _plain_headers(body: bytes) -> list[tuple[bytes, bytes]]:
-    return Response(body, 200, TEXT_TYPE).header_list()
+def _text(status: int, message: str) -> Response:
+    return Response(message.encode(), status, TEXT_TYPE)

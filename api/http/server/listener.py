@@ -1,4 +1,4 @@
-"""The listening socket: its address, its TLS files, and one sentence where either fails."""
+"""Binds the listening socket and loads its TLS files."""
 
 import errno
 import ssl
@@ -8,21 +8,21 @@ from os import strerror
 from socket import AF_INET, AF_INET6, IPPROTO_IPV6, IPV6_V6ONLY, SO_REUSEADDR, SOCK_STREAM, SOL_SOCKET, socket
 from typing import Final
 
-from shoal.api.http.server.places import CONNECTIONS_MAX
+from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
 from shoal.protocol.address import Address
 from shoal.sockets import ZONE_NEEDED, socket_address, tls_context
 
 BACKLOG: Final = 256
-"""Connections that the system queues until they are accepted."""
+"""Connections that the kernel queues until they are accepted."""
 
 
 class ListenFailed(Exception):
-    """An address cannot be used for listening. The text is one sentence for the operator."""
+    """A listener cannot be opened. The message is for the operator."""
 
 
 @dataclass(slots=True)
 class TlsSlot:
-    """Holds the context of the next connections; a reload replaces it, and open connections keep theirs."""
+    """The TLS context for new connections. A reload replaces it; open connections keep theirs."""
 
     context: ssl.SSLContext
 
@@ -35,9 +35,9 @@ class ListenConfig:
     """An IP address; port 0 selects any free port."""
     tls: TlsSlot | None = None
     beyond_loopback: bool = False
-    """Whether an address other than loopback is allowed: only with access control, or explicitly."""
+    """Whether a non-loopback address is allowed, which requires access control or an explicit flag."""
     connections_max: int = CONNECTIONS_MAX
-    """Open at once; fewer where the system limits the process to fewer open files."""
+    """Lowered if the process may not open that many files."""
 
 
 def load_tls(
@@ -48,7 +48,7 @@ def load_tls(
 ) -> ssl.SSLContext:
     """Read a certificate chain and its key.
 
-    With a file of authorities, clients without a certificate of theirs are refused in the handshake.
+    With `client_ca_file`, clients must present a certificate issued by one of its CAs.
 
     Raises:
         ListenFailed: a file cannot be read, or is malformed.
@@ -87,7 +87,7 @@ def check_exposure(address: Address, beyond_loopback: bool) -> None:
 
 
 def listen(config: ListenConfig) -> socket:
-    """Return a listening socket that does not block.
+    """Return a non-blocking listening socket.
 
     Raises:
         ListenFailed: the port is in use or reserved, or the address is not allowed; nothing is left open.
@@ -109,14 +109,14 @@ def listen(config: ListenConfig) -> socket:
     return listener
 
 
-def _listen_failed(address: Address, wrong: OSError) -> ListenFailed:
+def _listen_failed(address: Address, error: OSError) -> ListenFailed:
     reasons = {
         errno.EADDRINUSE: "the port is in use: another agent may be running; give another port, or 0 for any",
         errno.EACCES: "this user may not take that port",
         errno.EADDRNOTAVAIL: "no interface of this machine has that address",
-        errno.ENODEV: wrong.strerror,
+        errno.ENODEV: error.strerror,
     }
     if ip_address(address.host).is_link_local and ":" in address.host and "%" not in address.host:
         reasons[errno.EINVAL] = ZONE_NEEDED
-    reason = reasons.get(wrong.errno or 0) or strerror(wrong.errno or 0).lower()
+    reason = reasons.get(error.errno or 0) or strerror(error.errno or 0).lower()
     return ListenFailed(f"HTTP cannot listen on {address}: {reason}")

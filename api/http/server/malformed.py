@@ -1,6 +1,6 @@
-"""One sentence for each kind of malformed HTTP request.
+"""Error messages for requests that h11 cannot parse.
 
-No route is involved, so the answer is plain text in every dialect, and the connection is closed.
+No route is involved, so the response is plain text on every listener, and the connection is closed.
 """
 
 import re
@@ -17,7 +17,7 @@ VERSION: Final = "HTTP/{version} is not spoken here: use HTTP/1.1"
 
 _REQUEST_LINE: Final = re.compile(rb"\A[!#$%&'*+.^_`|~0-9A-Za-z-]+ [^ ]+ HTTP/(?P<version>[0-9.]+)\r?\n")
 _TLS_RECORD: Final = re.compile(rb"\A\x16\x03[\x00-\x04]")
-_SENTENCES: Final = (
+_MESSAGES: Final = (
     ("Missing mandatory Host", "HTTP/1.1 asks for one Host header, and there is none"),
     ("Found multiple Host", "HTTP/1.1 asks for one Host header, and there are several"),
     ("conflicting Content-Length", "there are several Content-Length headers that differ"),
@@ -31,23 +31,23 @@ _SENTENCES: Final = (
 )
 
 
-def describe(wrong: h11.RemoteProtocolError, begin: bytes, head_size_max: int) -> tuple[int, str]:
-    """Return status and sentence for what h11 refused; `begin` is what the client sent, from the request line on."""
-    if wrong.error_status_hint == 431 and "headers" in str(wrong):
+def describe(error: h11.RemoteProtocolError, start: bytes, head_size_max: int) -> tuple[int, str]:
+    """Return the status and message for an h11 error. `start` holds the first bytes of the request."""
+    if error.error_status_hint == 431 and "headers" in str(error):
         return 431, TOO_MANY
-    if wrong.error_status_hint == 431:
+    if error.error_status_hint == 431:
         return 431, TOO_LARGE.format(bound=head_size_max)
-    text = str(wrong)
-    for mark, sentence in _SENTENCES:
+    text = str(error)
+    for mark, message in _MESSAGES:
         if mark in text:
-            return wrong.error_status_hint, sentence
-    return wrong.error_status_hint, _describe_line(begin)
+            return error.error_status_hint, message
+    return error.error_status_hint, _describe_line(start)
 
 
-def _describe_line(begin: bytes) -> str:
-    if _TLS_RECORD.match(begin):
+def _describe_line(start: bytes) -> str:
+    if _TLS_RECORD.match(start):
         return TLS
-    line = _REQUEST_LINE.match(begin)
+    line = _REQUEST_LINE.match(start)
     if line is None:
         return NOT_HTTP
     if not line["version"].startswith(b"1."):

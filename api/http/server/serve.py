@@ -1,32 +1,25 @@
-"""The accept loop, and an orderly stop.
-
-Connections are independent: no client can end another's.
-"""
+"""The accept loop and graceful shutdown."""
 
 import logging
 from socket import socket
-from typing import Any, Final
+from typing import Final
 
 import trio
 
 from shoal.api.http.request import CLOSING
-from shoal.api.http.server.connection import App, Connection, ServerListener
+from shoal.api.http.server.connection import App, Connection, Listener
+from shoal.api.http.server.connection_limit import ConnectionLimit, allowed_connections
 from shoal.api.http.server.listener import ListenConfig, listen
-from shoal.api.http.server.open_files import connection_room
-from shoal.api.http.server.places import CONNECTIONS_MAX, Places
-from shoal.api.http.server.replay import Replays
 from shoal.api.http.server.transport import PlainTransport, TlsTransport, Transport
 from shoal.protocol.address import Address
 from shoal.sockets import bound_address
 
 GRACE_S: Final = 2.0
-"""Seconds that requests in service have to finish at an orderly stop."""
+"""How long running requests may take to finish at shutdown."""
 ACCEPT_PAUSE_S: Final = 0.1
-"""Seconds of pause after an accept that failed for lack of files or memory; trio.serve_listeners does the same."""
+"""The pause after `accept` fails for lack of files or memory, as in `trio.serve_listeners`."""
 ACCEPTED_AT_ONCE_MAX: Final = 16
 """Connections accepted before other tasks run."""
-ADDRESSES_MAX: Final = 64
-"""Addresses of this machine that a listener on all of them remembers."""
 
 _log: Final = logging.getLogger("shoal.http")
 
@@ -37,12 +30,12 @@ async def serve(
     shutdown: trio.Event | None = None,
     task_status: trio.TaskStatus[Address] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve until `shutdown` is set (then requests in service may finish) or the task is cancelled.
+    """Serve until `shutdown` is set, which lets running requests finish, or until the task is cancelled.
 
-    Reports the bound address once connections are accepted.
+    Passes the bound address to `task_status`.
 
     Raises:
-        ListenFailed: before that; nothing is left open.
+        ListenFailed: the socket cannot be bound.
     """
     shutdown = trio.Event() if shutdown is None else shutdown
     listener = listen(config)
@@ -50,7 +43,7 @@ async def serve(
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.accept, listener)
-            nursery.start_soon(server.places.close_idle)
+            nursery.start_soon(server.limit.close_idle)
             task_status.started(bound_address(listener, config.address))
             try:
                 await shutdown.wait()
@@ -73,12 +66,11 @@ class _Server:
     """The connections of one listener."""
 
     def __init__(self, app: App, config: ListenConfig) -> None:
-        self._app = app
         self._tls = config.tls
         self._closing = trio.Event()
-        self._state: dict[str, Any] = {CLOSING: self._closing}
-        self.places = Places(connection_room(config.connections_max, CONNECTIONS_MAX))
-        self._listeners: dict[tuple[str, int], ServerListener] = {}
+        self.limit = ConnectionLimit(allowed_connections(config.connections_max))
+        scheme = "http" if config.tls is None else "https"
+        self._listener = Listener(app, scheme, {CLOSING: self._closing}, self.limit)
 
     async def accept(self, listener: socket) -> None:
         """Accept connections until the socket is closed."""
@@ -95,13 +87,9 @@ class _Server:
                 except OSError as error:
                     if listener.fileno() < 0:
                         return
-                    await self._pause(error)
-
-    async def _pause(self, wrong: OSError) -> None:
-        """Close an idle connection after an accept that failed, and pause."""
-        _log.warning("HTTP cannot accept connections: %s", wrong.strerror)
-        self.places.evict()
-        await trio.sleep(ACCEPT_PAUSE_S)
+                    _log.warning("HTTP cannot accept connections: %s", error.strerror)
+                    self.limit.evict()
+                    await trio.sleep(ACCEPT_PAUSE_S)
 
     async def _run(self, accepted: socket) -> None:
         try:
@@ -116,28 +104,18 @@ class _Server:
         transport: Transport = (
             PlainTransport(accepted) if self._tls is None else TlsTransport(accepted, self._tls.context)
         )
-        return Connection(transport, self._listener_at(server), client, server)
-
-    def _listener_at(self, server: tuple[str, int]) -> ServerListener:
-        listener = self._listeners.get(server)
-        if listener is None:
-            if len(self._listeners) >= ADDRESSES_MAX:
-                self._listeners.clear()
-            scheme = "http" if self._tls is None else "https"
-            listener = ServerListener(self._app, scheme, self._state, self.places, Replays())
-            self._listeners[server] = listener
-        return listener
+        return Connection(transport, self._listener, client, server)
 
     async def finish(self) -> None:
-        """Close idle connections at once, answer those that wait for a change, and wait GRACE_S for the others."""
+        """Close idle connections, end blocking queries and streams, and give other requests `GRACE_S` to finish."""
         self._closing.set()
-        for connection in self.places.occupants:
+        for connection in tuple(self.limit.connections):
             connection.end_when_idle()
         with trio.move_on_after(GRACE_S):
-            await self.places.wait_until_empty()
+            await self.limit.wait_until_empty()
 
     def abort(self) -> None:
-        """Close what is still open: shielded sends and operations (`detached.complete`) would be waited for."""
+        """Close the remaining connections, even those whose handler is shielded from cancellation."""
         self._closing.set()
-        for connection in self.places.occupants:
+        for connection in tuple(self.limit.connections):
             connection.abort()

@@ -1,7 +1,7 @@
-"""Bytes from and to one client, in clear or through TLS.
+"""Plain and TLS byte streams for the HTTP server.
 
-The clear one is a plain socket that does not block, used when the system reports that it is ready: through Trio's own
-stream each read and each write costs a further turn of the loop.
+The plain transport uses a non-blocking socket directly, because every read and write on a Trio stream costs an extra
+loop iteration.
 """
 
 import ssl
@@ -16,52 +16,42 @@ from shoal.scheduler import ScheduledStream, yield_if_busy
 
 RECEIVE_SIZE_MAX: Final = 64 << 10
 SEND_S: Final = 20.0
-"""Seconds without a byte read by the client, after which an answer is abandoned and the connection closed."""
+"""A connection is closed if its client reads nothing for this long."""
 HANDSHAKE_S: Final = 5.0
-"""For TLS."""
 CLOSE_S: Final = 1.0
-"""TLS ends with a message that need not be waited for."""
+"""The time allowed for a TLS alert or closing message."""
 RECORDS_SIZE_MAX: Final = 256 << 10
-"""Passed to TLS at once: the client has SEND_S to read that much."""
+"""Bytes encrypted at once. The client has `SEND_S` to read them."""
 
 
-class Gone(Exception):
-    """The connection is closed, by either side, or an answer was not read."""
+class Disconnected(Exception):
+    """Either side has closed the connection, or the client has stopped reading."""
 
 
 class Transport(Protocol):
-    """The bytes below HTTP. All methods but `abort` raise Gone once the connection is closed."""
+    """A byte stream. Every method except `abort` raises `Disconnected` once it is closed."""
 
-    async def begin(self) -> None:
-        """Do what precedes the first byte of HTTP."""
-        ...
+    async def handshake(self) -> None:
+        """Complete the TLS handshake, if there is one."""
 
     async def receive(self) -> bytes:
-        """Return received bytes, at most RECEIVE_SIZE_MAX; empty: the client sends no more."""
-        ...
+        """Return up to `RECEIVE_SIZE_MAX` bytes; empty at the end of input."""
 
     def send_now(self, data: bytes) -> int:
-        """Send what the system accepts without waiting; return how many bytes that was."""
-        ...
+        """Send as much as possible without waiting, and return the number of bytes sent."""
 
-    async def send(self, data: memoryview, note_progress: Callable[[], None]) -> None:
-        """Send all of it. Cancelled, or abandoned after SEND_S, part of it is sent: the connection is unusable then.
+    async def send(self, data: memoryview, on_progress: Callable[[], None]) -> None:
+        """Send everything, calling `on_progress` as the client reads. Cancellation leaves the stream unusable."""
 
-        `note_progress` is called whenever the client has read some.
-        """
-        ...
-
-    async def send_end(self) -> None:
-        """End the sending half."""
-        ...
+    async def send_eof(self) -> None:
+        """Close the sending half."""
 
     def abort(self) -> None:
-        """Close at once; a task that waits here gets Gone."""
-        ...
+        """Close at once, which wakes waiting tasks."""
 
 
 class PlainTransport:
-    """TCP in clear."""
+    """Unencrypted TCP."""
 
     def __init__(self, connection: socket) -> None:
         connection.setblocking(False)
@@ -69,11 +59,11 @@ class PlainTransport:
         self._socket = connection
         self._is_new = True
 
-    async def begin(self) -> None:
+    async def handshake(self) -> None:
         """Do nothing."""
 
     async def receive(self) -> bytes:
-        """Wait until there is something, but not the first time: a client sends its first request at once."""
+        """Wait for input. The first request usually arrives with the connection, so try to read it at once."""
         while True:
             try:
                 if self._is_new:
@@ -85,7 +75,7 @@ class PlainTransport:
             except BlockingIOError:
                 continue
             except (OSError, ValueError, trio.ClosedResourceError, trio.BusyResourceError) as error:
-                raise Gone from error
+                raise Disconnected from error
 
     def send_now(self, data: bytes) -> int:
         """Send what the system's buffer accepts."""
@@ -94,29 +84,29 @@ class PlainTransport:
         except BlockingIOError:
             return 0
         except (OSError, ValueError) as error:
-            raise Gone from error
+            raise Disconnected from error
 
-    async def send(self, data: memoryview, note_progress: Callable[[], None]) -> None:
-        """Send piece by piece; each piece has SEND_S."""
+    async def send(self, data: memoryview, on_progress: Callable[[], None]) -> None:
+        """Send in pieces, allowing `SEND_S` for each."""
         while data:
             try:
                 with trio.fail_after(SEND_S):
                     await trio.lowlevel.wait_writable(self._socket)
                 await yield_if_busy()
                 data = data[self._socket.send(data) :]
-                note_progress()
+                on_progress()
             except BlockingIOError:
                 continue
             except (OSError, ValueError, trio.TooSlowError, trio.ClosedResourceError, trio.BusyResourceError) as error:
-                raise Gone from error
+                raise Disconnected from error
 
-    async def send_end(self) -> None:
+    async def send_eof(self) -> None:
         """Send FIN."""
         await trio.lowlevel.checkpoint()
         try:
             self._socket.shutdown(SHUT_WR)
         except (OSError, ValueError) as error:
-            raise Gone from error
+            raise Disconnected from error
 
     def abort(self) -> None:
         """Close the socket."""
@@ -135,23 +125,23 @@ class TlsTransport:
         self._stream = trio.SSLStream(below, context, server_side=True, https_compatible=True)
         self._plaintext = ScheduledStream(self._stream)
 
-    async def begin(self) -> None:
-        """Do the handshake, within HANDSHAKE_S; a client that is refused gets the reason."""
+    async def handshake(self) -> None:
+        """Complete the handshake within `HANDSHAKE_S`, or tell the client why it failed."""
         try:
             with trio.fail_after(HANDSHAKE_S):
                 await self._stream.do_handshake()
         except trio.BrokenResourceError as error:
             await self._send_alert()
-            raise Gone from error
+            raise Disconnected from error
         except (trio.ClosedResourceError, trio.TooSlowError) as error:
-            raise Gone from error
+            raise Disconnected from error
 
     async def _send_alert(self) -> None:
-        """Send the alert that OpenSSL made, which Trio keeps, and read until the client closes: it may send already.
+        """Send OpenSSL's alert, then read until the client closes, so that a reset does not destroy the alert.
 
-        A connection that is closed with bytes unread is reset, and the client would not see why.
+        Trio has no public way to get the alert. If its private buffer goes away, the client just sees a close.
         """
-        with trio.move_on_after(CLOSE_S), suppress(OSError, trio.ClosedResourceError):
+        with trio.move_on_after(CLOSE_S), suppress(AttributeError, OSError, trio.ClosedResourceError):
             if alert := self._stream._outgoing.read():
                 await self._socket.send(alert)
                 self._socket.shutdown(SHUT_WR)
@@ -159,36 +149,36 @@ class TlsTransport:
                     pass
 
     async def receive(self) -> bytes:
-        """Return the content of the next records."""
+        """Return decrypted bytes."""
         try:
             return await self._plaintext.receive_some(RECEIVE_SIZE_MAX)
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError) as error:
-            raise Gone from error
+            raise Disconnected from error
 
     def send_now(self, data: bytes) -> int:
         """Send nothing: TLS cannot send without waiting."""
         del data
         return 0
 
-    async def send(self, data: memoryview, note_progress: Callable[[], None]) -> None:
-        """Send piece by piece; each piece has SEND_S."""
+    async def send(self, data: memoryview, on_progress: Callable[[], None]) -> None:
+        """Send in pieces, allowing `SEND_S` for each."""
         try:
             for begin in range(0, len(data), RECORDS_SIZE_MAX):
                 await yield_if_busy()
                 with trio.fail_after(SEND_S):
                     await self._stream.send_all(data[begin : begin + RECORDS_SIZE_MAX])
-                note_progress()
+                on_progress()
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError, trio.TooSlowError) as error:
-            raise Gone from error
+            raise Disconnected from error
 
-    async def send_end(self) -> None:
+    async def send_eof(self) -> None:
         """Send TLS's closing message, then FIN."""
         with trio.move_on_after(CLOSE_S, shield=True):
             try:
                 await self._stream.aclose()
             except (trio.BrokenResourceError, trio.BusyResourceError, trio.ClosedResourceError) as error:
-                raise Gone from error
+                raise Disconnected from error
 
     def abort(self) -> None:
-        """Close the socket under it."""
+        """Close the underlying socket."""
         self._socket.close()

@@ -1,79 +1,49 @@
-"""Heads on the wire: the ASGI scope of a request, and the status line and headers of an answer as Go writes them.
+"""Converts between HTTP/1.1 heads and ASGI.
 
-Programs compare these bytes: monitoring plugins search for `200 OK`, a module of nginx for `X-Consul-Index`. So a
-status line has its reason phrase, and each part of a header's name begins with a capital.
+Status lines and header names are written as Go writes them, because programs compare the bytes: monitoring plugins
+search for `200 OK`, and an nginx module for `X-Consul-Index`.
 """
 
 import re
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from email.utils import formatdate
+from functools import lru_cache
 from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote_from_bytes, unquote
 
 from shoal.http_parser import h11
 
-Headers = Sequence[tuple[bytes, bytes]]
-
-NAMES_MAX: Final = 256
-"""Header names whose spelling is cached; the app sends a few dozen."""
-
 _REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus}
 _TARGET: Final = re.compile(rb"[^ \n]+ ([^ \n]+)")
 _ASCII: Final = bytes(range(128))
 
-_names: dict[bytes, bytes] = {}
+
+def http_date() -> bytes:
+    """Return the value of the `Date` header. It is the same object for a second."""
+    return _format_date(int(time.time()))
 
 
-class _Clock:
-    """The `Date` header, formatted once a second."""
-
-    def __init__(self) -> None:
-        self._second = -1
-        self._text = b""
-
-    def text(self) -> bytes:
-        """Return the current time as HTTP writes it."""
-        second = int(time.time())
-        if second != self._second:
-            self._second = second
-            self._text = formatdate(second, usegmt=True).encode()
-        return self._text
-
-
-_clock: Final = _Clock()
-
-
-def date() -> bytes:
-    """Return the current time as HTTP writes it; the same object within a second."""
-    return _clock.text()
+@lru_cache(maxsize=1)
+def _format_date(second: int) -> bytes:
+    return formatdate(second, usegmt=True).encode()
 
 
 def reason_of(status: int) -> bytes:
-    """Return the reason phrase of a status; empty: it has none."""
+    """Return the reason phrase of a status; empty if it has none."""
     return _REASONS.get(status, b"")
 
 
-def canonical_name(name: bytes) -> bytes:
-    """Return a header's name as Go's textproto.CanonicalMIMEHeaderKey has it: `x-consul-index` as `X-Consul-Index`."""
-    spelled = _names.get(name)
-    if spelled is None:
-        if len(_names) >= NAMES_MAX:
-            _names.clear()
-        spelled = _names[name] = name.title()
-    return spelled
+def wire_headers(headers: Iterable[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
+    """Capitalize the header names, and add the date."""
+    return [*[(name.title(), value) for name, value in headers], (b"Date", http_date())]
 
 
-def header_list(headers: Iterable[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
-    """Return an app's headers with Go's spelling, and the date behind them."""
-    return [*((canonical_name(name), value) for name, value in headers), (b"Date", date())]
-
-
-def answer_bytes(status: int, headers: Headers, body: bytes) -> bytes:
-    """Return a whole answer: the bytes that h11 writes for it on a connection that stays open."""
-    lines = b"".join(b"%b: %b\r\n" % header for header in header_list(headers))
-    return b"HTTP/1.1 %d %b\r\n%b\r\n%b" % (status, reason_of(status), lines, body)
+def encode_head(status: int, headers: Iterable[tuple[bytes, bytes]]) -> bytes:
+    """Return the bytes that h11 writes for a response head on a persistent connection."""
+    lines = b"".join([b"%b: %b\r\n" % header for header in wire_headers(headers)])
+    return b"HTTP/1.1 %d %b\r\n%b\r\n" % (status, reason_of(status), lines)
 
 
 def escape_target(data: bytes) -> bytes:

@@ -4,7 +4,7 @@ import resource
 
 import pytest
 
-from shoal.api.http.server.open_files import FILES_ELSEWHERE, connection_room
+from shoal.api.http.server.connection_limit import OTHER_FILES, allowed_connections
 
 INFINITY = resource.RLIM_INFINITY
 
@@ -28,11 +28,11 @@ class FakeLimit:
 @pytest.mark.parametrize(
     ("soft", "hard", "room", "soft_after"),
     [
-        (1_024, 524_288, 2_560, 2_560 + FILES_ELSEWHERE),
-        (1_024, INFINITY, 2_560, 2_560 + FILES_ELSEWHERE),
+        (1_024, 524_288, 2_560, 2_560 + OTHER_FILES),
+        (1_024, INFINITY, 2_560, 2_560 + OTHER_FILES),
         (20_000, 20_000, 2_560, 20_000),
         (INFINITY, INFINITY, 2_560, INFINITY),
-        (1_024, 2_048, 2_048 - FILES_ELSEWHERE, 2_048),
+        (1_024, 2_048, 2_048 - OTHER_FILES, 2_048),
         (1_024, 1_024, 256, 1_024),
         (256, 256, 256, 256),
     ],
@@ -42,18 +42,18 @@ def test_room_raises_the_limit(
 ) -> None:
     """The process raises its own limit as far as needed and allowed, and the result is the number of connections."""
     limit = FakeLimit(monkeypatch, soft, hard)
-    assert connection_room(2_560, 512) == room
+    assert allowed_connections(2_560, 512) == room
     assert limit.limit == (soft_after, hard)
 
 
 def test_room_within_any_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     """A listener whose connections fit under every limit changes nothing."""
     limit = FakeLimit(monkeypatch, 1_024, 4_096)
-    assert connection_room(512, 512) == 512
+    assert allowed_connections(512, 512) == 512
     assert limit.limit == (1_024, 4_096)
 
 
 def test_room_where_the_system_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
     """A limit that cannot be raised counts as it is."""
     FakeLimit(monkeypatch, 2_048, INFINITY, refuses=True)
-    assert connection_room(2_560, 512) == 2_048 - FILES_ELSEWHERE
+    assert allowed_connections(2_560, 512) == 2_048 - OTHER_FILES

@@ -33,7 +33,7 @@ with_and_without_turns = pytest.mark.parametrize("round_s", [-1.0, inf], ids=["t
 def _patient_server(monkeypatch: pytest.MonkeyPatch) -> None:
     """Close no connection because a busy machine is late."""
     monkeypatch.setattr("shoal.api.http.server.transport.HANDSHAKE_S", WAIT_S)
-    monkeypatch.setattr("shoal.api.http.server.places.FIRST_HEAD_S", WAIT_S)
+    monkeypatch.setattr("shoal.api.http.server.connection_limit.FIRST_HEAD_S", WAIT_S)
 
 
 @contextmanager

@@ -8,7 +8,7 @@ import trio.testing
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.http.server.places import FIRST_HEAD_S, KEEP_ALIVE_S, RESERVED_MAX, STUCK_S, Places
+from shoal.api.http.server.connection_limit import FIRST_HEAD_S, KEEP_ALIVE_S, RESERVED_MAX, STALLED_S, ConnectionLimit
 from shoal.scheduler import yield_if_busy
 
 
@@ -26,26 +26,26 @@ class FakeConnection:
         """Do nothing: no server stops here."""
 
 
-def enter_many(places: Places, count: int) -> list[FakeConnection]:
+def enter_many(limit: ConnectionLimit, count: int) -> list[FakeConnection]:
     """Add `count` connections."""
     connections = [FakeConnection() for _ in range(count)]
     for connection in connections:
-        places.enter(connection)
+        limit.add(connection)
     return connections
 
 
-async def test_places_first_head_is_awaited_shortly(autojump_clock: trio.testing.MockClock) -> None:
+async def test_first_head_is_awaited_shortly(autojump_clock: trio.testing.MockClock) -> None:
     """A connection is closed after FIRST_HEAD_S without a request, KEEP_ALIVE_S after its last, never in service."""
-    places = Places(10)
+    limit = ConnectionLimit(10)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(places.close_idle)
+        nursery.start_soon(limit.close_idle)
         await trio.testing.wait_all_tasks_blocked()
-        silent, answered, busy = enter_many(places, 3)
+        silent, answered, busy = enter_many(limit, 3)
         began = trio.current_time()
-        places.begin(answered)
-        places.begin(busy)
+        limit.mark_busy(answered)
+        limit.mark_busy(busy)
         await trio.sleep(1)
-        places.end(answered)
+        limit.mark_idle(answered)
         await trio.sleep(2 * KEEP_ALIVE_S)
         nursery.cancel_scope.cancel()
     assert [round(at - began, 3) for at in silent.aborted_at] == [FIRST_HEAD_S]
@@ -53,49 +53,49 @@ async def test_places_first_head_is_awaited_shortly(autojump_clock: trio.testing
     assert busy.aborted_at == []
 
 
-async def test_places_sweeper_sleeps_while_nothing_is_due(autojump_clock: trio.testing.MockClock) -> None:
+async def test_sweeper_sleeps_while_nothing_is_due(autojump_clock: trio.testing.MockClock) -> None:
     """A later connection that is due before an earlier one is closed in time."""
-    places = Places(10)
+    limit = ConnectionLimit(10)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(places.close_idle)
-        (early,) = enter_many(places, 1)
-        places.begin(early)
-        places.end(early)
+        nursery.start_soon(limit.close_idle)
+        (early,) = enter_many(limit, 1)
+        limit.mark_busy(early)
+        limit.mark_idle(early)
         await trio.sleep(10)
         began = trio.current_time()
-        (late,) = enter_many(places, 1)
+        (late,) = enter_many(limit, 1)
         await trio.sleep(FIRST_HEAD_S + 1)
         nursery.cancel_scope.cancel()
     assert [at - began for at in late.aborted_at] == [FIRST_HEAD_S]
     assert early.aborted_at == []
 
 
-async def test_places_stuck_connection_is_closed_before_a_waiting_one(
+async def test_stuck_connection_is_closed_before_a_waiting_one(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """With no idle connection, the one that is stuck in an answer for longest is closed."""
-    places = Places(3)
-    connections = enter_many(places, 3)
+    limit = ConnectionLimit(3)
+    connections = enter_many(limit, 3)
     for connection in connections:
-        places.begin(connection)
-    places.begin_sending(connections[1])
-    places.begin_sending(connections[2])
-    places.end_sending(connections[1])
-    assert places.enter(FakeConnection())  # its client may still read, so the new one is for supervisors
-    await trio.sleep(STUCK_S)
-    assert not places.enter(FakeConnection())
+        limit.mark_busy(connection)
+    limit.record_progress(connections[1])
+    limit.record_progress(connections[2])
+    limit.end_sending(connections[1])
+    assert limit.add(FakeConnection())  # its client may still read, so the new one is for supervisors
+    await trio.sleep(STALLED_S)
+    assert not limit.add(FakeConnection())
     assert [len(connection.aborted_at) for connection in connections] == [0, 0, 1]
 
 
-async def test_places_reserved_one_makes_no_room() -> None:
+async def test_reserved_one_makes_no_room() -> None:
     """A connection for supervisors is not closed for another, so the limit holds however often one is opened."""
-    places = Places(4)
-    for connection in enter_many(places, 4):
-        places.begin(connection)
+    limit = ConnectionLimit(4)
+    for connection in enter_many(limit, 4):
+        limit.mark_busy(connection)
     for _ in range(3 * RESERVED_MAX):
-        (silent, busy) = enter_many(places, 2)
-        places.begin(busy)
-        assert len(places) <= 4 + RESERVED_MAX
+        (silent, busy) = enter_many(limit, 2)
+        limit.mark_busy(busy)
+        assert len(limit.connections) <= 4 + RESERVED_MAX
         del silent
 
 
@@ -103,28 +103,28 @@ STEPS = ("enter", "begin", "end", "leave", "begin_sending", "end_sending", "evic
 
 
 @given(st.lists(st.tuples(st.sampled_from(STEPS), st.integers(0, 30)), max_size=120))
-def test_places_bound_holds(steps: list[tuple[str, int]]) -> None:
+def test_bound_holds(steps: list[tuple[str, int]]) -> None:
     """No sequence of events leaves more connections open than there are places; all others were closed or have left."""
     room = 4
 
     async def run() -> None:
-        places = Places(room)
+        limit = ConnectionLimit(room)
         known: list[FakeConnection] = []
         left: set[FakeConnection] = set()
         reserved: set[FakeConnection] = set()
         for step, number in steps:
             if step == "enter":
                 known.append(FakeConnection())
-                if places.enter(known[-1]):
+                if limit.add(known[-1]):
                     reserved.add(known[-1])
             elif step == "evict":
-                places.evict()
+                limit.evict()
             elif known:
                 chosen = known[number % len(known)]
-                getattr(places, step)(chosen)
+                getattr(limit, step)(chosen)
                 if step == "leave":
                     left.add(chosen)
-            still = set(places.occupants)
+            still = set(limit.connections)
             assert len(still - reserved) <= room
             assert len(still & reserved) <= RESERVED_MAX
             assert still == {one for one in known if not one.aborted_at and one not in left}
@@ -132,38 +132,38 @@ def test_places_bound_holds(steps: list[tuple[str, int]]) -> None:
     trio.run(run)
 
 
-async def test_places_hold_a_bounded_size_of_unread_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hold_a_bounded_size_of_unread_answers(monkeypatch: pytest.MonkeyPatch) -> None:
     """An answer that many read counts once; beyond the bound those go that began first, and one answer always fits."""
-    monkeypatch.setattr("shoal.api.http.server.places.HELD_SIZE_MAX", 250)
-    places, answers = Places(10), [bytes([number]) * 100 for number in range(4)]
-    connections = enter_many(places, 6)
+    monkeypatch.setattr("shoal.api.http.server.connection_limit.UNSENT_SIZE_MAX", 250)
+    limit, answers = ConnectionLimit(10), [bytes([number]) * 100 for number in range(4)]
+    connections = enter_many(limit, 6)
 
     def closed() -> list[int]:
         return [number for number, connection in enumerate(connections) if connection.aborted_at]
 
     for connection, answer in zip(connections, (0, 0, 1), strict=False):
-        places.hold(connection, answers[answer])
-    places.end_sending(connections[2])
-    places.hold(connections[3], answers[2])
+        limit.begin_sending(connection, answers[answer])
+    limit.end_sending(connections[2])
+    limit.begin_sending(connections[3], answers[2])
     assert closed() == []
-    places.hold(connections[4], answers[3])
+    limit.begin_sending(connections[4], answers[3])
     assert closed() == [0, 1]
-    places.hold(connections[5], bytes(300))
+    limit.begin_sending(connections[5], bytes(300))
     assert closed() == [0, 1, 3, 4]
 
 
-async def test_places_close_no_connection_that_waits_for_its_turn(autojump_clock: trio.testing.MockClock) -> None:
+async def test_close_no_connection_that_waits_for_its_turn(autojump_clock: trio.testing.MockClock) -> None:
     """Its request is there, and the node is late; one that sent nothing is closed as ever."""
-    places = Places(200)
-    silent, *asking = enter_many(places, 100)
+    limit = ConnectionLimit(200)
+    silent, *asking = enter_many(limit, 100)
 
     async def serve(connection: FakeConnection) -> None:
         await yield_if_busy()
-        places.begin(connection)
+        limit.mark_busy(connection)
         autojump_clock.jump(FIRST_HEAD_S / 20)
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(places.close_idle)
+        nursery.start_soon(limit.close_idle)
         for connection in asking:
             nursery.start_soon(serve, connection)
         await trio.sleep(10 * FIRST_HEAD_S)

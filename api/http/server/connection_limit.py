@@ -1,0 +1,191 @@
+"""Limits a listener's open connections, and closes idle ones.
+
+At the limit, a new connection evicts the one that has been idle longest, so a client that opens connections without
+using them mostly displaces its own. If none is idle, it evicts one whose client has stopped reading. Failing that (say,
+all hold blocking queries), it becomes a reserved connection, which serves only health probes.
+"""
+
+import resource
+from collections import Counter, OrderedDict
+from contextlib import suppress
+from math import inf
+from typing import Final, Protocol
+
+import trio
+
+from shoal.scheduler import wait_for_backlog
+
+CONNECTIONS_MAX: Final = 512
+"""Fits within the usual limit of 1,024 open files."""
+WAITING_CONNECTIONS_MAX: Final = 2_560
+"""For a listener with blocking queries: 2,000 of those, plus other requests."""
+OTHER_FILES: Final = 864
+"""File descriptors needed for everything else: the other listener, streams between members, checks and the store."""
+RESERVED_MAX: Final = 16
+UNSENT_SIZE_MAX: Final = 256 << 20
+"""The total size of distinct responses that clients are still reading: seven of the largest. A connection can hold one
+for as long as its client reads a byte now and then."""
+
+FIRST_HEAD_S: Final = 3.0
+"""A new connection must send its first request within this time."""
+STALLED_S: Final = 2.0
+"""A client that reads nothing for this long can be evicted."""
+KEEP_ALIVE_S: Final = 120.0
+"""How long a connection may take to send its next head; well above the common heartbeat interval of 30 s."""
+
+
+def allowed_connections(wanted: int, guaranteed: int = CONNECTIONS_MAX) -> int:
+    """Return how many of the `wanted` connections fit within the process's limit of open files.
+
+    Up to `guaranteed` fit within any usual limit. For more, the limit is raised as far as the system allows.
+    """
+    if wanted <= guaranteed:
+        return wanted
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    needed = wanted + OTHER_FILES
+    if soft != resource.RLIM_INFINITY and soft < needed:
+        raised = needed if hard == resource.RLIM_INFINITY else min(needed, hard)
+        with suppress(OSError, ValueError):  # macOS has a further limit
+            resource.setrlimit(resource.RLIMIT_NOFILE, (raised, hard))
+            soft = raised
+    if soft == resource.RLIM_INFINITY:
+        return wanted
+    return max(min(wanted, soft - OTHER_FILES), guaranteed // 2)
+
+
+class Closable(Protocol):
+    """A connection, as `ConnectionLimit` sees it."""
+
+    def abort(self) -> None:
+        """Close at once."""
+
+    def end_when_idle(self) -> None:
+        """Close now if idle, otherwise after the current request."""
+
+
+_Queue = OrderedDict[Closable, float]
+"""Connections and the time at which each entered a state, oldest first."""
+
+
+class ConnectionLimit:
+    """Tracks the connections of one listener. Each is new, busy or idle; a busy one may also be sending."""
+
+    def __init__(self, limit: int) -> None:
+        """`limit` does not include the reserved connections."""
+        self._limit = limit
+        self.connections: set[Closable] = set()
+        self._new, self._idle, self._sending, self._reserved = _Queue(), _Queue(), _Queue(), _Queue()
+        self._unsent: dict[Closable, tuple[int, int]] = {}
+        """The identity and size of the response that each connection is sending, oldest first."""
+        self._reader_counts: Counter[tuple[int, int]] = Counter()
+        self._unsent_size = 0
+        self._next_sweep = inf
+        self._sweep_sooner = trio.Event()
+        self._removed = trio.Event()
+
+    def is_idle(self, connection: Closable) -> bool:
+        """Return whether a connection is waiting for a request."""
+        return connection in self._idle or connection in self._new
+
+    def add(self, connection: Closable) -> bool:
+        """Admit a connection, evicting another if necessary. Return whether it is a reserved one."""
+        if len(self.connections) - len(self._reserved) >= self._limit and not self.evict():
+            if len(self._reserved) >= RESERVED_MAX:
+                self._close(next(iter(self._reserved)))
+            self._reserved[connection] = trio.current_time()
+        self.connections.add(connection)
+        self.mark_new(connection)
+        return connection in self._reserved
+
+    def remove(self, connection: Closable) -> None:
+        """Forget a closed connection."""
+        self.connections.discard(connection)
+        self.mark_busy(connection)
+        self.end_sending(connection)
+        self._reserved.pop(connection, None)
+        self._removed.set()
+
+    def evict(self) -> bool:
+        """Close the connection idle longest, or else the one stalled longest. Return whether there was one."""
+        found = [item for queue in (self._new, self._idle) if (item := self._oldest(queue))]
+        if not found and (sending := self._oldest(self._sending)) and trio.current_time() >= sending[1] + STALLED_S:
+            found = [sending]
+        if found:
+            self._close(min(found, key=lambda item: item[1])[0])
+        return bool(found)
+
+    def _oldest(self, queue: _Queue) -> tuple[Closable, float] | None:
+        """Skip reserved connections, because closing one frees no capacity."""
+        return next((item for item in queue.items() if item[0] not in self._reserved), None)
+
+    def _close(self, connection: Closable) -> None:
+        self.remove(connection)
+        connection.abort()
+
+    def mark_new(self, connection: Closable) -> None:
+        """Start the timeout for the first request. Call it again after a TLS handshake."""
+        self._enqueue(self._new, connection, FIRST_HEAD_S)
+
+    def mark_busy(self, connection: Closable) -> None:
+        """Stop the timeout, because a request is being served."""
+        self._new.pop(connection, None)
+        self._idle.pop(connection, None)
+
+    def mark_idle(self, connection: Closable) -> None:
+        """Start the keep-alive timeout."""
+        self._new.pop(connection, None)
+        self._enqueue(self._idle, connection, KEEP_ALIVE_S)
+
+    def begin_sending(self, connection: Closable, data: bytes) -> None:
+        """Count `data` as unsent, once for all its readers. Above `UNSENT_SIZE_MAX`, close the oldest readers."""
+        if connection not in self.connections:
+            return
+        self.record_progress(connection)
+        unsent = self._unsent[connection] = (id(data), len(data))
+        if not self._reader_counts[unsent]:
+            self._unsent_size += len(data)
+        self._reader_counts[unsent] += 1
+        while self._unsent_size > UNSENT_SIZE_MAX and len(self._reader_counts) > 1:
+            self._close(next(iter(self._unsent)))
+
+    def record_progress(self, connection: Closable) -> None:
+        """Record that the client has read part of its response."""
+        self._enqueue(self._sending, connection, inf)
+
+    def end_sending(self, connection: Closable) -> None:
+        """Record that the response has been sent."""
+        self._sending.pop(connection, None)
+        if (unsent := self._unsent.pop(connection, None)) is not None:
+            self._reader_counts[unsent] -= 1
+            if not self._reader_counts[unsent]:
+                del self._reader_counts[unsent]
+                self._unsent_size -= unsent[1]
+
+    def _enqueue(self, queue: _Queue, connection: Closable, timeout_s: float) -> None:
+        if connection in self.connections:
+            now = queue[connection] = trio.current_time()
+            queue.move_to_end(connection)
+            if now + timeout_s < self._next_sweep:
+                self._sweep_sooner.set()
+
+    async def close_idle(self) -> None:
+        """Close connections as they time out, until cancelled."""
+        while True:
+            now = trio.current_time()
+            await wait_for_backlog()  # a request that arrived in time may still be queued, unread
+            self._sweep_sooner, self._next_sweep = trio.Event(), inf
+            for queue, timeout_s in ((self._new, FIRST_HEAD_S), (self._idle, KEEP_ALIVE_S)):
+                while queue:
+                    connection, since = next(iter(queue.items()))
+                    if now < since + timeout_s:
+                        self._next_sweep = min(self._next_sweep, since + timeout_s)
+                        break
+                    self._close(connection)
+            with trio.move_on_at(self._next_sweep):
+                await self._sweep_sooner.wait()
+
+    async def wait_until_empty(self) -> None:
+        """Return once no connection is open."""
+        while self.connections:
+            self._removed = trio.Event()
+            await self._removed.wait()
