@@ -7,16 +7,16 @@ import trio
 import trio.testing
 
 from shoal.api.facade.node import JoinReport
-from shoal.api.http.server import exchange, malformed, places
-from tests.api.fake_view import FakeView
+from shoal.api.http.server import connection, connection_limit, malformed
 from tests.api.http_client import RawClient, fetch_app, make_app, serving
+from tests.api.memory_node import MemoryNode
 
 
 async def test_connection_idle_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     """A connection without a further request is closed, as is one whose head never ends."""
-    monkeypatch.setattr(places, "KEEP_ALIVE_S", 0.1)
-    monkeypatch.setattr(places, "FIRST_HEAD_S", 0.1)
-    async with serving(make_app(FakeView())) as address:
+    monkeypatch.setattr(connection_limit, "KEEP_ALIVE_S", 0.1)
+    monkeypatch.setattr(connection_limit, "FIRST_HEAD_S", 0.1)
+    async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         assert (await client.fetch("GET", "/livez")).status == 200
         slow = await RawClient.connect(address)
@@ -28,9 +28,9 @@ async def test_connection_idle_is_closed(monkeypatch: pytest.MonkeyPatch) -> Non
 
 async def test_connection_in_service_is_not_idle(monkeypatch: pytest.MonkeyPatch) -> None:
     """A request in service may take longer than a connection may be idle."""
-    monkeypatch.setattr(places, "KEEP_ALIVE_S", 0.1)
-    monkeypatch.setattr(places, "FIRST_HEAD_S", 0.1)
-    view = FakeView()
+    monkeypatch.setattr(connection_limit, "KEEP_ALIVE_S", 0.1)
+    monkeypatch.setattr(connection_limit, "FIRST_HEAD_S", 0.1)
+    view = MemoryNode()
 
     async def slow_join(addresses: object, timeout_s: float) -> JoinReport:
         await trio.sleep(0.3)
@@ -44,7 +44,7 @@ async def test_connection_in_service_is_not_idle(monkeypatch: pytest.MonkeyPatch
 
 async def test_connection_ignores_upgrade() -> None:
     """An offer to upgrade to HTTP/2, as `curl --http2` sends it, is answered in HTTP/1.1."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         extra = "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABkAAQAoAAAAAIAAAAA\r\n"
         assert (await client.fetch("GET", "/livez", extra)).status == 200
@@ -53,9 +53,9 @@ async def test_connection_ignores_upgrade() -> None:
 @pytest.mark.parametrize("member_count", [3, 1_000])
 async def test_connection_answers_whole(member_count: int) -> None:
     """Small answers, and those sent separately from their heads, arrive complete and in order."""
-    app = make_app(FakeView(member_count))
+    app = make_app(MemoryNode(member_count))
     made = await fetch_app(app, "GET", "/v1/agent/members")
-    assert (len(made.body) > exchange.JOINED_SIZE_MAX) == (member_count > 3)
+    assert (len(made.body) > connection.JOINED_SIZE_MAX) == (member_count > 3)
     async with serving(app) as address:
         client = await RawClient.connect(address)
         for _ in range(3):
@@ -64,7 +64,7 @@ async def test_connection_answers_whole(member_count: int) -> None:
 
 async def test_connection_pipelined_requests() -> None:
     """Pipelined requests are answered one after the other."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         await client.send(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n" * 3)
         assert [(await client.read_answer()).status for _ in range(3)] == [200, 200, 200]
@@ -84,7 +84,7 @@ async def test_connection_accepts_raw_utf8_in_the_target(piece_size: int) -> Non
             await send({"type": "http.response.start", "status": 204})
             await send({"type": "http.response.body"})
 
-    quart = make_app(FakeView())
+    quart = make_app(MemoryNode())
     data = "PUT /ü%20x?note=größer HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\n\r\na ß".encode() * 2
     async with serving(quart) as address:
         original, quart.asgi_app = quart.asgi_app, app
@@ -99,7 +99,7 @@ async def test_connection_accepts_raw_utf8_in_the_target(piece_size: int) -> Non
 
 async def test_connection_half_closed_is_answered() -> None:
     """A client that closes its sending half, as `nc -N` does, still gets the answers to all its requests."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         await client.send(b"GET /v1/regions HTTP/1.1\r\nHost: localhost\r\n\r\n" * 3)
         await client.stream.send_eof()
@@ -110,8 +110,8 @@ async def test_connection_half_closed_is_answered() -> None:
 @pytest.mark.parametrize("behind", [b"", b"G", b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n", b"x" * 1_000_000])
 async def test_connection_client_gone_cancels_join(monkeypatch: pytest.MonkeyPatch, behind: bytes) -> None:
     """A client that disconnects cancels its own join and frees its slot, whatever it sent behind the request."""
-    monkeypatch.setattr(exchange, "PIPELINED_S", 1.0)
-    view = FakeView()
+    monkeypatch.setattr(connection, "PIPELINED_S", 1.0)
+    view = MemoryNode()
     ended = trio.Event()
 
     async def endless_join(addresses: object, timeout_s: float) -> JoinReport:
@@ -133,7 +133,7 @@ async def test_connection_client_gone_cancels_join(monkeypatch: pytest.MonkeyPat
 
 async def test_connection_client_gone_does_not_stop_leave(monkeypatch: pytest.MonkeyPatch) -> None:
     """A leave once begun is finished, though its client disconnects."""
-    view = FakeView()
+    view = MemoryNode()
     begun, finished = trio.Event(), trio.Event()
 
     async def slow_leave(stay: bool, by: str) -> None:
@@ -180,7 +180,7 @@ async def test_connection_client_gone_does_not_stop_leave(monkeypatch: pytest.Mo
 )
 async def test_connection_refuses_malformed_requests(request_bytes: bytes, status: int, words: str) -> None:
     """A malformed request is refused with the reason, and ends the connection."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         await client.send(request_bytes)
         answer = await client.read_answer()
@@ -202,7 +202,7 @@ async def test_connection_ends_when_the_app_raises(has_begun, status, caplog):
             await send({"type": "http.response.body", "body": b"part", "more_body": True})
         raise ZeroDivisionError
 
-    quart = make_app(FakeView())
+    quart = make_app(MemoryNode())
     async with serving(quart) as address:
         original, quart.asgi_app = quart.asgi_app, app
         client = await RawClient.connect(address)
@@ -216,7 +216,7 @@ async def test_connection_ends_when_the_app_raises(has_begun, status, caplog):
 
 async def test_connection_refuses_endless_head() -> None:
     """A head beyond the limit is 431 with a sentence, even if its end never comes."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         await client.send(b"GET /livez HTTP/1.1\r\nX: " + b"a" * 200_000)
         answer = await client.read_answer()
@@ -226,7 +226,7 @@ async def test_connection_refuses_endless_head() -> None:
 
 async def test_connection_refuses_bad_chunks() -> None:
     """A body with malformed chunks is 400 with the reason."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         await client.send(b"POST /v1/agent/join HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
         answer = await client.read_answer()
@@ -237,7 +237,7 @@ async def test_connection_refuses_bad_chunks() -> None:
 
 async def test_connection_ends_after_a_request_framed_twice() -> None:
     """A request with both a length and chunks is answered, and nothing behind it is read."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         framing = b"Transfer-Encoding: chunked\r\nContent-Length: 3\r\n"
         await client.send(b"POST /v1/agent/join HTTP/1.1\r\nHost: localhost\r\n" + framing + b"\r\n0\r\n\r\n")
@@ -249,7 +249,7 @@ async def test_connection_ends_after_a_request_framed_twice() -> None:
 
 async def test_connection_bounds_the_lines_of_a_head() -> None:
     """Too many headers are 431, sent at once or line by line; empty lines before a request are ignored."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         for pieces in ((b"a:\r\n" * 300,), (b"a:\r\n" * 200, b"a:\r\n" * 200)):
             client = await RawClient.connect(address)
             await client.send(b"\r\n\r\nGET /livez HTTP/1.1\r\nHost: localhost\r\n")

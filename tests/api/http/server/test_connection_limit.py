@@ -99,12 +99,12 @@ async def test_reserved_one_makes_no_room() -> None:
         del silent
 
 
-STEPS = ("enter", "begin", "end", "leave", "begin_sending", "end_sending", "evict")
+STEPS = ("add", "mark_busy", "mark_idle", "remove", "record_progress", "end_sending", "evict")
 
 
 @given(st.lists(st.tuples(st.sampled_from(STEPS), st.integers(0, 30)), max_size=120))
 def test_bound_holds(steps: list[tuple[str, int]]) -> None:
-    """No sequence of events leaves more connections open than there are places; all others were closed or have left."""
+    """No sequence of events leaves more connections open than the limit; all others were closed or have left."""
     room = 4
 
     async def run() -> None:
@@ -113,7 +113,7 @@ def test_bound_holds(steps: list[tuple[str, int]]) -> None:
         left: set[FakeConnection] = set()
         reserved: set[FakeConnection] = set()
         for step, number in steps:
-            if step == "enter":
+            if step == "add":
                 known.append(FakeConnection())
                 if limit.add(known[-1]):
                     reserved.add(known[-1])
@@ -122,7 +122,7 @@ def test_bound_holds(steps: list[tuple[str, int]]) -> None:
             elif known:
                 chosen = known[number % len(known)]
                 getattr(limit, step)(chosen)
-                if step == "leave":
+                if step == "remove":
                     left.add(chosen)
             still = set(limit.connections)
             assert len(still - reserved) <= room

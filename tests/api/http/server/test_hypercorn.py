@@ -13,8 +13,8 @@ from hypercorn.typing import ASGIFramework
 from quart_trio import QuartTrio
 
 from shoal.protocol.address import Address
-from tests.api.fake_view import FakeView
 from tests.api.http_client import RawClient, make_app, make_consul_app
+from tests.api.memory_node import MemoryNode
 
 
 @asynccontextmanager
@@ -31,9 +31,9 @@ async def under_hypercorn(app: QuartTrio) -> AsyncIterator[Address]:
 
 
 @pytest.mark.parametrize("make", [make_app, make_consul_app])
-async def test_app_is_served_by_hypercorn(make: Callable[[FakeView], QuartTrio]) -> None:
+async def test_app_is_served_by_hypercorn(make: Callable[[MemoryNode], QuartTrio]) -> None:
     """Under hypercorn reads, routes, refusals, redirections and bodies work, twice on one connection."""
-    async with under_hypercorn(make(FakeView())) as address:
+    async with under_hypercorn(make(MemoryNode())) as address:
         client = await RawClient.connect(address)
         for _ in range(2):
             for method, target, status in (
@@ -55,7 +55,7 @@ async def test_app_is_served_by_hypercorn(make: Callable[[FakeView], QuartTrio])
 
 async def test_blocking_query_under_hypercorn_ends_with_its_wait() -> None:
     """Under hypercorn a blocking query ends when its wait is over."""
-    async with under_hypercorn(make_consul_app(FakeView())) as address:
+    async with under_hypercorn(make_consul_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         index = (await client.fetch("GET", "/v1/catalog/services")).headers["x-consul-index"]
         with trio.fail_after(10):

@@ -8,17 +8,24 @@ import pytest
 import trio
 import trio.testing
 
-from shoal.api.facade.node import JoinReport
-from shoal.api.http.pipeline import CONCURRENCY_MAX
-from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, load_tls, places, serve, transport
+from shoal.api.http.pipeline import CONCURRENCY_MAX, GET, POST
+from shoal.api.http.responses import Response
+from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, connection_limit, load_tls, serve, transport
 from shoal.protocol.address import Address
-from tests.api.fake_view import FakeView
 from tests.api.http_client import RawClient, make_app, serving
+from tests.api.memory_node import MemoryNode
+
+
+def large_app():
+    """Return an app that serves a megabyte at /large."""
+    app, response = make_app(MemoryNode()), Response(bytes(1_000_000))
+    app.add_routes([("/large", GET, lambda _request: response)])
+    return app
 
 
 async def test_serve_reports_bound_port() -> None:
     """Port 0 becomes a free port that is reported, and requests on one connection are answered in turn."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         assert address.host == "127.0.0.1"
         assert address.port > 0
         client = await RawClient.connect(address)
@@ -28,7 +35,7 @@ async def test_serve_reports_bound_port() -> None:
 
 async def test_serve_on_ipv6() -> None:
     """The server listens on an IPv6 address."""
-    app = make_app(FakeView())
+    app = make_app(MemoryNode())
     async with trio.open_nursery() as nursery:
         try:
             address: Address = await nursery.start(serve, app, ListenConfig(Address("::1", 0)))
@@ -41,9 +48,9 @@ async def test_serve_on_ipv6() -> None:
 
 async def test_serve_busy_port() -> None:
     """A port in use is one plain sentence, not a group of exceptions."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         with pytest.raises(ListenFailed, match=f"HTTP cannot listen on {address}: the port is in use") as failed:
-            await serve(make_app(FakeView()), ListenConfig(address))
+            await serve(make_app(MemoryNode()), ListenConfig(address))
         assert "\n" not in str(failed.value)
 
 
@@ -51,42 +58,42 @@ async def test_serve_busy_port() -> None:
 async def test_serve_beyond_loopback(host: str) -> None:
     """An address beyond loopback is refused before anything is bound, unless it is allowed."""
     with pytest.raises(ListenFailed, match="could command this node"):
-        await serve(make_app(FakeView()), ListenConfig(Address(host, 0)))
+        await serve(make_app(MemoryNode()), ListenConfig(Address(host, 0)))
 
 
 async def test_serve_address_of_another_machine() -> None:
     """An address that no interface has is one plain sentence."""
     with pytest.raises(ListenFailed, match="no interface of this machine has that address"):
-        await serve(make_app(FakeView()), ListenConfig(Address("192.0.2.1", 0), beyond_loopback=True))
+        await serve(make_app(MemoryNode()), ListenConfig(Address("192.0.2.1", 0), beyond_loopback=True))
 
 
 async def test_serve_finishes_what_is_in_service() -> None:
     """At an orderly stop a request in service gets its answer, and no new connection is accepted."""
-    view = FakeView()
     begun, proceed, shutdown = trio.Event(), trio.Event(), trio.Event()
 
-    async def slow_join(addresses: object, timeout_s: float) -> JoinReport:
+    async def slow(_request) -> Response:
         begun.set()
         await proceed.wait()
-        return JoinReport(1)
+        return Response(b"done")
 
-    view.join = slow_join  # type: ignore[method-assign]
+    app = make_app(MemoryNode())
+    app.add_routes([("/slow", POST, slow)])
     async with trio.open_nursery() as nursery:
-        address: Address = await nursery.start(serve, make_app(view), ListenConfig(Address("127.0.0.1", 0)), shutdown)
+        address: Address = await nursery.start(serve, app, ListenConfig(Address("127.0.0.1", 0)), shutdown)
         client = await RawClient.connect(address)
-        await client.send(b"POST /v1/agent/join?address=a HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await client.send(b"POST /slow HTTP/1.1\r\nHost: localhost\r\n\r\n")
         await begun.wait()
         shutdown.set()
         await trio.testing.wait_all_tasks_blocked()
         with pytest.raises(OSError, match=str(address.port)):
             await RawClient.connect(address)
         proceed.set()
-        assert (await client.read_answer()).json["num_joined"] == 1
+        assert (await client.read_answer()).body == b"done"
 
 
 async def test_serve_ends_streams_and_idle_connections() -> None:
     """An orderly stop waits neither for a stream of events nor for an idle connection."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         idle = await RawClient.connect(address)
         await idle.fetch("GET", "/livez")
         stream = await RawClient.connect(address)
@@ -99,7 +106,7 @@ async def test_serve_ends_streams_and_idle_connections() -> None:
 
 async def test_serve_survives_garbage() -> None:
     """Bytes that are not HTTP end their own connection and no other."""
-    async with serving(make_app(FakeView())) as address:
+    async with serving(make_app(MemoryNode())) as address:
         for garbage in (
             b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
             b"GET / HTTP/1.1\r\n\r\n",
@@ -124,14 +131,12 @@ async def test_serve_survives_garbage() -> None:
 
 
 async def test_serve_cuts_off_client_that_does_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A client that reads nothing for SEND_S loses its connection, which frees the slot."""
+    """A client that reads nothing for SEND_S loses its connection."""
     monkeypatch.setattr(transport, "SEND_S", 0.2)
-    view = FakeView(3_000)
-    app = make_app(view)
+    app = large_app()
     async with serving(app) as address:
         client = await RawClient.connect(address)
-        await client.send(b"GET /v1/agent/members HTTP/1.1\r\nHost: localhost\r\n\r\n" * 20)
-        slots = app.asgi_app._slots  # type: ignore[attr-defined]
+        await client.send(b"GET /large HTTP/1.1\r\nHost: localhost\r\n\r\n" * 20)
         with trio.fail_after(20):
             received = 0
             await trio.sleep(1)
@@ -141,13 +146,11 @@ async def test_serve_cuts_off_client_that_does_not_read(monkeypatch: pytest.Monk
             except trio.BrokenResourceError:
                 pass
         assert received < 20 * 1_000_000
-        await trio.testing.wait_all_tasks_blocked(0.05)
-        assert slots.value == 64
 
 
 async def test_serve_bounds_connections() -> None:
     """Beyond the limit the connection idle for longest is closed, and the new one is answered at once."""
-    async with serving(make_app(FakeView()), connections_max=2) as address:
+    async with serving(make_app(MemoryNode()), connections_max=2) as address:
         first, second = [await RawClient.connect(address) for _ in range(2)]
         for client in (first, second, first):
             assert (await client.fetch("GET", "/livez")).status == 200
@@ -160,7 +163,7 @@ async def test_serve_bounds_connections() -> None:
 
 async def test_serve_silent_crowd_stops_no_client() -> None:
     """However many silent connections are opened, a supervisor is answered at once."""
-    async with serving(make_app(FakeView()), connections_max=50) as address, trio.open_nursery() as nursery:
+    async with serving(make_app(MemoryNode()), connections_max=50) as address, trio.open_nursery() as nursery:
 
         async def stay_silent() -> None:
             for _ in range(15):
@@ -179,21 +182,21 @@ async def test_serve_silent_crowd_stops_no_client() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_serve_keeps_places_for_supervisors(monkeypatch: pytest.MonkeyPatch) -> None:
-    """While requests in service hold all places, only /livez and /readyz are answered."""
-    view = FakeView()
+async def test_serve_reserves_connections_for_supervisors() -> None:
+    """While all connections are busy, only /livez and /readyz are answered."""
     begun, proceed = [trio.Event() for _ in range(2)], trio.Event()
 
-    async def slow_join(addresses: list[str], timeout_s: float) -> JoinReport:
-        begun[int(addresses[0])].set()
+    async def slow(_request, number: str) -> Response:
+        begun[int(number)].set()
         await proceed.wait()
-        return JoinReport(1)
+        return Response(b"")
 
-    monkeypatch.setattr(view, "join", slow_join)
-    async with serving(make_app(view), connections_max=2) as address:
+    app = make_app(MemoryNode())
+    app.add_routes([("/slow/<number>", POST, slow)])
+    async with serving(app, connections_max=2) as address:
         busy = [await RawClient.connect(address) for _ in range(2)]
         for number, client in enumerate(busy):
-            await client.send(b"POST /v1/agent/join?address=%d HTTP/1.1\r\nHost: localhost\r\n\r\n" % number)
+            await client.send(b"POST /slow/%d HTTP/1.1\r\nHost: localhost\r\n\r\n" % number)
             await begun[number].wait()
         for target, status in (("/livez", 200), ("/readyz?pretty", 200), ("/v1/agent/members", 503), ("/livezz", 503)):
             client = await RawClient.connect(address)
@@ -203,7 +206,9 @@ async def test_serve_keeps_places_for_supervisors(monkeypatch: pytest.MonkeyPatc
                 assert await client.read_until(b"never") == b""
             if status == 503:
                 assert "only /livez and /readyz" in answer.text
-        crowd = [await trio.open_tcp_stream(address.host, address.port) for _ in range(3 * places.RESERVED_MAX)]
+        crowd = [
+            await trio.open_tcp_stream(address.host, address.port) for _ in range(3 * connection_limit.RESERVED_MAX)
+        ]
         client = await RawClient.connect(address)
         with trio.fail_after(10):
             assert (await client.fetch("GET", "/livez")).status == 200
@@ -214,10 +219,10 @@ async def test_serve_keeps_places_for_supervisors(monkeypatch: pytest.MonkeyPatc
             await stream.aclose()
 
 
-async def test_serve_pipelining_reader_that_never_reads_holds_no_slot() -> None:
+async def test_serve_pipelining_reader_that_never_reads_delays_nobody() -> None:
     """Twice as many clients as slots request long lists and read nothing: others are served at once."""
-    async with serving(make_app(FakeView(3_000)), connections_max=200) as address:
-        request = b"GET /v1/agent/members?filter=x HTTP/1.1\r\nHost: localhost\r\nX-%d: 1\r\n\r\n"
+    async with serving(large_app(), connections_max=200) as address:
+        request = b"GET /large HTTP/1.1\r\nHost: localhost\r\nX-%d: 1\r\n\r\n"
         crowd = [await trio.open_tcp_stream(address.host, address.port) for _ in range(2 * CONCURRENCY_MAX)]
         for stream in crowd:
             await stream.send_all(b"".join(request % number for number in range(10)))
@@ -245,7 +250,7 @@ async def test_serve_tls(tmp_path: Path) -> None:
         pytest.skip("openssl cannot make a certificate here")
     async with trio.open_nursery() as nursery:
         listen = ListenConfig(Address("127.0.0.1", 0), tls=TlsSlot(load_tls(certificate, key)))
-        address: Address = await nursery.start(serve, make_app(FakeView()), listen)
+        address: Address = await nursery.start(serve, make_app(MemoryNode()), listen)
         trusted = ssl.create_default_context(cafile=certificate)
         stream = await trio.open_ssl_over_tcp_stream(
             address.host, address.port, ssl_context=trusted, https_compatible=True

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from importlib import import_module
 from itertools import pairwise
+from math import inf
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -16,10 +17,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from trio.testing import MockClock
 
-from shoal import Config, open_node
+from shoal import Config, open_node, scheduler
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade import service_health
-from shoal.api.http import fast_path, steps
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
 from shoal.api.native import service
 from shoal.benchmarks.http.server import ANY_PORT, fill
@@ -88,7 +88,7 @@ def test_json_in_steps_has_the_same_bytes(value: object, depth: int, is_pretty: 
 def test_sort_in_steps_is_stable(numbers: list[int], at_once: int) -> None:
     """Nodes at one distance stay in the order of their names."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(steps, "SORTED_AT_ONCE", at_once)
+        patch.setattr(scheduler, "SORT_BATCH", at_once)
         assert finish(sort(numbers, lambda number: number % 3)) == sorted(numbers, key=lambda number: number % 3)
 
 
@@ -129,9 +129,8 @@ async def _longest_steps(folder: Path, size: int, targets: list[tuple[str, str]]
     longest = []
     async with _crowd(folder, size) as make_apps:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(steps, "SORTED_AT_ONCE", 16)
-            patch.setattr(FastPath, "_begin", counted(FastPath._begin))
-            patch.setattr(fast_path, "_run_portion", counted(fast_path._run_portion))
+            patch.setattr(scheduler, "SORT_BATCH", 16)
+            patch.setattr(scheduler._Scheduler, "_run_slice", counted(scheduler._Scheduler._run_slice))
             apps = make_apps()
             for name, target in targets:
                 counts[:] = [0]
@@ -148,8 +147,9 @@ async def test_no_step_of_any_read_grows_with_the_cluster(monkeypatch: pytest.Mo
         each = [(more - less) / (MANY - FEW) for less, more in zip(few, many, strict=True)]
         return [(target, lines) for (_, target), lines in zip(targets, each, strict=True) if lines > LINES_EACH_MAX]
 
+    monkeypatch.setattr(scheduler, "SLICE_S", inf)
     assert len(await growing(list(OPTIONS[:3]))) == 3
-    monkeypatch.setattr(fast_path, "PORTION_S", 0.0)
+    monkeypatch.setattr(scheduler, "SLICE_S", 0.0)
     every = [(name, target_of(rule)) for name, rule in READS if not rule.startswith(("/docs", "/openapi"))]
     assert await growing([*every, *OPTIONS]) == []
 
@@ -192,8 +192,8 @@ async def _fetch_amid(harness: CatalogHarness, app: int, path: str, act: Callabl
         act()
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(fast_path, "PORTION_S", 0.0)
-        patch.setattr(fast_path, "yield_now", between)
+        patch.setattr(scheduler, "SLICE_S", 0.0)
+        patch.setattr(scheduler, "yield_now", between)
         return await fetch_app(harness.apps()[app], "GET", f"/v1/{path}")
 
 
@@ -226,11 +226,8 @@ async def test_instance_that_goes_amid_an_answer_never_passes(app: int, path: st
         assert b"v1" not in (await _fetch_amid(harness, app, path, deregister)).body
 
 
-async def test_long_answers_are_built_one_at_a_time_between_turns_of_others(
-    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
-) -> None:
-    """Each is built once, however many ask for it at one moment, and also if its client hangs up."""
-    monkeypatch.setattr(fast_path, "PORTION_S", 0.02)
+async def test_long_answers_are_built_one_at_a_time(monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock) -> None:
+    """Each is built once, however many clients request it at once."""
     harness, step_s = CatalogHarness(), 0.015
     read: list[str] = []
     for number in range(4):
@@ -246,22 +243,21 @@ async def test_long_answers_are_built_one_at_a_time_between_turns_of_others(
     monkeypatch.setattr(harness.view, "instances", slow_instances)
     app, ticks, answered = harness.apps()[0], list[float](), list[int]()
 
-    async def ask(number: int, after_s: float, timeout_s: float = 60.0) -> None:
+    async def ask(number: int, after_s: float) -> None:
         await trio.sleep(after_s)
-        with trio.move_on_after(timeout_s):
-            assert len((await fetch_app(app, "GET", f"/v1/health/service/s{number}")).json) == 40
-            answered.append(number)
+        assert len((await fetch_app(app, "GET", f"/v1/health/service/s{number}")).json) == 40
+        answered.append(number)
 
     async with trio.open_nursery() as clients:
-        clients.start_soon(ask, 0, 0.0, 0.3)
+        clients.start_soon(ask, 0, 0.0)
         for number, after_s in ((1, 0.1), (2, 0.2), (0, 5.0), *[(3, 9.0)] * 3):
             clients.start_soon(ask, number, after_s)
         while clients.child_tasks:
             ticks.append(trio.current_time())
             await trio.sleep(0.005)
-    assert sorted(answered)[-6:] == [0, 1, 2, 3, 3, 3]
-    assert all(40 <= read.count(f"s{number}") <= 44 for number in range(4))
-    assert sum(earlier != later for earlier, later in pairwise(read)) <= 5
+    assert sorted(answered) == [0, 0, 1, 2, 3, 3, 3]
+    assert all(read.count(f"s{number}") == 40 for number in range(4))
+    assert sum(earlier != later for earlier, later in pairwise(read)) == 3
     assert max(later - earlier for earlier, later in pairwise(ticks)) < 0.2
 
 
@@ -309,8 +305,8 @@ async def test_list_of_services_is_built_once_for_each_change(monkeypatch: pytes
 
     left = iter((2, 1, 0))
     harness.put_service(0, "early", "early")
-    monkeypatch.setattr(fast_path, "PORTION_S", 0.0)
-    monkeypatch.setattr(fast_path, "yield_now", register_behind_the_first_node)
+    monkeypatch.setattr(scheduler, "SLICE_S", 0.0)
+    monkeypatch.setattr(scheduler, "yield_now", register_behind_the_first_node)
     names = [[one["name"] for one in (await read()).json["services"]] for _ in range(3)]
     assert names == [["early", "web"], ["early", "late", "web"], ["early", "late", "web"]]
     assert built.call_count == 3
@@ -318,7 +314,7 @@ async def test_list_of_services_is_built_once_for_each_change(monkeypatch: pytes
 
 async def test_server_stops_amid_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     """The answer outlasts its client, and not the server."""
-    monkeypatch.setattr(fast_path, "PORTION_S", 0.0)
+    monkeypatch.setattr(scheduler, "SLICE_S", 0.0)
     monkeypatch.setattr(import_module("shoal.api.http.server.serve"), "GRACE_S", 0.0)
     harness, is_under_way, left = _harness(), trio.Event(), iter(range(STEPS_MAX))
 

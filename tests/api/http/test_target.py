@@ -3,8 +3,9 @@
 import pytest
 
 from shoal.api.http.validation import PathCleaner
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch, fetch_consul
+from tests.api.memory_node import MemoryNode
+from tests.api.observe import snapshot
 
 CLEANER = PathCleaner(("/v1/agent/service/", "/v1/agent/service/deregister/", "/v1/kv/"))
 
@@ -42,9 +43,7 @@ def test_path_is_cleaned_up_to_the_id(asked: str, clean: str) -> None:
 @pytest.mark.parametrize("path", ["/a%zz", "/%", "/a%2", "/%%20", "/v1/kv/%G0"])
 async def test_percent_without_hex_digits_is_refused(path: str) -> None:
     """A percent sign that is no escape is 400, in one sentence, on both listeners."""
-    with pytest.raises(TargetRefused):
-        read_path(path.encode())
-    for answer in (await fetch(FakeView(), "GET", path), await fetch_consul(FakeView(), "GET", path)):
+    for answer in (await fetch(MemoryNode(), "GET", path), await fetch_consul(MemoryNode(), "GET", path)):
         assert answer.status == 400
         assert "two hex digits follow a percent sign" in answer.text
 
@@ -52,32 +51,34 @@ async def test_percent_without_hex_digits_is_refused(path: str) -> None:
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
 async def test_unclean_path_redirects_a_reader(method: str) -> None:
     """A GET of an unclean path is redirected to the clean one, with its query."""
-    answer = await fetch_consul(FakeView(), method, "//v1/agent/self?pretty&x=%20")
+    answer = await fetch_consul(MemoryNode(), method, "//v1/agent/self?pretty&x=%20")
     assert (answer.status, answer.headers["location"]) == (301, "/v1/agent/self?pretty&x=%20")
 
 
 @pytest.mark.parametrize("method", ["PUT", "POST", "DELETE"])
 async def test_unclean_path_is_not_found_by_others(method: str) -> None:
     """Other methods on an unclean path are 404: a redirected client would lose its method or its body."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch_consul(view, method, "/v1/agent//join/a")
     assert answer.status == 404
     assert "/v1/agent/join/a" in answer.text
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 @pytest.mark.parametrize("method", ["get", "Get", "put", "gEt", "post"])
 async def test_method_is_case_sensitive(method: str) -> None:
     """A method in lower case is 405."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     for path in ("/v1/agent/self", "/v1/agent/join/x", "/livez"):
         assert (await fetch_consul(view, method, path)).status == 405
         assert (await fetch(view, method, "/v1/agent/members")).status == 405
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 async def test_every_answer_forbids_sniffing() -> None:
-    """Every answer forbids content sniffing, whether from the fast path, a route, the middleware or the router."""
+    """Every answer forbids content sniffing, whether from a route, validation or the router."""
     targets = (
         "/v1/agent/members",
         "/v1/catalog/services",
@@ -88,11 +89,11 @@ async def test_every_answer_forbids_sniffing() -> None:
         "/metrics",
     )
     for target in targets:
-        answer = await fetch_consul(FakeView(), "GET", target)
+        answer = await fetch_consul(MemoryNode(), "GET", target)
         assert answer.headers["x-content-type-options"] == "nosniff", target
 
 
 async def test_refused_method_is_named_as_written() -> None:
     """Consul's refusal quotes a method as the client wrote it."""
-    answer = await fetch_consul(FakeView(), "get", "/v1/agent/self")
+    answer = await fetch_consul(MemoryNode(), "get", "/v1/agent/self")
     assert (answer.text, answer.headers["allow"]) == ("method get not allowed", "OPTIONS,GET")

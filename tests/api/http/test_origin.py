@@ -2,8 +2,9 @@
 
 import pytest
 
-from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, fetch, fetch_app, fetch_consul, make_app
+from tests.api.memory_node import MemoryNode
+from tests.api.observe import snapshot
 
 BROWSER = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/128.0"
 CHANGING_GETS = (
@@ -49,11 +50,12 @@ PROGRAMS: tuple[dict[str, str], ...] = (
 @pytest.mark.parametrize("path", CHANGING_GETS)
 async def test_page_changes_nothing_by_get(path: str, headers: dict[str, str]) -> None:
     """An image or a link of another site that names a changing route is refused before the route."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch_consul(view, "GET", path, headers=headers)
     assert answer.status == 403
     assert "changes nothing here" in answer.text
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 @pytest.mark.parametrize("headers", PAGES)
@@ -70,39 +72,41 @@ async def test_page_changes_nothing_by_get(path: str, headers: dict[str, str]) -
 )
 async def test_page_changes_nothing_by_other_methods(method: str, path: str, headers: dict[str, str]) -> None:
     """A web page cannot change anything by other methods, on both listeners, even with a token."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch(view, method, path, {**ADMIN, **headers}, b"{}")
     assert answer.status == 403
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 @pytest.mark.parametrize("headers", PROGRAMS)
 async def test_program_changes_by_get_as_ever(headers: dict[str, str]) -> None:
     """Old clients, this API's own pages, and a person who typed the address can change things by GET."""
-    view = FakeView()
-    assert (await fetch_consul(view, "GET", "/v1/agent/join/127.0.0.1", headers=headers)).status == 200
-    assert view.calls != []
+    view = MemoryNode()
+    assert (await fetch_consul(view, "GET", "/v1/agent/join/127.0.0.1:4650", headers=headers)).status == 200
+    assert view.dialed
 
 
 @pytest.mark.parametrize("headers", [*PAGES, *PROGRAMS])
 async def test_reading_is_open_to_a_browser(headers: dict[str, str]) -> None:
     """A browser may read: a page of another origin cannot see the answer."""
     for path in ("/v1/agent/members", "/v1/catalog/services", "/livez", "/metrics"):
-        assert (await fetch_consul(FakeView(), "GET", path, headers=headers)).status == 200
+        assert (await fetch_consul(MemoryNode(), "GET", path, headers=headers)).status == 200
 
 
 @pytest.mark.parametrize("path", ["/%2fv1/agent/join/127.0.0.1", "/%2F%2fv1/agent/force-leave/n2"])
 async def test_encoded_slash_in_front_reaches_no_route(path: str) -> None:
     """An encoded slash at the beginning reaches no route: the router would ignore it, and the check of changes not."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     assert (await fetch_consul(view, "GET", path)).status == 404
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 @pytest.mark.parametrize(("target", "status"), [("http://localhost/livez", 200), ("http://evil.example/livez", 403)])
 async def test_host_of_the_target_counts(target: str, status: int) -> None:
     """Where a target names a host, that host is checked."""
-    assert (await fetch(FakeView(), "GET", target)).status == status
+    assert (await fetch(MemoryNode(), "GET", target)).status == status
 
 
 @pytest.mark.parametrize(
@@ -111,7 +115,7 @@ async def test_host_of_the_target_counts(target: str, status: int) -> None:
 )
 async def test_name_is_served_once_it_is_allowed(host: str, is_served: bool) -> None:
     """A client that names the node is served if the name is allowed; else the refusal names the option."""
-    app = make_app(FakeView(), allowed_hosts=frozenset({"consul"}))
+    app = make_app(MemoryNode(), allowed_hosts=frozenset({"consul"}))
     answer = await fetch_app(app, "GET", "/v1/agent/members", {"Host": host})
     assert answer.status == (200 if is_served else 403)
     assert ("--http-allowed-host" in answer.text) is not is_served

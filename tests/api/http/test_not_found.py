@@ -7,15 +7,15 @@ import pytest
 
 from shoal.api.http.not_found import ABSENT, ELSEWHERE, ListenerKind
 from shoal.node.client.response import ERROR_TEXT_LENGTH_MAX
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_app, fetch_consul, make_app, make_consul_app
+from tests.api.memory_node import MemoryNode
 
 BY_SEGMENT: Final = {"/v1/agent/join", "/v1/agent/force-leave"}
 """Served by both in different forms: a Consul redirects the path without a segment, and has all paths below it."""
 
 
 def _rules(listener: ListenerKind) -> set[str]:
-    app = make_app(FakeView()) if listener is ListenerKind.HTTP else make_consul_app(FakeView())
+    app = make_app(MemoryNode()) if listener is ListenerKind.HTTP else make_consul_app(MemoryNode())
     return {rule.rule for rule in app.url_map.iter_rules()}
 
 
@@ -33,7 +33,7 @@ FOREIGN: Final = [
 
 
 async def _explain(listener: ListenerKind, path: str, method: str = "GET") -> str:
-    app = make_app(FakeView()) if listener is ListenerKind.HTTP else make_consul_app(FakeView())
+    app = make_app(MemoryNode()) if listener is ListenerKind.HTTP else make_consul_app(MemoryNode())
     answer = await fetch_app(app, method, path)
     assert answer.status == 404
     if listener is ListenerKind.CONSUL and not path.startswith("/v1/cluster"):
@@ -113,6 +113,6 @@ async def test_unknown_path_is_answered_with_existing_names(
 async def test_unknown_path_on_the_consul_port_keeps_the_index() -> None:
     """On Consul's listener a 404 has the index that clients read."""
     for path in ("/v1/agent/foo", "/v1/jobs", "/v1/operator/raft", "/foo"):
-        answer = await fetch_consul(FakeView(), "GET", path)
+        answer = await fetch_consul(MemoryNode(), "GET", path)
         assert (answer.status, answer.headers["content-type"]) == (404, "text/plain; charset=utf-8")
         assert int(answer.headers["x-consul-index"]) > 0

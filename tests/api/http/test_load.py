@@ -1,4 +1,4 @@
-"""Members are answered between two slow answers, however many are asked for at once."""
+"""The engine keeps running between slow responses, however many are requested at once."""
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
@@ -12,26 +12,19 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from shoal import turns
+from shoal import scheduler
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade.catalog import Offer, TopicWatch
-from shoal.api.http import fast_path
-from shoal.api.http.pipeline import CONCURRENCY_MAX, RequestCounter
-from tests.api.fake_view import FakeView
+from shoal.api.http.pipeline import RequestCounter
+from shoal.scheduler import DEBT_ALLOWED_S, DEBT_MAX_S
 from tests.api.http_client import ADMIN, HttpResponse, fetch_app
+from tests.api.memory_node import MemoryNode
 from tests.node.agent.catalog_harness import CatalogHarness
 
-CLIENTS = CONCURRENCY_MAX + 16
-"""More than are served at once."""
+CLIENTS = 80
 TICK_S = 0.005
 ROUTES = ((True, "health/service"), (False, "service"), (True, "catalog/service"), (False, "cluster/services"))
 """Of both listeners: whether it is Consul's, and the path before a service's name."""
-
-
-@pytest.fixture(autouse=True)
-def _reads_without_rest(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Keep the pace that tests/conftest.py takes away; each answer is one portion. test_steps.py has longer ones."""
-    monkeypatch.setattr(fast_path, "PORTION_S", inf)
 
 
 @dataclass
@@ -45,7 +38,7 @@ class SlowNode:
     began: list[float] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        view: Any = FakeView(1)
+        view: Any = MemoryNode(1)
         view.catalog, self._instances = self.harness.view, self.harness.view.instances
         view.catalog.instances = self._slow_instances
         counter = RequestCounter()
@@ -108,26 +101,29 @@ async def longest_gap_s(node: SlowNode, *, blocks: bool) -> float:
 async def test_members_are_answered_between_two_slow_answers(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, build_s: float, blocks: bool
 ) -> None:
-    """Without pace and turns dozens are built in a row."""
-    assert await longest_gap_s(SlowNode(autojump_clock, build_s), blocks=blocks) <= BURST_S + build_s + 2 * TICK_S
-    monkeypatch.setattr(ReadPace, "allows", lambda pace, now: True)
-    monkeypatch.setattr(turns, "ROUND_S", inf)
+    """Without the scheduler, dozens are built in a row."""
+    assert (
+        await longest_gap_s(SlowNode(autojump_clock, build_s), blocks=blocks) <= DEBT_ALLOWED_S + build_s + 2 * TICK_S
+    )
+    monkeypatch.setattr(scheduler, "DEBT_ALLOWED_S", inf)
+    monkeypatch.setattr(scheduler, "SLICE_S", inf)
+    monkeypatch.setattr(scheduler, "BUDGET_S", inf)
     assert await longest_gap_s(SlowNode(autojump_clock, build_s), blocks=blocks) >= 20 * build_s
 
 
 async def test_slow_reads_take_half_of_the_time_and_come_in_order(autojump_clock: MockClock) -> None:
-    """Eight of a second each have seven rests between them."""
+    """Eight of a second each have seven pauses between them."""
     node, began = SlowNode(autojump_clock, 1.0), trio.current_time()
     async with trio.open_nursery() as clients:
         for client in range(8):
             clients.start_soon(node.read_service, client)
             await wait_all_tasks_blocked()
     assert node.built == [f"s{client}" for client in range(8)]
-    assert trio.current_time() - began == pytest.approx(15 - BURST_S)
+    assert trio.current_time() - began == pytest.approx(15 - DEBT_ALLOWED_S)
 
 
 async def test_probes_and_changes_do_not_wait_behind_slow_reads(autojump_clock: MockClock) -> None:
-    """Reads that rest hold no slot, and /livez and /readyz do not rest."""
+    """Health probes and writes bypass the job queue."""
     node = SlowNode(autojump_clock, 1.0)
     async with trio.open_nursery() as clients:
         for client in range(CLIENTS):
@@ -141,13 +137,13 @@ async def test_probes_and_changes_do_not_wait_behind_slow_reads(autojump_clock: 
 
 
 async def test_newcomers_starve_no_read_in_line(autojump_clock: MockClock) -> None:
-    """A client that asks whenever a rest is just over kept the first in line waiting for good."""
+    """A client that sends a request whenever a pause ends does not starve the head of the queue."""
     node = SlowNode(autojump_clock, 0.3)
 
     async def ask_in_time() -> None:
         for client in range(100):
             await node.read_service(client)
-            await trio.sleep(0.3 - BURST_S / 2 if client == 0 else 0.3)
+            await trio.sleep(0.3 - DEBT_ALLOWED_S / 2 if client == 0 else 0.3)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ask_in_time)
@@ -157,12 +153,12 @@ async def test_newcomers_starve_no_read_in_line(autojump_clock: MockClock) -> No
         nursery.cancel_scope.cancel()
 
 
-async def test_reads_rest_also_while_others_wait_for_turns(autojump_clock: MockClock) -> None:
-    """A read that has rested may still wait for its turn; the next one's rest begins behind it."""
+async def test_reads_pause_also_while_other_tasks_wait_for_budget(autojump_clock: MockClock) -> None:
+    """A read may have to wait for budget after its pause. The next read's pause begins after it has run."""
     node = SlowNode(autojump_clock, 1.0)
 
     async def work() -> None:
-        await turns.take_turn()
+        await scheduler.yield_if_busy()
         autojump_clock.jump(0.02)
 
     async with trio.open_nursery() as nursery:
@@ -172,22 +168,13 @@ async def test_reads_rest_also_while_others_wait_for_turns(autojump_clock: MockC
         await trio.sleep(0.9)
         for _ in range(100):
             nursery.start_soon(work)
-    assert min(later - earlier for earlier, later in pairwise(node.began)) >= 2 - 2 * BURST_S
+    assert min(later - earlier for earlier, later in pairwise(node.began)) >= 2 - 2 * DEBT_ALLOWED_S
 
 
-async def test_pause_amid_a_read_is_followed_by_a_short_rest(autojump_clock: MockClock) -> None:
-    """A process that was stopped for an hour does not rest for another."""
+async def test_suspension_during_a_read_causes_only_a_short_pause(autojump_clock: MockClock) -> None:
+    """A process that was stopped for an hour does not pause for another."""
     node = SlowNode(autojump_clock, 3_600.0)
     await node.read_service(0)
     began = trio.current_time()
     assert (await node.get("/v1/catalog/datacenters")).status == 200
-    assert trio.current_time() - began == pytest.approx(REST_MAX_S - BURST_S)
-
-
-def test_small_reads_never_rest() -> None:
-    """Each takes as long as the rest of its request."""
-    pace = ReadPace()
-    for number in range(10_000):
-        began = number * 0.002
-        assert pace.allows(began)
-        pace.note(began, began + 0.001)
+    assert trio.current_time() - began == pytest.approx(DEBT_MAX_S - DEBT_ALLOWED_S)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, fetch_consul
+from tests.api.memory_node import MemoryNode
 
 BODIES = {
     "/v1/cluster/tags": '{"set": {"city": "Zürich"}}',
@@ -14,15 +14,16 @@ BODIES = {
 
 @pytest.mark.parametrize("path", BODIES)
 async def test_byte_order_mark_is_ignored(path):
-    views = FakeView(), FakeView()
+    views = MemoryNode(), MemoryNode()
     plain = await fetch_consul(views[0], "PUT", path, headers=ADMIN, body=BODIES[path].encode())
     marked = await fetch_consul(views[1], "PUT", path, headers=ADMIN, body=BODIES[path].encode("utf-8-sig"))
-    assert (marked.status, views[1].calls) == (plain.status, views[0].calls)
+    assert (marked.status, marked.body) == (plain.status, plain.body)
+    assert views[1].services.services() == views[0].services.services()
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le"])
 @pytest.mark.parametrize("path", BODIES)
 async def test_utf_16_is_named(path, encoding):
-    answer = await fetch_consul(FakeView(), "PUT", path, headers=ADMIN, body=BODIES[path].encode(encoding))
+    answer = await fetch_consul(MemoryNode(), "PUT", path, headers=ADMIN, body=BODIES[path].encode(encoding))
     assert answer.status == 400
     assert b"UTF-16" in answer.body

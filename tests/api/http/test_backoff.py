@@ -1,4 +1,4 @@
-"""An answer that is slow to build is not built again at once for clients that follow it."""
+"""An expensive response is not rebuilt at once for the clients that watch it."""
 
 from collections.abc import Iterator
 
@@ -7,6 +7,7 @@ import trio
 from trio.testing import MockClock
 
 from shoal.api.facade.catalog import CatalogNode, Offer
+from shoal.scheduler import BACKOFF_FACTOR, BACKOFF_MAX_S
 from tests.api.http_client import fetch_app
 from tests.node.agent.catalog_harness import CatalogHarness
 
@@ -22,10 +23,10 @@ BUILD_S = 1.0
         (False, "cluster/services"),
     ],
 )
-async def test_slow_answer_rests_for_those_that_follow_it(
+async def test_blocking_queries_back_off_from_an_expensive_response(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock, is_consul: bool, path: str
 ) -> None:
-    """A request with an index waits for one rest, no longer than it allows; one without is answered at once."""
+    """A request with an index backs off once, within its wait time; one without is answered at once."""
     harness = CatalogHarness()
     app, view = harness.apps()[not is_consul], harness.view
     instances, nodes = view.instances, view.nodes
@@ -41,16 +42,16 @@ async def test_slow_answer_rests_for_those_that_follow_it(
     monkeypatch.setattr(view, "instances", slow_instances)
     monkeypatch.setattr(view, "nodes", slow_nodes)
 
-    async def rested_s(tag: str, query: str) -> float:
+    async def delay_s(tag: str, query: str) -> float:
         harness.put_service(0, "a", "web", tag)
         began = trio.current_time()
         assert tag.encode() in (await fetch_app(app, "GET", f"/v1/{path}?{query}")).body
         return trio.current_time() - began - BUILD_S
 
-    assert await rested_s("first", "") == 0
-    assert await rested_s("second", "index=1") == REST_FACTOR * BUILD_S
-    assert await rested_s("third", "index=1&wait=2s") == 2
-    assert await rested_s("fourth", "") == 0
+    assert await delay_s("first", "") == 0
+    assert await delay_s("second", "index=1") == BACKOFF_FACTOR * BUILD_S
+    assert await delay_s("third", "index=1&wait=2s") == 2
+    assert await delay_s("fourth", "") == 0
 
     async def poll() -> None:
         while True:
@@ -61,5 +62,5 @@ async def test_slow_answer_rests_for_those_that_follow_it(
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(poll)
-        assert await rested_s("fifth", "index=1") <= REST_MAX_S + BUILD_S
+        assert await delay_s("fifth", "index=1") <= BACKOFF_MAX_S + BUILD_S
         nursery.cancel_scope.cancel()

@@ -1,4 +1,4 @@
-"""Replayed answers: the same bytes that h11 and the app would send, for every head at every time."""
+"""The head cache is only an optimization: without it, every response has the same bytes."""
 
 import os
 import random
@@ -9,22 +9,23 @@ import pytest
 import trio
 import trio.testing
 
-from shoal.api.facade.node import Health
 from shoal.api.facade.tokens import Scope
+from shoal.api.http.pipeline import GET
+from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
-from shoal.api.http.server.replay import HEAD_SIZE_MAX, HEADS_MAX, KEPT_SIZE_MAX, Pieces, Replays
-from shoal.api.http.server.wire import answer_bytes
+from shoal.api.http.server import connection
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
-from tests.api.fake_tokens import ADMIN_TOKEN, WEAK_TOKEN, token_of
-from tests.api.fake_view import FakeView
-from tests.api.http_client import RawClient, make_app, serving
+from tests.api.http_client import RawClient, fetch_app, make_app, make_consul_app, serving
+from tests.api.memory_node import ADMIN_TOKEN, WEAK_TOKEN, MemoryNode, token_of
 from tests.api.read_routes import APPS, READS, make_view, target_of
-from tests.api.test_fast_path import VARYING
 
 SEED: Final = 20261201
 ROUNDS: Final = int(os.environ.get("SHOAL_REPLAY_ROUNDS", "100"))
 """Heads for each app and mode, each sent three times; the full run has 10,000."""
+
+VARYING: Final = ("/metrics", "/v1/metrics", "/v1/agent/metrics")
+"""These count the requests themselves, or measure the process."""
 
 TARGETS: Final = {
     name: (
@@ -61,6 +62,14 @@ LINES: Final = (
     *(f"X-Consul-Token: {token_of(Scope.SERVICE_READ)}", "X-Latin: \xe9", "X-Fold: a\r\n b", "Upgrade: h2c"),
 )
 _VARYING: Final = re.compile(rb'Date: [^\r]*|"goroutines":[^,}]*')
+
+
+@pytest.fixture
+def replays(monkeypatch) -> list[Request]:
+    """Return the list of replayed requests."""
+    replayed, repeat = [], Request.repeat
+    monkeypatch.setattr(Request, "repeat", lambda request: replayed.append(request) or repeat(request))
+    return replayed
 
 
 def make_head(name: str, rng: random.Random, acl: bool) -> bytes:
@@ -112,34 +121,27 @@ async def ask_all(address: Address, heads: list[bytes], times: int) -> dict[byte
 
 @pytest.mark.parametrize("acl", [False, True], ids=["open", "acl"])
 @pytest.mark.parametrize("name", APPS)
-async def test_replay_sends_the_same_bytes_as_the_route(name: str, acl: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A head sent three times gets the same bytes each time as from Quart's route."""
+async def test_replay_sends_the_same_bytes_as_the_route(name: str, acl: bool, monkeypatch, replays) -> None:
+    """A head sent three times gets the same bytes each time as without the cache."""
     rng = random.Random(f"{SEED}{name}{acl}")
     heads = [make_head(name, rng, acl) for _ in range(ROUNDS)]
-    replayed = 0
-    answer = Replays.answer
-
-    def counted(self: Replays, head: bytes) -> Pieces | None:
-        nonlocal replayed
-        found = answer(self, head)
-        replayed += found is not None
-        return found
-
-    got: dict[bool, dict[bytes, set[bytes]]] = {True: {}, False: {}}
+    view = await make_view()
+    got: dict[bool, dict[bytes, set[bytes]]] = {}
     for is_on in (True, False):
-        monkeypatch.setattr(Replays, "answer", counted if is_on else lambda self, head: None)
         if not is_on:
-            monkeypatch.setattr(FastPath, "answer", lambda self, request: None)
-        async with serving(APPS[name](await make_view(), acl)) as address:
+            assert replays
+            replays.clear()
+            monkeypatch.setattr(connection, "CACHED_HEADS_MAX", 0)
+        async with serving(APPS[name](view, acl)) as address:
             got[is_on] = await ask_all(address, heads, 3 if is_on else 1)
     different = [head for head in heads if got[True][head] != got[False][head]]
     assert [(head, got[True][head], got[False][head]) for head in different[:2]] == []
-    assert replayed > 0
+    assert not replays
 
 
 async def test_replay_follows_the_node_and_the_token() -> None:
     """A replayed answer shows each change, and a revoked token reads no more."""
-    view = FakeView()
+    view = MemoryNode()
     async with serving(make_app(view, acl=True)) as address:
         client = await RawClient.connect(address)
         token = token_of(Scope.NODE_READ)
@@ -148,48 +150,45 @@ async def test_replay_follows_the_node_and_the_token() -> None:
         assert len(set(bodies)) == 1
         view.set_status(2, Status.FAILED)
         assert (await client.fetch("GET", "/v1/agent/members", extra)).body != bodies[0]
-        view.tokens.forget(token)
+        view.forget_token(token)
         assert (await client.fetch("GET", "/v1/agent/members", extra)).status == 403
         assert (await client.fetch("GET", "/v1/agent/members", extra)).status == 403
 
 
-def test_replay_bounds() -> None:
-    """A long head is not kept, and beyond the limit the oldest is dropped."""
-    replays = Replays()
-
-    class Ready:
-        status, body = 200, b"x"
-
-        def header_list(self) -> list[tuple[bytes, bytes]]:
-            return []
-
-    replays.keep(b"x" * (HEAD_SIZE_MAX + 1), Ready)
-    assert replays.answer(b"x" * (HEAD_SIZE_MAX + 1)) is None
-    for number in range(HEADS_MAX + 1):
-        replays.keep(b"%d" % number, Ready)
-    assert replays.answer(b"0") is None
-    assert replays.answer(b"1") == (answer_bytes(200, [], b"x"),)
-
-
-async def test_replay_copies_no_large_body() -> None:
-    """400 clients that read a list of 3 MB at once cost the node 1.2 GB. They get the same bytes as before."""
-    large, replays = Response(b"x" * (KEPT_SIZE_MAX + 1)), Replays()
-    replays.keep(b"head", lambda: large)
-    pieces = replays.answer(b"head")
-    assert pieces is not None
-    assert pieces[-1] is large.body
-
-    async with serving(make_app(FakeView(KEPT_SIZE_MAX // 200))) as address:
+async def test_cache_is_bounded(monkeypatch, replays) -> None:
+    """A long head is not cached, and the oldest head is dropped at the limit."""
+    monkeypatch.setattr(connection, "CACHED_HEADS_MAX", 2)
+    async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
-        first, *again = [(await client.fetch("GET", "/v1/agent/members")).body for _ in range(3)]
-    assert len(first) > KEPT_SIZE_MAX
-    assert again == [first, first]
+        long = "x" * connection.CACHED_HEAD_SIZE_MAX
+        for query in (long, long, "a", "b", "c", "b", "c", "a"):
+            await client.fetch("GET", f"/livez?{query}")
+    assert [request.raw_query for request in replays] == [b"b", b"c"]
+
+
+async def test_large_body_is_replayed_without_a_copy(replays) -> None:
+    app, large = make_app(MemoryNode()), Response(b"x" * (connection.CACHED_BODY_SIZE_MAX + 1))
+    assert connection._CachedHead(None).encode(large)[-1] is large.body
+    app.add_routes([("/large", GET, lambda _request: large)])
+    async with serving(app) as address:
+        client = await RawClient.connect(address)
+        assert [(await client.fetch("GET", "/large")).body for _ in range(3)] == [large.body] * 3
+    assert len(replays) == 2
+
+
+async def test_path_that_is_valid_only_while_registered_is_not_replayed() -> None:
+    async with serving(app := make_consul_app(MemoryNode())) as address:
+        client = await RawClient.connect(address)
+        await fetch_app(app, "PUT", "/v1/agent/service/register", body=b'{"ID": "/a", "Name": "web"}')
+        assert (await client.fetch("GET", "/v1/agent/service//a")).status == 200
+        await fetch_app(app, "PUT", "/v1/agent/service/deregister//a")
+        assert (await client.fetch("GET", "/v1/agent/service//a")).status == 301
 
 
 async def test_replay_ignores_pieces_of_requests() -> None:
     """A head in two pieces, and one whose body follows later, are never replayed as whole requests."""
-    view = FakeView()
-    view.is_ready = Health(False, "not yet")  # so that /livez and /readyz have different answers
+    view = MemoryNode()
+    view.set_status(1, Status.LEFT)  # so that /livez and /readyz have different responses
     async with serving(make_app(view)) as address:
         for piece, target in (
             (b"GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n", b"GET /livez HTTP/1.1\r\nX: "),

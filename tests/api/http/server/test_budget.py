@@ -1,4 +1,4 @@
-"""What many clients send at one moment is served over many rounds of the loop, so that members are answered between."""
+"""Input that many clients send at once is spread over many loop iterations."""
 
 import socket
 import ssl
@@ -14,10 +14,10 @@ from shoal.api.consul import body
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.http.server import ListenConfig, TlsSlot, load_tls, serve
-from shoal.api.http.server.exchange import PIECES_AT_ONCE, RequestExchange
+from shoal.api.http.server.connection import CHUNKS_PER_ITERATION, _Exchange
 from shoal.protocol.address import Address
-from tests.api.fake_view import FakeView
 from tests.api.http_client import RawClient, make_app, make_consul_app, serving
+from tests.api.memory_node import MemoryNode
 from tests.certificate import make_certificate
 from tests.rounds import RoundCounter, counting_rounds
 
@@ -26,7 +26,7 @@ WAIT_S = 60.0
 GET = b"GET /v1/status/leader HTTP/1.1\r\nHost: localhost\r\n\r\n"
 PUT = b"PUT /v1/agent/service/register HTTP/1.1\r\nHost: localhost\r\n"
 
-with_and_without_turns = pytest.mark.parametrize("round_s", [-1.0, inf], ids=["turns", "none"])
+with_and_without_budget = pytest.mark.parametrize("round_s", [-1.0, inf], ids=["budget", "none"])
 
 
 @pytest.fixture(autouse=True)
@@ -53,63 +53,65 @@ async def most_in_a_round(address: Address, data: bytes, rounds: RoundCounter, c
     return rounds.most
 
 
-@with_and_without_turns
+@with_and_without_budget
 @pytest.mark.parametrize(("is_known", "each"), [(False, 1), (True, 1), (False, 3)], ids=["new", "replay", "pipelined"])
-async def test_requests_take_turns(monkeypatch: pytest.MonkeyPatch, round_s: float, is_known: bool, each: int) -> None:
+async def test_requests_are_scheduled(
+    monkeypatch: pytest.MonkeyPatch, round_s: float, is_known: bool, each: int
+) -> None:
     """Parsed, replayed, or sent behind one another."""
-    answer = FastPath.answer
-    async with serving(make_app(FakeView())) as address:
+    call = Request.call
+    async with serving(make_app(MemoryNode())) as address:
         if is_known:
             client = await RawClient.connect(address)
             await client.send(GET)
             await client.read_answer()
         with counting_rounds(round_s) as rounds:
 
-            def counted(fast_path: FastPath, request: Request) -> Response | None:
+            def counted(request: Request, handler) -> Response:
                 rounds.note()
-                return answer(fast_path, request)
+                return call(request, handler)
 
-            monkeypatch.setattr(FastPath, "answer", counted)
+            monkeypatch.setattr(Request, "call", counted)
             assert (await most_in_a_round(address, GET * each, rounds, each * CLIENTS) == 1) == (round_s < inf)
 
 
-@with_and_without_turns
-async def test_bodies_are_decoded_in_turns(monkeypatch: pytest.MonkeyPatch, round_s: float) -> None:
+@with_and_without_budget
+async def test_bodies_are_decoded_within_the_budget(monkeypatch: pytest.MonkeyPatch, round_s: float) -> None:
     """A megabyte of JSON takes a tenth of a second, and 64 requests are in service."""
-    async with serving(make_consul_app(FakeView())) as address:
+    async with serving(make_consul_app(MemoryNode())) as address:
         with counting_rounds(round_s) as rounds:
             monkeypatch.setattr(body, "_decode", rounds.note)
             most = await most_in_a_round(address, PUT + b"Content-Length: 2\r\n\r\n{}", rounds, CLIENTS)
     assert (most == 1) == (round_s < inf)
 
 
-@with_and_without_turns
-async def test_chunks_are_read_in_turns(monkeypatch: pytest.MonkeyPatch, round_s: float) -> None:
+@with_and_without_budget
+async def test_chunks_are_read_within_the_budget(monkeypatch: pytest.MonkeyPatch, round_s: float) -> None:
     """One read may hold ten thousand."""
-    receive, chunks = RequestExchange.receive, 3 * PIECES_AT_ONCE
-    async with serving(make_consul_app(FakeView())) as address:
+    receive, chunks = _Exchange.receive, 3 * CHUNKS_PER_ITERATION
+    async with serving(make_consul_app(MemoryNode())) as address:
         with counting_rounds(round_s) as rounds:
 
-            async def counted(exchange: RequestExchange) -> object:
+            async def counted(exchange: _Exchange) -> object:
                 message = await receive(exchange)
                 rounds.note()
                 return message
 
-            monkeypatch.setattr(RequestExchange, "receive", counted)
+            monkeypatch.setattr(_Exchange, "receive", counted)
             data = PUT + b"Transfer-Encoding: chunked\r\n\r\n" + b"1\r\n \r\n" * chunks
             most = await most_in_a_round(address, data, rounds, CLIENTS * chunks)
-    assert (most <= PIECES_AT_ONCE) == (round_s < inf)
+    assert (most <= CHUNKS_PER_ITERATION) == (round_s < inf)
 
 
-@with_and_without_turns
-async def test_tls_handshakes_take_turns(tmp_path: Path, round_s: float) -> None:
+@with_and_without_budget
+async def test_tls_handshakes_are_scheduled(tmp_path: Path, round_s: float) -> None:
     """Each costs a signature, and needs no token."""
     context, hello = load_tls(*map(str, make_certificate(tmp_path))), ssl.MemoryBIO()  # type: ignore[arg-type]
     with suppress(ssl.SSLWantReadError):
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), hello, server_hostname="a").do_handshake()
     async with trio.open_nursery() as nursery:
         config = ListenConfig(Address("127.0.0.1", 0), tls=TlsSlot(context))
-        address = await nursery.start(serve, make_app(FakeView()), config)
+        address = await nursery.start(serve, make_app(MemoryNode()), config)
         with counting_rounds(round_s) as rounds:
             context.sni_callback = rounds.note
             assert (await most_in_a_round(address, hello.read(), rounds, CLIENTS) == 1) == (round_s < inf)
