@@ -43,13 +43,14 @@ async def test_blocking_queries_back_off_from_an_expensive_response(
     monkeypatch.setattr(view, "nodes", slow_nodes)
 
     async def delay_s(tag: str, query: str) -> float:
+        await trio.sleep(BUILD_S)  # the scheduler pauses for as long as the previous build took
         harness.put_service(0, "a", "web", tag)
         began = trio.current_time()
         assert tag.encode() in (await fetch_app(app, "GET", f"/v1/{path}?{query}")).body
         return trio.current_time() - began - BUILD_S
 
     assert await delay_s("first", "") == 0
-    assert await delay_s("second", "index=1") == BACKOFF_FACTOR * BUILD_S
+    assert await delay_s("second", "index=1") == (BACKOFF_FACTOR - 1) * BUILD_S
     assert await delay_s("third", "index=1&wait=2s") == 2
     assert await delay_s("fourth", "") == 0
 

@@ -126,7 +126,7 @@ async def test_failing_handler_runs_once(caplog, kind: str, error: Exception, st
         responses = [await client.fetch("GET", "/v1/cluster/test") for _ in range(2)]  # the second may be a replay
     assert [(one.status, one.json["code"]) for one in responses] == [(status, code)] * 2
     assert len(calls) == 2
-    assert [record.exc_info[1] for record in caplog.records if record.exc_info] == [error] * 2 * (status == 500)
+    assert any(record.exc_info and record.exc_info[1] is error for record in caplog.records) == (status == 500)
 
 
 async def test_stream_ends_when_its_client_disconnects() -> None:

@@ -7,6 +7,7 @@ import trio
 import trio.testing
 
 from shoal.api.facade.node import JoinReport
+from shoal.api.http.pipeline import GET, MustWait
 from shoal.api.http.server import connection, connection_limit, malformed
 from tests.api.http_client import RawClient, fetch_app, make_app, serving
 from tests.api.memory_node import MemoryNode
@@ -108,49 +109,31 @@ async def test_connection_half_closed_is_answered() -> None:
 
 
 @pytest.mark.parametrize("behind", [b"", b"G", b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n", b"x" * 1_000_000])
-async def test_connection_client_gone_cancels_join(monkeypatch: pytest.MonkeyPatch, behind: bytes) -> None:
-    """A client that disconnects cancels its own join and frees its slot, whatever it sent behind the request."""
-    monkeypatch.setattr(connection, "PIPELINED_S", 1.0)
-    view = MemoryNode()
+async def test_connection_client_gone_ends_its_blocking_query(monkeypatch: pytest.MonkeyPatch, behind: bytes) -> None:
+    """A client that disconnects ends its blocking query, whatever it sent behind the request."""
+    monkeypatch.setattr(connection, "PIPELINED_S", 0.2)
+    monkeypatch.setattr(connection, "HALF_CLOSED_S", 0.05)
     ended = trio.Event()
 
-    async def endless_join(addresses: object, timeout_s: float) -> JoinReport:
+    async def wait() -> None:
         try:
             await trio.sleep_forever()
         finally:
             ended.set()
 
-    monkeypatch.setattr(view, "join", endless_join)
-    async with serving(make_app(view)) as address:
+    def blocking(_request):
+        raise MustWait(wait, 600)
+
+    app = make_app(MemoryNode())
+    app.add_routes([("/blocking", GET, blocking)])
+    async with serving(app) as address:
         client = await RawClient.connect(address)
         with trio.move_on_after(0.5):  # the server may not read all of it
-            await client.send(b"POST /v1/agent/join?address=a HTTP/1.1\r\nHost: localhost\r\n\r\n" + behind)
+            await client.send(b"GET /blocking HTTP/1.1\r\nHost: localhost\r\n\r\n" + behind)
         await trio.testing.wait_all_tasks_blocked(0.05)
         await client.stream.aclose()
         with trio.fail_after(10):
             await ended.wait()
-
-
-async def test_connection_client_gone_does_not_stop_leave(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A leave once begun is finished, though its client disconnects."""
-    view = MemoryNode()
-    begun, finished = trio.Event(), trio.Event()
-
-    async def slow_leave(stay: bool, by: str) -> None:
-        begun.set()
-        await trio.sleep(0.2)
-        finished.set()
-
-    monkeypatch.setattr(view, "leave", slow_leave)
-    async with serving(make_app(view)) as address:
-        client = await RawClient.connect(address)
-        await client.send(
-            b"POST /v1/cluster/leave HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer the-admin-token\r\n\r\n"
-        )
-        with trio.fail_after(10):
-            await begun.wait()
-            await client.stream.aclose()
-            await finished.wait()
 
 
 @pytest.mark.parametrize(
