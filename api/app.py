@@ -10,7 +10,7 @@ from werkzeug.routing import PathConverter
 from shoal.api.consul import add_consul_routes
 from shoal.api.consul.refusals import ConsulRefusals, check_request
 from shoal.api.consul.routes import GET_PUT
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.http.auth import (
     CONSUL_WORDING,
     NATIVE_WORDING,
@@ -65,7 +65,7 @@ def _refuse_to_build(*_: object, **__: object) -> tuple[str, str]:
 
 
 def build_http_app(
-    view: NodeView, settings: HttpSettings | None = None, counter: RequestCounter | None = None
+    view: Facade, settings: HttpSettings | None = None, counter: RequestCounter | None = None
 ) -> HttpApp:
     """Build the app of --http: the Nomad dialect, the Peers API and the native routes.
 
@@ -86,7 +86,7 @@ def build_http_app(
 
 
 def build_consul_app(
-    view: NodeView,
+    view: Facade,
     settings: HttpSettings | None = None,
     counter: RequestCounter | None = None,
 ) -> HttpApp:
@@ -109,7 +109,7 @@ def _new_app(counter: RequestCounter) -> HttpApp:
     return app
 
 
-def _finish(app: HttpApp, view: NodeView, settings: HttpSettings, listener: ListenerKind) -> None:
+def _finish(app: HttpApp, view: Facade, settings: HttpSettings, listener: ListenerKind) -> None:
     """Set up the validation and the 404 and 405 responses, which depend on the routes."""
     rules = list(app.url_map.iter_rules())
     with_id = [(rule.rule.partition("<")[0], rule.methods) for rule in rules if "/<" in rule.rule]
@@ -122,8 +122,8 @@ def _finish(app: HttpApp, view: NodeView, settings: HttpSettings, listener: List
         app.unmatched, app.check_request = ConsulRefusals(app, view, absence).respond, check_request
 
 
-def _is_registered(view: NodeView, name: str) -> bool:
+def _is_registered(view: Facade, name: str) -> bool:
     """Return whether this is the ID of a local service or check, or the name of a service or node in the catalog."""
-    if view.services.service(name) or name in view.services.checks() or view.catalog.node(name):
+    if view.services.service(name) or name in view.catalog.local_checks() or view.catalog.node(name):
         return True
     return any(services for _, services in view.catalog.instances(name))

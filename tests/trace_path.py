@@ -24,6 +24,7 @@ import trio
 
 import shoal
 from shoal import Config
+from shoal.api.facade import Facade
 from shoal.node.agent.http import start_http
 from shoal.node.node import Node
 from shoal.node.startup import bring_up
@@ -161,7 +162,7 @@ async def _open_agent(directory: str) -> AsyncIterator[tuple[Node, int, int]]:
     )
 
     async with bring_up(config) as node, trio.open_nursery() as nursery:
-        listening = await start_http(nursery, node, config, trio.Event(), lambda: "")
+        listening = await start_http(nursery, Facade(node), config, trio.Event())
         assert listening.http is not None
         assert listening.consul_http is not None
         yield node, listening.http.port, listening.consul_http.port

@@ -28,7 +28,7 @@ from shoal.api.consul.mesh import add_mesh_routes
 from shoal.api.consul.routes import prepare_routes
 from shoal.api.consul.status import add_status_routes
 from shoal.api.consul.stubs import add_vacancy_routes
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.http.auth import Access
 from shoal.api.http.pipeline import HttpApp, RequestCounter
 
@@ -37,7 +37,7 @@ __all__ = ["add_consul_routes"]
 
 def add_consul_routes(
     app: HttpApp,
-    view: NodeView,
+    view: Facade,
     access: Access,
     counter: RequestCounter,
 ) -> None:

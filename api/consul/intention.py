@@ -9,7 +9,7 @@ from shoal.api.consul.answers import ConsulAllowed, Intentions
 from shoal.api.consul.messages import failed, uuid_failure
 from shoal.api.consul.query_options import is_pretty, read_block_options
 from shoal.api.consul.routes import check_readable
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.pipeline import GET, HttpApp
@@ -27,7 +27,7 @@ SLASHES_MAX: Final = 1
 SOURCE_TYPE: Final = "consul"
 
 
-def add_intention_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_intention_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add the routes of single intentions."""
     intentions = IntentionRoutes(view, access)
     app.add_routes(
@@ -42,7 +42,7 @@ def add_intention_routes(app: HttpApp, view: NodeView, access: Access) -> None:
 class IntentionRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
 

@@ -9,7 +9,7 @@ from shoal.api.consul.filters import ENTRY, INSTANCE
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import read_options
 from shoal.api.consul.routes import GET_PUT, check_readable
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.schema import Schema
 from shoal.api.http.pipeline import GET, HttpApp
@@ -32,7 +32,7 @@ OFF: Final = (
 """A Consul's refusal while the mesh is disabled; intentions can be read all the same."""
 
 
-def add_mesh_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
+def add_mesh_routes(app: HttpApp, view: Facade, lister: Lister) -> None:
     """Add the lists of services, instances and gateways in a mesh: empty, but with all headers of a list.
 
     What would run the mesh is refused, as by a Consul that has it disabled.
@@ -62,7 +62,7 @@ async def refuse_mesh(_request: Request, *_parts: str) -> Response:
 class MeshRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView) -> None:
+    def __init__(self, view: Facade) -> None:
         self._view = view
 
     @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=Empty)

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from shoal.api.consul.messages import QUERY_BAD
 from shoal.api.consul.tenancy import tenancy_errors
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
-from shoal.api.facade.node import NodeView
 from shoal.api.http.not_found import Absence
 from shoal.api.http.pipeline import HttpApp
 from shoal.api.http.request import Request, find_bad_escape
@@ -30,7 +30,7 @@ def check_request(request: Request) -> None:
 class ConsulRefusals:
     """Consul's answers to unknown paths and wrong methods; the native routes have their own."""
 
-    def __init__(self, app: HttpApp, view: NodeView, absence: Absence) -> None:
+    def __init__(self, app: HttpApp, view: Facade, absence: Absence) -> None:
         """`app` has all its routes already."""
         self._view = view
         self._absence = absence

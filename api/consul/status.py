@@ -2,7 +2,7 @@
 
 from shoal.api.consul.answers import Texts
 from shoal.api.consul.query_options import is_pretty, read_datacenter
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.pipeline import GET, HttpApp
@@ -12,7 +12,7 @@ from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import DC, PRETTY
 
 
-def add_status_routes(app: HttpApp, view: NodeView) -> None:
+def add_status_routes(app: HttpApp, view: Facade) -> None:
     """Add /v1/status/leader and /v1/status/peers."""
     status = StatusRoutes(view)
     app.add_routes((("/v1/status/leader", GET, status.leader), ("/v1/status/peers", GET, status.peers)))
@@ -21,7 +21,7 @@ def add_status_routes(app: HttpApp, view: NodeView) -> None:
 class StatusRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView) -> None:
+    def __init__(self, view: Facade) -> None:
         self._view = view
 
     @operation(None, DC, PRETTY, answer=str)

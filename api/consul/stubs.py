@@ -14,7 +14,7 @@ from shoal.api.consul.filters import INTENTION
 from shoal.api.consul.messages import NODE_NAME_MISSING, failed, uuid_failure
 from shoal.api.consul.query_options import read_block_options, read_options
 from shoal.api.consul.routes import check_readable
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.http.pipeline import GET, PUT, HttpApp, Route
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response
@@ -96,7 +96,7 @@ REFUSALS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], str], ...]] = (
 """The refused writes: their routes, their methods, and the sentence."""
 
 
-def add_vacancy_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
+def add_vacancy_routes(app: HttpApp, view: Facade, lister: Lister) -> None:
     """Add the reads, each as of an empty store, and refuse the writes."""
     vacancy = VacancyRoutes(view)
     app.add_routes(
@@ -121,7 +121,7 @@ def add_vacancy_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
 class VacancyRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView) -> None:
+    def __init__(self, view: Facade) -> None:
         self._view = view
 
     @operation(None, KEYS, RECURSE, *BLOCKING, answer=Empty)

@@ -1,1 +1,14 @@
-"""What the HTTP API needs of a node: values, and protocols that the node satisfies."""
+"""The facade: everything that a front end may ask of a node, independent of any protocol.
+
+The HTTP dialects and embedding are built on it, and it is the only part of `api` that imports `node`. Queries are
+synchronous, are served from memory and return frozen values. Commands are async, are durable when they return, and
+raise the exceptions in `errors`. Where a component of the node needs no translation, the facade exposes it as it is.
+Times are Unix seconds and IDs are ULID strings unless stated otherwise.
+
+Reading order: `facade`, then one module per subject: `members` (with `explain`), `cluster`, `keys`, `peers`, `catalog`
+(with `service_health` and `distance`), `external`, `tokens`, `license`, `status`, `metrics` and `log`.
+"""
+
+from shoal.api.facade.facade import Facade
+
+__all__ = ["Facade"]

@@ -1,143 +1,225 @@
-"""What the HTTP API needs of a node to list the nodes, services and checks of the whole cluster.
+"""The cluster-wide catalog of nodes, services and checks, served from this node's memory.
 
-Everything comes from this node's own memory. Each answer has an index: it is above 0, never falls while the process
-lives, and grows whenever what that answer shows may have changed. `TopicWatch` names what an answer shows.
+Blocking queries are built on topics. Each topic has an index that is positive, never decreases while the process runs,
+and increases whenever the topic's data may have changed.
 
-An iterator reads each node when it comes to it, and goes on whatever changed meanwhile: it leaves out nodes that have
-gone, and may leave out those that have come.
+Iterators are lazy and survive concurrent changes: they skip nodes that were removed and may miss nodes that were added.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, Protocol
+from typing import Literal
+from uuid import UUID
 
+from shoal.node.node import RESERVED_TAGS, Node
+from shoal.node.services.listings import NodeFacts
+from shoal.node.services.node_list import datacenter_of
+from shoal.node.services.topic_index import Topic
 from shoal.protocol.address import Address
+from shoal.protocol.catalog.check import serf_health
+from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
+from shoal.protocol.status import Status
+from shoal.protocol.swim.facts import vivaldi
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid
 
 Coordinate = tuple[tuple[float, ...], float, float, float]
-"""Serf's: eight dimensions, error, adjustment, height; seconds."""
+"""A network coordinate as in Serf: eight dimensions, error, adjustment and height, in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class CatalogNode:
-    """A member that has not left, or an external node, as the catalog lists it."""
+    """A node in the catalog: a member that has not left, or an external node."""
 
     id: str
-    """A UUID with the bytes of the member's id, as Consul's clients expect one; an external node's as registered, or
-    empty."""
+    """The member ID as a UUID, which Consul's clients expect. For an external node, as registered or empty."""
     member_id: str
-    """26 letters; an external node's are a hash of its name."""
+    """For an external node, a hash of its name."""
     name: str
     address: Address
-    """Of its gossip; answers show the host. An external node's port is 0."""
+    """The gossip address. An external node's port is 0."""
     datacenter: str
     meta: Mapping[str, str]
-    """The member's tags."""
+    """A member's tags."""
     is_failed: bool
     coordinate: Coordinate | None
     create_index: int
     modify_index: int
     is_external: bool = False
-    """Whether it runs no agent: it was registered, and nobody probes it."""
     tagged_addresses: Mapping[str, str] = field(default_factory=dict)
-    """Of an external node, as registered; a member's are made of its address."""
+    """Only external nodes have these."""
 
 
 Offer = tuple[CatalogNode, Sequence[Indexed[Service]]]
-"""A node and some of its services, by id."""
+"""A node with some of its services, in ID order."""
 
 
 @dataclass(frozen=True, slots=True)
 class TopicWatch:
-    """What an answer shows, so that only changes of that wake the tasks that wait for it."""
+    """A topic: the part of the catalog that a response depends on."""
 
     kind: Literal["nodes", "services", "service", "node", "checks", "coordinates", "availability"]
-    """`availability` changes when a node fails or returns, and when maintenance begins or ends."""
+    """`availability` changes when a node fails or recovers, and when maintenance begins or ends."""
     name: str = ""
-    """Of `service` and `checks` a service's name ("" in `checks`: all checks), of `node` a node's; in any case."""
+    """A service for `service` and `checks` (empty for all checks), or a node for `node`; case-insensitive."""
 
 
-class SyncView(Protocol):
-    """The state of the node's first catalog sync. `NodeView.generation` and every index grow when it changes."""
+class CatalogView:
+    """Queries and watches of the catalog."""
 
-    @property
-    def unreadable_reason(self) -> str:
-        """Why cluster-wide reads must fail now; empty if they may be served."""
-        ...
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._catalog = node.catalog
+        self._own_id = format_ulid(node.membership.own_id)
+        self.datacenter = node.config.datacenter
+        self.sync = node.catalog_sync
+        """The state of the first sync. The facade's generation and every index increase when it changes."""
 
-    @property
-    def is_partial(self) -> bool:
-        """Whether the catalog may lack whole nodes, because the node expects peers and has not synced with them."""
-        ...
-
-    async def wait_readable(self) -> None:
-        """Wait while the node waits for its first sync."""
-        ...
-
-
-class CatalogView(Protocol):
-    """The cluster's services, by node and by name."""
-
-    @property
-    def datacenter(self) -> str:
-        """This node's own."""
-        ...
+    # --- nodes ----------------------------------------------------------------------------------
 
     def datacenters(self) -> tuple[str, ...]:
-        """Return the data centres of all nodes, this node's first, the others by name."""
-        ...
+        """Return all datacenters: this node's first, then the others by name."""
+        others = self._catalog.datacenters() - {self.datacenter}
+        return (self.datacenter, *sorted(others))
 
     def nodes(self) -> Iterator[CatalogNode]:
-        """Yield all nodes by name, failed ones too."""
-        ...
+        """Yield all nodes in name order, including failed and external ones."""
+        return filter(None, map(self._view_of, self._catalog.shown_ids()))
 
     def node(self, name: str) -> CatalogNode | None:
-        """Find a node by name, id or "name.region"; if none has exactly this name, by one that differs in case."""
-        ...
+        """Find a node by name, name.region or ID, falling back to a case-insensitive match."""
+        id = self._catalog.find(name)
+        return None if id is None else self._view_of(id)
+
+    def _view(self, member: Member) -> CatalogNode:
+        facts = self._catalog.of(member.id)
+        is_local = member.id == self._node.membership.own_id
+        coordinate = self._node.engine.coordinate
+        if not is_local and coordinate is not None:  # without measurements there are no coordinates
+            coordinate = facts.coordinate or vivaldi.ORIGIN
+        return CatalogNode(
+            id=str(UUID(bytes=member.id)),
+            member_id=format_ulid(member.id),
+            name=self._node.membership.shown_name(member),
+            address=member.address,
+            datacenter=datacenter_of(member),
+            meta={key: value for key, value in member.record.tags if key not in RESERVED_TAGS},
+            is_failed=member.serf_status is Status.FAILED,
+            coordinate=show_coordinate(coordinate),
+            create_index=facts.create_index,
+            modify_index=facts.modify_index,
+        )
+
+    def _external_view(self, id: MemberId, node: ExternalNode) -> CatalogNode:
+        facts = self._catalog.of(id)
+        return CatalogNode(
+            id=node.uuid,
+            member_id=format_ulid(id),
+            name=node.name,
+            address=Address(node.address, 0),
+            datacenter=node.datacenter,
+            meta=dict(node.meta),
+            is_failed=False,
+            coordinate=show_coordinate(facts.coordinate),
+            create_index=facts.create_index,
+            modify_index=facts.modify_index,
+            is_external=True,
+            tagged_addresses=dict(node.tagged_addresses),
+        )
+
+    # --- services and checks --------------------------------------------------------------------
 
     def services(self) -> Iterator[Sequence[Indexed[Service]]]:
-        """Yield the services of each node, in any order; cheaper than `nodes` with `services_of`."""
-        ...
+        """Yield the services of each node in no particular order; cheaper than `nodes` with `services_of`."""
+        return self._catalog.services()
 
     def services_of(self, node: CatalogNode) -> Sequence[Indexed[Service]]:
-        """Return a node's services by id."""
-        ...
+        """Return a node's services in ID order."""
+        held = self._facts(node).services
+        return [held[id] for id in sorted(held)]
 
     def instances(self, service: str) -> Iterator[Offer]:
-        """Yield the nodes of a service by name, each with its instances, whose names may differ in case."""
-        ...
+        """Yield the nodes that offer a service, in name order, each with its instances. Case-insensitive."""
+        for id in self._catalog.shown_ids(service):
+            view = self._view_of(id)
+            if view is not None:
+                yield view, self._catalog.instances(service, id)
+
+    def _view_of(self, id: MemberId) -> CatalogNode | None:
+        external = self._catalog.external_node(id)
+        if external is not None:
+            return self._external_view(id, external)
+        member = self._node.membership.get(id)
+        return None if member is None or member.serf_status is Status.LEFT else self._view(member)
 
     def checks_of(self, node: CatalogNode) -> Sequence[ListedCheck]:
-        """Return a node's checks by id, in any case; serfHealth is critical while this node holds the member failed."""
-        ...
+        """Return a node's checks in ID order. Members also have serfHealth, which is critical while they are failed."""
+        facts = self._facts(node)
+        is_local = node.member_id == self._own_id
+        checks = [self._check(node, facts, id, is_local) for id in facts.checks]
+        if not node.is_external:
+            changed = facts.status_index or node.create_index
+            checks.append(ListedCheck(serf_health(node.is_failed), node.name, None, node.create_index, changed))
+        return sorted(checks, key=lambda listed: (listed.check.id.lower(), listed.check.id))
+
+    def local_checks(self) -> dict[str, ListedCheck]:
+        """Return the checks that are registered on this node by ID, including maintenance checks."""
+        name, registry = self._node.membership.shown_name(self._node.local), self._node.services
+        return {
+            id: ListedCheck(check, name, registry.service(check.service_id)) for id, check in registry.checks().items()
+        }
+
+    def _check(self, node: CatalogNode, facts: NodeFacts, id: str, is_local: bool) -> ListedCheck:
+        """A local check is read from the registry, which has its latest status and untruncated output."""
+        held = facts.checks[id]
+        check = (self._node.services.check(id) if is_local else None) or held.value
+        service = facts.services.get(check.service_id)
+        return ListedCheck(
+            check, node.name, None if service is None else service.value, held.create_index, held.modify_index
+        )
+
+    def _facts(self, node: CatalogNode) -> NodeFacts:
+        return self._catalog.of(MemberId(parse_ulid(node.member_id)))
+
+    # --- waiting --------------------------------------------------------------------------------
 
     @property
     def newest(self) -> int:
-        """The largest index of any answer so far; a larger one is of another node, or of an earlier run."""
-        ...
+        """The largest index of any topic; a larger one comes from another node or an earlier run."""
+        return self._catalog.topics.newest
 
     def index(self, watch: TopicWatch) -> int:
-        """Return the index of an answer; of a service that does not exist (yet) too."""
-        ...
+        """Return the index of a topic, even that of a service that does not exist."""
+        return self._catalog.topics.index(_topic(watch))
 
     async def wait(self, watch: TopicWatch, index: int) -> None:
-        """Return once the index of an answer is above `index`. Waiting costs an event; cancel freely."""
-        ...
+        """Wait until a topic's index exceeds `index`."""
+        await self._catalog.topics.wait(_topic(watch), index)
 
-    @property
-    def sync(self) -> SyncView:
-        """Whether the catalog may be served."""
-        ...
+    # --- status ---------------------------------------------------------------------------------
 
     def leader(self, datacenter: str) -> str:
-        """Return "ip:port" of the alive member with the smallest id in a data centre; empty: there is none."""
-        ...
+        """Return the address of the oldest alive member in a datacenter, or an empty string."""
+        return next(self._addresses(sorted(self._catalog.alive_in(datacenter))), "")
 
     def has_leader(self) -> bool:
-        """Return whether the catalog has synced and any member is alive; the known-leader headers report this."""
-        ...
+        """Return whether the catalog has synced and any member is alive."""
+        return not self.sync.is_partial and any(member.serf_status is Status.ALIVE for member in self._node.membership)
 
     def alive_addresses(self, datacenter: str) -> Sequence[str]:
-        """Return "ip:port" of all alive members in a data centre, sorted."""
-        ...
+        """Return the addresses of all alive members in a datacenter, sorted."""
+        return sorted(self._addresses(self._catalog.alive_in(datacenter)))
+
+    def _addresses(self, ids: Sequence[MemberId]) -> Iterator[str]:
+        return (str(member.address) for member in map(self._node.membership.get, ids) if member is not None)
+
+
+def _topic(watch: TopicWatch) -> Topic:
+    return (watch.kind, watch.name.lower())
+
+
+def show_coordinate(held: vivaldi.Coordinate | None) -> Coordinate | None:
+    """Convert one of the engine's coordinates."""
+    return None if held is None else (tuple(held.vec), held.error, held.adjustment, held.height)

@@ -1,52 +1,107 @@
-"""What the HTTP API needs of a node to register external nodes: machines without an agent, with services and checks.
+"""External nodes: machines without an agent, registered in the catalog with their services and checks.
 
-A registration at any member counts in the whole cluster until it is deregistered at any. What an `async` method changed
-is on disk when it returns.
+Any member can register or deregister one, for the whole cluster. Their checks are never run: each keeps the status that
+it was registered with.
 """
 
 from collections.abc import Sequence
-from typing import Protocol
 
 from shoal.api.facade.catalog import Coordinate
+from shoal.api.facade.errors import MemberNamed
+from shoal.node.node import Node
+from shoal.node.services.external_registry import REMEMBERED_MAX
 from shoal.protocol.catalog.check import Check
-from shoal.protocol.catalog.external import ExternalNode
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, external_id
+from shoal.protocol.catalog.service import NoSuchService, Service, name_service
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.status import Status
+from shoal.protocol.swim.facts import vivaldi
+from shoal.protocol.wire.text import fold_name
 
 
-class MemberNamed(Exception):
-    """The node runs an agent: only that agent registers its services and checks."""
+class ExternalNodes:
+    """Commands on external nodes; `CatalogView` lists them."""
 
-
-class ExternalNodesView(Protocol):
-    """The external nodes, to be changed; `api.facade.catalog` lists them."""
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._entries = node.catalog.external
 
     async def register(
         self, node: ExternalNode, service: Service | None, checks: Sequence[Check], *, replace_node: bool
     ) -> None:
-        """Register a node, and with it a service and checks, all or nothing; what has the same id is replaced.
-
-        Without `replace_node` a registered node stays as it is. Nobody runs the checks: their status is as registered.
+        """Register a node with a service and checks, all or nothing. Only `replace_node` changes an existing node.
 
         Raises:
             MemberNamed: a member has that name.
-            NoSuchService: a check belongs to a service that the node does not have.
-            InvalidRequest: out of bounds.
-            Problem: 500 NOT_STORED. So in all that follow.
+            NoSuchService: a check refers to a service that the node does not have.
         """
-        ...
+        name = node.name
+        self._reject_member(name)
+        bodies: dict[ExternalKey, bytes] = {}
+        if replace_node or not self._entries.has_node(name):
+            bodies[_key(name, Part.NODE)] = node.checked().encode()
+        if service is not None:
+            service = name_service(service)
+        for check in checks:
+            if check.service_id and not self._has_service(name, check.service_id, service):
+                raise NoSuchService(check.service_id)
+            bodies[_key(name, Part.CHECK, check.id)] = check.checked().encode()
+        if service is not None:  # last, because without its checks it would appear healthy
+            bodies[_key(name, Part.SERVICE, service.id)] = service.encode()
+        for key in bodies:
+            key.encode()  # rejects a key that cannot be published before anything is stored
+        await self._node.external.save(bodies)
 
     async def deregister(self, node: str, *, service_id: str = "", check_id: str = "") -> bool:
-        """Remove a service with its checks, or a check, or with neither the node with all; False: it is not there.
+        """Remove a service with its checks, a check, or the whole node; False if it does not exist.
+
+        A member remembers a limited number of deregistrations. Beyond that, the node's own entry has priority, then its
+        services, then its checks.
 
         Raises:
-            MemberNamed: as `register`.
+            MemberNamed: a member has that name.
         """
-        ...
+        self._reject_member(node)
+        standing = self._entries.standing(node)
+        if service_id:
+            removed = [key for key in standing if self._is_of_service(key, service_id)]
+        elif check_id:
+            removed = [key for key in standing if (key.part, key.id) == (Part.CHECK, check_id)]
+        else:
+            removed = standing
+        removed = sorted(removed, key=lambda key: list(Part).index(key.part))[:REMEMBERED_MAX]
+        await self._node.external.save(dict.fromkeys(removed, b""))
+        return bool(removed)
 
     async def place(self, node: str, coordinate: Coordinate) -> bool:
-        """Set the coordinate of a node; False: there is no external node of that name.
+        """Set the coordinate of an external node; False if it does not exist."""
+        vector, error, adjustment, height = coordinate
+        if len(vector) != vivaldi.DIMENSIONS:
+            raise InvalidRequest("incompatible coordinate")
+        wanted = vivaldi.Coordinate(tuple(vector), error, adjustment, height)
+        if not wanted.is_sound:
+            raise InvalidRequest("invalid coordinate")
+        if not self._entries.has_node(node):
+            return False
+        await self._node.external.save({_key(node, Part.COORDINATE): wanted.encode()})
+        return True
 
-        Raises:
-            InvalidRequest: the coordinate has other dimensions, or a number that is not finite.
-        """
-        ...
+    def _reject_member(self, name: str) -> None:
+        member = self._node.membership.find_in_any_case(name)
+        if member is not None and member.status is not Status.LEFT:
+            raise MemberNamed(name)
+
+    def _has_service(self, node: str, service_id: str, added: Service | None) -> bool:
+        if added is not None and added.id == service_id:
+            return True
+        return bool(self._entries.body(_key(node, Part.SERVICE, service_id)))
+
+    def _is_of_service(self, key: ExternalKey, service_id: str) -> bool:
+        if key.part is Part.CHECK:
+            held = self._node.catalog.of(external_id(key.node)).checks.get(key.id)
+            return held is not None and held.value.service_id == service_id
+        return (key.part, key.id) == (Part.SERVICE, service_id)
+
+
+def _key(node: str, part: Part, id: str = "") -> ExternalKey:
+    return ExternalKey(fold_name(node), part, id)

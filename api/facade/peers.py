@@ -1,26 +1,32 @@
-"""What the HTTP API needs of a node to serve the Peers API, and revocations."""
+"""Peers and revocations. A peer is this node or any member that has not left."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Protocol
 
+from shoal.api.facade.errors import AlreadyMember, CannotDeleteLocal, InvitationFailed
+from shoal.node.cluster.invitation import Invitation
+from shoal.node.node import Node
 from shoal.protocol.address import Address
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.status import Status
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid, ulid_time_ms
+from shoal.protocol.wire.statement import Revocation
 
 
 @dataclass(frozen=True, slots=True)
 class PeerView:
-    """One peer: a member that has not left, or this node itself."""
+    """One peer."""
 
     id: str
-    """26 letters."""
     name: str
-    """The display name: as set at this node, else as the peer publishes it, else its member name."""
+    """The display name set on this node, else the one that the peer publishes, else its member name."""
     public_key: bytes
     is_local: bool
     address: Address
-    """Of its gossip listener."""
+    """The gossip address."""
     created_at_ms: int
-    """The time in the id, unix ms."""
+    """The timestamp in the ID."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,116 +37,141 @@ class Departure:
     version: int
     """The incarnation of its last record."""
     deactivated_at: float
-    """Unix seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class RevocationView:
-    """A signed revocation or reinstatement of an id."""
+    """A signed revocation or reinstatement of a member ID."""
 
     id: str
     revoked: bool
-    """False: it was reinstated."""
     version: int
-    """Unix ms of the signature, or one more than the version before it."""
+    """The time of signing in Unix ms, or one more than the previous version if that is larger."""
     issuer: str
-    """Id of the member that signed, or of the operator's key."""
+    """The ID of the signing member or of the operator key."""
 
 
-@dataclass(frozen=True, slots=True)
-class Rotation:
-    """The result of a rotation of the cluster key."""
+class Peers:
+    """Invites, renames and revokes peers.
 
-    key_id: str
-    """8 hex letters: the new key, in use."""
-    retired: tuple[str, ...]
-    added: tuple[str, ...]
-    """IDs of keys that members added during the rotation."""
-    missing: tuple[str, ...]
-    """Shown names of live members that have not shown the new key yet: they get it as soon as they answer."""
-    away: tuple[str, ...]
-    """Shown names of failed members: they get it when they return."""
-    left_out: tuple[str, ...]
-    """Shown names of members that joined since a node was revoked: they do not get it."""
+    Revoking and reinstating raise `NotActive` if this node has left, and `OperatorKeyRequired` if the cluster accepts
+    only statements signed with the operator key.
+    """
 
-
-class PeersView(Protocol):
-    """The peers of one node. Refusals are `Problem`s with the codes of the Peers API."""
+    def __init__(self, node: Node) -> None:
+        self._node = node
 
     @property
-    def version(self) -> object:
-        """A value that changes whenever the list of peers, or anything on it, does."""
-        ...
+    def version(self) -> tuple[int, int]:
+        """A value that changes whenever any peer does."""
+        return self._node.generation, self._node.peer_names.version
 
     def list(self) -> Iterator[PeerView]:
-        """Yield every peer by id, each as it is by then; exactly one is local."""
-        ...
+        """Yield the peers in ID order, reading each when it is reached."""
+        members = map(self._node.membership.get, [member.id for member in self._node.members()])
+        return (self._peer(member) for member in members if member is not None and self._is_peer(member))
 
     def get(self, id: str) -> PeerView | None:
-        """Find a peer by any text; None: there is none."""
-        ...
+        """Return the peer with an ID; None if there is none or the ID is malformed."""
+        member = self._find(id)
+        return None if member is None else self._peer(member)
+
+    def _find(self, id: str) -> Member | None:
+        member_id = _parse(id)
+        member = None if member_id is None else self._node.membership.get(member_id)
+        return member if member is not None and self._is_peer(member) else None
+
+    def _is_peer(self, member: Member) -> bool:
+        return member.status is not Status.LEFT or member.id == self._node.local.id
+
+    def _peer(self, member: Member) -> PeerView:
+        return PeerView(
+            id=format_ulid(member.id),
+            name=self._node.peer_names.shown(member),
+            public_key=member.record.public_key,
+            is_local=member.id == self._node.local.id,
+            address=member.address,
+            created_at_ms=ulid_time_ms(member.id),
+        )
 
     async def add(self, address: str) -> PeerView:
-        """Add the peer at an address (its gossip's, or its HTTP's) to the cluster, within 10 s.
+        """Invite the node at a gossip or HTTP address, within 10 s.
 
-        A revoked one is reinstated, one that left returns, and a node that has left itself returns too.
+        A revoked peer is reinstated. If the peer or this node had left, it rejoins.
 
         Raises:
-            InvalidRequest: not host:port.
-            Problem: 409 ALREADY_EXISTS; 422 HANDSHAKE_FAILED, NODE_LIMIT_EXCEEDED, LICENSE_MISMATCH, LICENSE_EXPIRED,
-                NAME_IN_USE, ID_IN_USE or OPERATOR_KEY_REQUIRED; 500 NOT_STORED.
+            AlreadyMember, InvitationFailed: the invitation changed nothing.
         """
-        ...
+        invitation = await self._node.inviter.invite(address)
+        if invitation.peer is None:
+            raise _failure(address, invitation)
+        if invitation.was_member:
+            raise AlreadyMember(f"the peer at {address} is in the cluster already")
+        peer = self.get(format_ulid(invitation.peer))
+        if peer is not None:
+            return peer
+        if invitation.record is None:
+            raise _failure(address, self._node.inviter.unseated("it joined, and left again at once"))
+        record = invitation.record  # another request has revoked the peer in the meantime
+        name = record.display_name or record.name
+        return PeerView(format_ulid(record.id), name, record.public_key, False, record.address, ulid_time_ms(record.id))
 
     async def rename(self, id: str, name: str) -> PeerView | None:
-        """Set the display name of a peer at this node, or its own; an empty one removes it. None: no such peer.
-
-        Raises:
-            InvalidRequest: too long, or with control characters.
-        """
-        ...
+        """Set or, with an empty name, clear a peer's display name; None if there is no such peer."""
+        member = self._find(id)
+        if member is None:
+            return None
+        return self.get(id) if await self._node.peer_names.change(member.id, name) else None
 
     async def delete(self, id: str) -> bool:
-        """Revoke a peer in the whole cluster; on disk at return. False: there is none.
-
-        Raises:
-            Problem: 422 CANNOT_DELETE_LOCAL, 422 OPERATOR_KEY_REQUIRED, 409 NOT_ACTIVE (this node has left itself).
-        """
-        ...
+        """Revoke a peer throughout the cluster; False if there is none. Raises `CannotDeleteLocal` for this node."""
+        member_id = _parse(id)
+        if member_id is None or (
+            self._find(id) is None and not self._node.is_leaving
+        ):  # after a leave the list is empty
+            return False
+        if member_id == self._node.local.id:
+            raise CannotDeleteLocal("this is the local peer")
+        return await self._node.revoker.delete(member_id)
 
     async def leave(self, by: str) -> Departure:
-        """Announce a leave and stay; a second call returns the first departure. `by` names the requester in the log."""
-        ...
+        """Leave the cluster but keep running. A second call returns the same departure."""
+        await self._node.leave(stay=True, why=by)
+        local = self._node.local
+        return Departure(format_ulid(local.id), local.record.incarnation, self._node.unix_time(local.since))
 
     def revocations(self) -> Sequence[RevocationView]:
-        """Return all revocations and reinstatements, ordered by id."""
-        ...
+        """Return the revocations and reinstatements in ID order."""
+        return [_revocation_view(revocation) for revocation in self._node.membership.revocations.listing()]
 
     async def revoke(self, id: str, *, revoked: bool) -> RevocationView:
-        """Revoke an id, listed or not, or reinstate it; this node signs.
-
-        Raises:
-            InvalidRequest: not an id, or this node's own.
-            Problem: as `delete`.
-        """
-        ...
+        """Revoke or reinstate an ID, which need not be a member's."""
+        member_id = _parse(id)
+        if member_id is None:
+            raise InvalidRequest("this is no id: 26 letters, as `shoal peers list` shows them")
+        return _revocation_view(await self._node.revoker.revoke(member_id, revoked=revoked))
 
     async def apply_statement(self, raw: bytes) -> RevocationView:
-        """Apply a revocation that was signed elsewhere, with the operator's key.
+        """Apply a revocation that was signed with the operator key."""
+        held = await self._node.revoker.apply_statement(raw)
+        if held.raw != raw:
+            raise InvalidRequest(f"the revocation is older than what is held about {format_ulid(held.subject)}")
+        return _revocation_view(held)
 
-        Raises:
-            InvalidRequest: malformed, of an issuer that this cluster does not accept, or older than the one held.
-        """
-        ...
 
-    async def rotate(self, statements: Sequence[bytes]) -> Rotation:
-        """Replace the cluster key, and keep the new one from revoked nodes.
+def _failure(address: str, invitation: Invitation) -> InvitationFailed:
+    reason = invitation.reason if address in invitation.reason else f"{address}: {invitation.reason}"
+    return InvitationFailed(reason, invitation.refusal)
 
-        `statements` are the changes of keys that the operator's key signed for it, where the cluster has such a key.
 
-        Raises:
-            Problem: 409 NOT_ACTIVE, this node has left; 409 ROTATION_INCOMPLETE, keys were changed elsewhere meanwhile;
-                422 OPERATOR_KEY_REQUIRED; 500 NOT_STORED.
-            InvalidRequest: a statement is not of this cluster, or the new key is refused.
-        """
-        ...
+def _parse(text: str) -> MemberId | None:
+    try:
+        return MemberId(parse_ulid(text))
+    except ValueError:
+        return None
+
+
+def _revocation_view(revocation: Revocation) -> RevocationView:
+    return RevocationView(
+        format_ulid(revocation.subject), revocation.revoked, revocation.version, format_ulid(revocation.issuer)
+    )

@@ -1,16 +1,23 @@
-"""What the HTTP API needs of a node's tokens. A secret is shown once, in the answer that creates its token."""
+"""Tokens, scopes and the access check that all listeners share."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Protocol
+from typing import Final
+
+from shoal.api.facade.errors import MissingScope, MissingToken, UnknownToken
+from shoal.node.config.suggestion import describe_unknown
+from shoal.node.storage.tokens import ADMIN_SCOPE, HeldToken, TokenStore
+from shoal.protocol.error import InvalidRequest
+
+TOKEN_LENGTH_MAX: Final = 512
+"""Longer than any generated secret; longer input is rejected without hashing it."""
 
 
 class Scope(Enum):
-    """A right that a route requires; the value is its name in HTTP and on the command line."""
+    """A permission that a token can carry. `admin` implies all others, but write does not imply read."""
 
-    ADMIN = "admin"
-    """Includes every other."""
+    ADMIN = ADMIN_SCOPE
     AGENT_READ = "agent:read"
     AGENT_WRITE = "agent:write"
     NODE_READ = "node:read"
@@ -20,32 +27,21 @@ class Scope(Enum):
     PEERS_WRITE = "peers.write"
 
 
-class Authority(Protocol):
-    """The rights of a token."""
-
-    @property
-    def id(self) -> str:
-        """The token's id, which reveals nothing of its secret."""
-        ...
-
-    def allows(self, scope: Scope) -> bool:
-        """Return whether this token has the right; `admin` includes every right, `write` does not include `read`."""
-        ...
+SCOPE_NAMES: Final = tuple(scope.value for scope in Scope)
+ALWAYS_ENFORCED: Final = frozenset({Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_WRITE})
+"""Scopes that need a token even without `--acl`: they guard the node's lifecycle, keys, tokens and peers."""
 
 
 @dataclass(frozen=True, slots=True)
 class TokenView:
-    """One token, without its secret. Times are unix seconds."""
+    """One token, without its secret."""
 
     id: str
-    """16 hex letters; reveals nothing of the secret."""
     name: str
     scopes: tuple[str, ...]
     created_at: float
     expires_at: float | None
-    """None: never."""
     last_used_at: float | None
-    """None: not yet; may be a minute old."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,34 +49,52 @@ class NewToken:
     """A token that was just created."""
 
     secret: str = field(repr=False)
-    """Shown once, stored nowhere."""
     token: TokenView
 
 
-class TokensView(Protocol):
-    """The tokens of one node."""
+class Tokens:
+    """The tokens of this node. A secret is returned once, when its token is created."""
 
-    def authorize(self, secret: str) -> Authority | None:
-        """Return the rights of a token, comparing in constant time; None: it is unknown, or has expired."""
-        ...
+    def __init__(self, store: TokenStore) -> None:
+        self._store = store
+
+    def authorize(self, secret: str, scope: Scope) -> str:
+        """Check that a token has a scope, and return the token's ID. Secrets are compared in constant time.
+
+        Raises:
+            AccessDenied: as `MissingToken`, `UnknownToken` or `MissingScope`.
+        """
+        if not secret:
+            raise MissingToken("a token is required")
+        token = self._store.find(secret) if len(secret) <= TOKEN_LENGTH_MAX and secret.isascii() else None
+        if token is None:
+            raise UnknownToken("the token is unknown or has expired")
+        if scope.value not in token.stored.scopes and ADMIN_SCOPE not in token.stored.scopes:
+            raise MissingScope(f"the token lacks the scope {scope.value}")
+        return token.id
 
     def list(self) -> tuple[TokenView, ...]:
-        """Return all tokens, expired ones too, the oldest first."""
-        ...
+        """Return all tokens, including expired ones, oldest first."""
+        return tuple(map(_view, self._store.list()))
 
     async def create(self, name: str, scopes: Sequence[str], expires_in_s: float | None) -> NewToken:
-        """Create a token; it is on disk when this returns.
-
-        Raises:
-            InvalidRequest: an unknown scope or none, a name out of bounds, a time not ahead, or too many tokens.
-            Problem: 500 NOT_STORED, the disk does not take it; nothing changed. So in `revoke`.
-        """
-        ...
+        """Create a token, and return it with its secret."""
+        for scope in scopes:
+            if scope not in SCOPE_NAMES:
+                known = ", ".join(SCOPE_NAMES)
+                raise InvalidRequest(f"{describe_unknown('scope', scope, SCOPE_NAMES)} (there are {known})")
+        secret, held = await self._store.create(name, scopes, expires_in_s)
+        return NewToken(secret, _view(held))
 
     async def revoke(self, id: str) -> bool:
-        """Revoke a token; False: there is none.
+        """Revoke a token; False if it does not exist.
 
         Raises:
-            Problem: 409 LAST_ADMIN_TOKEN, no other token that has not expired carries `admin`.
+            LastAdminToken: it is the only admin token that never expires.
         """
-        ...
+        return await self._store.revoke(id)
+
+
+def _view(held: HeldToken) -> TokenView:
+    token = held.stored
+    return TokenView(held.id, token.name, token.scopes, token.created_at, token.expires_at, held.last_used_at)

@@ -1,33 +1,24 @@
-"""Access control: the one place where a token is read and a right is required.
+"""Read a request's token and word a rejection, each as the dialect does. The facade decides whether access is granted.
 
-Rights are scopes (`api.facade.tokens.Scope`). Those in `ALWAYS_ASKED` are always required: they guard what changes the
-node itself, its keys and its tokens, and the Peers API. The others are required only under access control lists
-(`--acl`), as in Nomad and Consul: without them no token is looked at, which is why HTTP then stays on loopback.
-
-The right is checked before anything else: a client that may not read a peer does not learn whether it exists. Each
-dialect reads the token from its own places and has its own refusals (`Wording`). The node compares tokens, in constant
-time; nothing here keeps or logs one.
+Without `--acl` only the scopes in `ALWAYS_ENFORCED` need a token, which is why HTTP then stays on loopback. Handlers
+check access first, so a client that may not read an object does not learn whether it exists. No token is logged.
 """
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from http import HTTPStatus
+from typing import Final, NamedTuple
 
 from werkzeug.datastructures import Headers
 
-from shoal.api.facade.node import NodeView
-from shoal.api.facade.tokens import Scope
+from shoal.api.facade import Facade
+from shoal.api.facade.errors import AccessDenied, MissingToken, UnknownToken
+from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
 from shoal.api.http.request import Query, Request, TokenReader
 from shoal.api.http.responses import Problem
 
-TOKEN_LENGTH_MAX: Final = 512
-"""Longer than any token made here; longer ones are unknown without a lookup."""
-
 ANONYMOUS: Final = "anonymous"
 """What Consul's clients may send in place of no token."""
-
-ALWAYS_ASKED: Final = frozenset({Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_WRITE})
-"""With and without access control lists."""
 
 
 def bearer_token(headers: Headers, query: bytes = b"") -> str:
@@ -58,126 +49,111 @@ def consul_header_token(headers: Headers, query: bytes = b"") -> str:
 
 
 def describe_caller(request: Request, token_id: str) -> str:
-    """Return, for the log, the id of the token and the address of the current request."""
+    """Describe who sent a request, for the log."""
     client = request.scope.get("client")
     return f"asked by HTTP with the token {token_id}" + (f" from {client[0]}" if client else "")
 
 
-@dataclass(frozen=True, slots=True)
-class AccessRefusal:
-    """A refusal of one dialect; `{scope}` in the sentence becomes the required right."""
+class Rejection(NamedTuple):
+    """An error response; `{scope}` in the message is replaced with the required scope."""
 
     status: int
-    code: str
-    sentence: str
-    headers: dict[str, str] = field(default_factory=dict)
+    message: str
 
 
 @dataclass(frozen=True, slots=True)
 class Wording:
-    """The refusals of one dialect."""
+    """How one dialect rejects a missing token, an unknown or expired one, and one that lacks the scope."""
 
-    missing: AccessRefusal
-    """No token."""
-    unknown: AccessRefusal
-    """An unknown or expired token."""
-    lacking: AccessRefusal
-    """A token without the right."""
-    endings: Mapping[Scope, str] = field(default_factory=dict)
-    """Appended to a refusal of some rights, unless the token is unknown."""
+    missing: Rejection
+    unknown: Rejection
+    lacking: Rejection
+    suffixes: Mapping[Scope, str] = field(default_factory=dict)
+    """Appended to the message for some scopes, unless the token is unknown."""
 
+    def problem(self, denied: AccessDenied, scope: Scope) -> Problem:
+        """Return the HTTP error for a failed access check."""
+        if isinstance(denied, UnknownToken):
+            status, message = self.unknown
+        else:
+            status, message = self.missing if isinstance(denied, MissingToken) else self.lacking
+            message = message.format(scope=scope.value) + self.suffixes.get(scope, "")
+        if status == HTTPStatus.UNAUTHORIZED:
+            return Problem(status, "UNAUTHORIZED", message, {"WWW-Authenticate": "Bearer"})
+        return Problem(status, "FORBIDDEN", message)
 
-_CHALLENGE: Final = {"WWW-Authenticate": "Bearer"}
 
 NATIVE_WORDING: Final = Wording(
-    AccessRefusal(401, "UNAUTHORIZED", "this route needs a token: send `Authorization: Bearer TOKEN`", _CHALLENGE),
-    AccessRefusal(401, "UNAUTHORIZED", "this token is not known here, or has expired", _CHALLENGE),
-    AccessRefusal(403, "FORBIDDEN", "this token does not carry the right {scope}"),
+    Rejection(401, "this route needs a token: send `Authorization: Bearer TOKEN`"),
+    Rejection(401, "this token is not known here, or has expired"),
+    Rejection(403, "this token does not carry the right {scope}"),
 )
-"""For our own routes and the Peers API."""
+"""For the native routes and the Peers API."""
 
 NOMAD_WORDING: Final = Wording(
-    AccessRefusal(403, "FORBIDDEN", "Permission denied"),
-    AccessRefusal(403, "FORBIDDEN", "ACL token not found"),
-    AccessRefusal(403, "FORBIDDEN", "Permission denied"),
+    Rejection(403, "Permission denied"),
+    Rejection(403, "ACL token not found"),
+    Rejection(403, "Permission denied"),
 )
 
 CONSUL_WORDING: Final = Wording(
-    AccessRefusal(403, "FORBIDDEN", "Permission denied"),
-    AccessRefusal(403, "FORBIDDEN", "ACL not found"),
-    AccessRefusal(403, "FORBIDDEN", "Permission denied"),
+    Rejection(403, "Permission denied"),
+    Rejection(403, "ACL not found"),
+    Rejection(403, "Permission denied"),
     {Scope.SERVICE_WRITE: ": Missing service:write"},
 )
 
 
 class Access:
-    """Checks rights for the routes of one dialect."""
+    """Access control for the routes of one dialect."""
 
     def __init__(
-        self, view: NodeView, read_token: TokenReader, enforces: bool, wording: Wording, *, protects_join: bool = False
+        self, view: Facade, read_token: TokenReader, enforces: bool, wording: Wording, *, protects_join: bool = False
     ) -> None:
-        """`read_token` reads the token of a request; `enforces`: access control lists are on."""
+        self.enforces = enforces
+        """Whether `--acl` is on."""
         self.protects_join = protects_join
-        """Whether Nomad's join, which is open by default, requires agent:write under access control lists."""
-        self._view = view
+        """Whether `--acl` also covers Nomad's join, which is open by default."""
+        self._tokens = view.tokens
         self._read_token = read_token
-        self._enforces = enforces
         self._wording = wording
 
     def require(self, scope: Scope, request: Request) -> str:
-        """Check a right; return the id of the token, empty where none is required.
-
-        Raises:
-            Problem: the right is required, and the token is missing, unknown, or lacks it.
-        """
-        verdict = self._judge(scope, request)
-        if isinstance(verdict, AccessRefusal):
-            raise self._problem(verdict, scope)
-        return verdict
+        """Return the ID of the authorizing token, or an empty string if none is needed. Raises `Problem` otherwise."""
+        try:
+            return self._authorize(scope, request)
+        except AccessDenied as denied:
+            raise self._wording.problem(denied, scope) from None
 
     def shows(self, scope: Scope, request: Request) -> bool:
-        """Return whether a list is shown. Without the right it is answered as if empty, as Consul does.
-
-        Raises:
-            Problem: the token is unknown.
-        """
-        verdict = self._judge(scope, request)
-        if verdict is self._wording.unknown:
-            raise self._problem(verdict, scope)
-        return not isinstance(verdict, AccessRefusal)
+        """Return whether a list is visible. As in Consul, only an unknown token is an error."""
+        try:
+            self._authorize(scope, request)
+        except UnknownToken as denied:
+            raise self._wording.problem(denied, scope) from None
+        except AccessDenied:
+            return False
+        return True
 
     def follow(self, scope: Scope, request: Request) -> Callable[[], bool]:
-        """Return a function that checks, also after the current request, whether its token still has a right."""
-        return lambda: not isinstance(self._judge(scope, request), AccessRefusal)
+        """Return a function with which a stream checks that its token is still valid."""
 
-    @property
-    def enforces(self) -> bool:
-        """Whether access control lists are on."""
-        return self._enforces
+        def is_allowed() -> bool:
+            try:
+                self._authorize(scope, request)
+            except AccessDenied:
+                return False
+            return True
 
-    def _judge(self, scope: Scope, request: Request) -> AccessRefusal | str:
-        if not self._enforces and scope not in ALWAYS_ASKED:
+        return is_allowed
+
+    def _authorize(self, scope: Scope, request: Request) -> str:
+        if not self.enforces and scope not in ALWAYS_ENFORCED:
             return ""
-        secret = request.token(self._read_token)
-        if not secret:
-            return self._wording.missing
-        is_possible = len(secret) <= TOKEN_LENGTH_MAX and secret.isascii()
-        authority = self._view.tokens.authorize(secret) if is_possible else None
-        if authority is None:
-            return self._wording.unknown
-        return authority.id if authority.allows(scope) else self._wording.lacking
-
-    def _problem(self, refusal: AccessRefusal, scope: Scope) -> Problem:
-        ending = "" if refusal is self._wording.unknown else self._wording.endings.get(scope, "")
-        sentence = refusal.sentence.format(scope=scope.value) + ending
-        return Problem(refusal.status, refusal.code, sentence, dict(refusal.headers))
+        return self._tokens.authorize(request.token(self._read_token), scope)
 
 
-def require_join(request: Request, access: Access, view: NodeView) -> None:
-    """Check the scope for Nomad's join, which is open as in Nomad unless it is protected or would reverse a leave.
-
-    Raises:
-        Problem: as `Access.require` for agent:write.
-    """
+def require_join(request: Request, access: Access, view: Facade) -> None:
+    """Check access to Nomad's join, which is open as in Nomad unless it is protected or would reverse a leave."""
     if access.protects_join or view.is_leaving:
         access.require(Scope.AGENT_WRITE, request)

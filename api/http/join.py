@@ -5,14 +5,15 @@ from typing import Final
 
 import trio
 
-from shoal.api.facade.node import JoinReport, NodeView
+from shoal.api.facade import Facade
+from shoal.api.facade.cluster import JoinReport
 from shoal.api.http.request import Request
 
 JOIN_S: Final = 4.5
 """python-nomad disconnects after 5 s."""
 
 
-async def join(request: Request, view: NodeView, addresses: Sequence[str]) -> JoinReport:
+async def join(request: Request, view: Facade, addresses: Sequence[str]) -> JoinReport:
     """Join through some addresses before clients hang up.
 
     Raises:
@@ -20,5 +21,5 @@ async def join(request: Request, view: NodeView, addresses: Sequence[str]) -> Jo
     """
     with request.waiting_for_nodes():
         with trio.move_on_after(JOIN_S):
-            return await view.join(addresses, JOIN_S)
+            return await view.cluster.join(addresses, JOIN_S)
     return JoinReport(0, (f"no answer within {JOIN_S} s",))

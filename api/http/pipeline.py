@@ -32,11 +32,11 @@ from quart_trio import QuartTrio
 from werkzeug.exceptions import MethodNotAllowed, NotFound
 from werkzeug.routing import RequestRedirect
 
+from shoal.api.http.errors import as_problem
 from shoal.api.http.request import Receive, Request, Send
 from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Problem, Response, StreamingResponse, quote_input
 from shoal.api.http.validation import RequestValidator, discard_body, read_body
 from shoal.protocol.distribution import Distribution
-from shoal.protocol.error import InvalidRequest
 from shoal.scheduler import Steps, run_job, yield_if_busy
 
 GET: Final = ("GET",)
@@ -232,10 +232,8 @@ def error_response(request: Request, error: BaseException) -> Response:
     """Map an exception to a response in the format of the request's API. An unexpected one is logged."""
     while isinstance(error, ExceptionGroup) and len(error.exceptions) == 1:
         error = error.exceptions[0]
-    if isinstance(error, Problem):
-        return error.response(request.path)
-    if isinstance(error, InvalidRequest):
-        return Problem(400, "INVALID_REQUEST", str(error)).response(request.path)
+    if problem := as_problem(error):
+        return problem.response(request.path)
     _log.error("HTTP failed to answer %s %s", request.method, quote_input(request.path), exc_info=error)
     return Problem(500, "INTERNAL", INTERNAL_ERROR).response(request.path)
 

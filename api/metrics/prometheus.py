@@ -9,7 +9,8 @@ from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_late
 from prometheus_client.openmetrics import exposition as openmetrics
 from prometheus_client.registry import Collector
 
-from shoal.api.facade.node import Histogram, Metric, NodeView, Sample
+from shoal.api.facade import Facade
+from shoal.api.facade.metrics import Histogram, Metric, Sample
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
@@ -50,10 +51,10 @@ def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
     )  # fmt: skip
 
 
-def exposition_answer(view: NodeView, counter: RequestCounter, *, is_open: bool = False) -> Response:
+def exposition_answer(view: Facade, counter: RequestCounter, *, is_open: bool = False) -> Response:
     """Return the answer with all metrics as they are now; `is_open`: in the format of OpenMetrics."""
     registry = CollectorRegistry()
-    registry.register(_NodeCollector((*view.counters(), *http_metrics(counter))))
+    registry.register(_NodeCollector((*view.metrics(), *http_metrics(counter))))
     for collector in _OF_PROCESS:
         registry.register(collector)
     if is_open:

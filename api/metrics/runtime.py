@@ -8,7 +8,8 @@ import threading
 from pathlib import Path
 from typing import Final
 
-from shoal.api.facade.node import Metric, NodeView, Sample
+from shoal.api.facade import Facade
+from shoal.api.facade.metrics import Metric, Sample
 from shoal.protocol.status import Status
 
 GO_ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64", "i686": "386", "armv7l": "arm", "armv6l": "arm"}
@@ -19,7 +20,7 @@ _PEAK_UNIT: Final = 1 if sys.platform == "darwin" else 1_024
 """The unit of `ru_maxrss`, in bytes."""
 
 
-def with_node_stats(groups: dict[str, dict[str, str]], view: NodeView) -> dict[str, dict[str, str]]:
+def with_node_stats(groups: dict[str, dict[str, str]], view: Facade) -> dict[str, dict[str, str]]:
     """Merge the node's own statistics into a dialect's groups. Where both have a value, the node's wins."""
     for name, values in (("shoal", {"version": view.version}), *view.stats().items()):
         groups.setdefault(name, {}).update(values)
@@ -49,9 +50,9 @@ def raft_group() -> dict[str, str]:
     return {**dict.fromkeys(zero, "0"), "last_contact": "never", "latest_configuration": "[]", "state": ""}
 
 
-def serf_group(view: NodeView) -> dict[str, str]:
+def serf_group(view: Facade) -> dict[str, str]:
     """Return the member counts, with zeros for the Serf features that Shoal lacks."""
-    counts = view.overview().counts
+    counts = view.members.overview().counts
     return {
         "members": str(sum(counts.values())),
         "failed": str(counts[Status.FAILED]),

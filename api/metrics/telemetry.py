@@ -6,7 +6,8 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypedDict
 
-from shoal.api.facade.node import Histogram, Metric, NodeView, Sample
+from shoal.api.facade import Facade
+from shoal.api.facade.metrics import Histogram, Metric, Sample
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.responses import RecentAnswer, Response
@@ -48,7 +49,7 @@ class GoMetrics(TypedDict):
     Points: Sequence[str]
 
 
-def metrics_version(view: NodeView) -> tuple[int, int]:
+def metrics_version(view: Facade) -> tuple[int, int]:
     """Return the version of the members and services that the metrics count."""
     return view.generation, view.catalog.newest
 
@@ -57,14 +58,14 @@ class Telemetry:
     """The metrics of one dialect, measured at most every `RECENT_S`."""
 
     def __init__(
-        self, view: NodeView, counter: RequestCounter, more: Callable[[], tuple[Metric, ...]] = lambda: ()
+        self, view: Facade, counter: RequestCounter, more: Callable[[], tuple[Metric, ...]] = lambda: ()
     ) -> None:
         """`more` measures what is of the dialect alone, and only in its JSON."""
         self._text = RecentAnswer(partial(metrics_version, view), lambda: exposition_answer(view, counter))
 
         def measure(is_pretty: bool) -> Response:
             now = time.time()
-            metrics = (*view.counters(), *http_metrics(counter), *more())
+            metrics = (*view.metrics(), *http_metrics(counter), *more())
             return Response(encode_json(metrics_answer(metrics, now, now - view.started_at), is_pretty))
 
         self._plain = RecentAnswer(partial(metrics_version, view), lambda: measure(False))

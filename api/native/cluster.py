@@ -5,7 +5,8 @@ from typing import Final
 import msgspec
 import trio
 
-from shoal.api.facade.node import ExplainedChange, Explanation, NodeView
+from shoal.api.facade import Facade
+from shoal.api.facade.explain import ExplainedChange, Explanation
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
@@ -38,7 +39,7 @@ NODE_TEXT_MAX: Final = 160
 """A name of 64 letters with its suffix, a dot and a region of 64; ids are shorter."""
 
 
-def add_cluster_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_cluster_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add the routes directly under /v1/cluster."""
     cluster = ClusterRoutes(view, access)
     routes = (
@@ -83,7 +84,7 @@ class MaintenanceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
 class ClusterRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
         self._members = MemberTexts(view)
@@ -91,7 +92,7 @@ class ClusterRoutes:
     @operation(None, PRETTY, answer=IdentityAnswer)
     def identity(self, request: Request) -> Response:
         """Show the node's public identity. No token is needed, so that another node can invite this one."""
-        local = self._view.local()
+        local = self._view.members.local()
         answer: IdentityAnswer = {
             "peer_id": local.id,
             "public_key": local.public_key,
@@ -110,7 +111,7 @@ class ClusterRoutes:
         is_wanted = read_filter(query)
         fields: dict[str, object] = {
             "cluster_id": view.cluster_id,
-            "local_id": view.local().id,
+            "local_id": view.members.local().id,
             "index": view.event_index,
             "generation": view.generation,
             "is_leaving": view.is_leaving,
@@ -125,7 +126,7 @@ class ClusterRoutes:
     def own_tags(self, request: Request) -> Response:
         """Show this node's tags, both those from its configuration and those set at run time."""
         self._access.require(Scope.NODE_READ, request)
-        return Response(encode_json({"tags": dict(self._view.local().tags)}, request.query().is_pretty))
+        return Response(encode_json({"tags": dict(self._view.members.local().tags)}, request.query().is_pretty))
 
     @operation(Scope.NODE_READ, PRETTY, answer=ExplanationAnswer)
     def explain(self, request: Request, node: str) -> Response:
@@ -134,7 +135,7 @@ class ClusterRoutes:
         return Response(encode_json(log_answer(self._find(node)), request.query().is_pretty))
 
     def _find(self, node: str) -> Explanation:
-        log = self._view.explain(node) if len(node) <= NODE_TEXT_MAX else None
+        log = self._view.members.explain(node) if len(node) <= NODE_TEXT_MAX else None
         if log is None:
             sentence = f"no member {quote_input(node)} is known here: GET /v1/cluster/members lists them"
             raise Problem(404, "NOT_FOUND", sentence)
@@ -150,7 +151,7 @@ class ClusterRoutes:
             sentence = f"{found.name} is alive and would stay: stop it, or revoke it"
             raise Problem(409, "NOT_FAILED", sentence)
         with trio.CancelScope(shield=True):
-            await self._view.force_leave(found.member_id, body.prune)
+            await self._view.cluster.force_leave(found.member_id, body.prune)
         return json_response(request, {"evicted": found.name})
 
     @operation(Scope.NODE_READ, PRETTY, answer=MaintenanceAnswer)
@@ -171,7 +172,7 @@ class ClusterRoutes:
         return json_response(request, self._maintenance())
 
     def _maintenance(self) -> MaintenanceAnswer:
-        checks = (listed.check for listed in self._view.services.checks().values())
+        checks = (listed.check for listed in self._view.catalog.local_checks().values())
         found = next((check for check in checks if check.is_maintenance and not check.service_id), None)
         return {"enabled": found is not None, "reason": "" if found is None else found.notes}
 
@@ -181,7 +182,7 @@ class ClusterRoutes:
         by = describe_caller(request, self._access.require(Scope.ADMIN, request))
         stay = request.query().flag("stay")
         with request.waiting_for_nodes():
-            await self._view.leave(stay, by)
+            await self._view.cluster.leave(stay, by)
         return json_response(request, {"left": True, "stay": stay})
 
     @operation(Scope.ADMIN, PRETTY, answer=ReloadAnswer)
@@ -203,7 +204,7 @@ class ClusterRoutes:
         if both := sorted(change.set.keys() & set(change.delete)):
             raise InvalidRequest(f"the tag {quote_input(both[0])} is both to be set and to be deleted")
         with trio.CancelScope(shield=True):
-            tags = await self._view.set_tags(change.set, change.delete)
+            tags = await self._view.cluster.set_tags(change.set, change.delete)
         return json_response(request, {"tags": dict(tags)})
 
 

@@ -19,7 +19,8 @@ from typing import Final
 import trio
 from msgspec import Raw
 
-from shoal.api.facade.node import Event, NodeView
+from shoal.api.facade import Facade
+from shoal.api.facade.events import Event
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, format_moment
@@ -49,7 +50,7 @@ HEARTBEAT_S: Final = 15.0
 END_TEXT: Final = b'event: end\ndata: {"reason": "the right to follow has ended"}\n\n'
 
 
-def add_event_routes(app: HttpApp, view: NodeView, access: Access, counter: RequestCounter) -> None:
+def add_event_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
     """Add /v1/cluster/events, and /v1/cluster/history for the same events as a list."""
     streams = EventStreams(view, access, counter)
     app.add_routes([("/v1/cluster/events", GET_HEAD, streams.open)])
@@ -89,7 +90,7 @@ def read_moment(text: str) -> float:
 class EventStreams:
     """The open streams of one app, counted."""
 
-    def __init__(self, view: NodeView, access: Access, counter: RequestCounter) -> None:
+    def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
         self._view = view
         self._access = access
         self._counter = counter
@@ -118,9 +119,7 @@ class EventStreams:
         self._counter.streams -= 1
 
 
-async def follow(
-    view: NodeView, index: int, closing: trio.Event, may_follow: Callable[[], bool]
-) -> AsyncIterator[bytes]:
+async def follow(view: Facade, index: int, closing: trio.Event, may_follow: Callable[[], bool]) -> AsyncIterator[bytes]:
     """Yield the text of the stream, from the events after `index` on, until `closing` or the end of the right."""
     yield b"retry: 2000\nid: %d\n\n" % index
     while not closing.is_set():

@@ -6,7 +6,8 @@ from base64 import b64decode
 import msgspec
 import trio
 
-from shoal.api.facade.node import KeyView, NodeView
+from shoal.api.facade import Facade
+from shoal.api.facade.keys import KeyView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import json_response, read_body
@@ -20,7 +21,7 @@ from shoal.api.openapi.parameters import FORCE, PRETTY
 from shoal.protocol.error import InvalidRequest
 
 
-def add_key_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_key_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add the routes under /v1/cluster/keys."""
     keys = KeyRoutes(view, access)
     routes = (
@@ -46,7 +47,7 @@ class NewKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class KeyRoutes:
     """Handlers over one node. A change, once begun, is finished though the client hangs up."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
 
@@ -54,7 +55,7 @@ class KeyRoutes:
     def list(self, request: Request) -> Response:
         """List the cluster keys, and how many members have confirmed each."""
         self._access.require(Scope.ADMIN, request)
-        keys = self._view.keys()
+        keys = self._view.keys.list()
         return Response(encode_json({"keys": [key_answer(key) for key in keys]}, request.query().is_pretty))
 
     @operation(
@@ -71,7 +72,7 @@ class KeyRoutes:
         if secret == b"":  # else the node would take it for missing, and make a key
             raise InvalidRequest("key is empty: give base64 of 32 bytes, or leave it out")
         with trio.CancelScope(shield=True):
-            key = await self._view.add_key(secret)
+            key = await self._view.keys.add(secret)
         return json_response(request, key_answer(key), 201)
 
     async def _take_statement(self, request: Request, body: NewKey) -> Response:
@@ -80,7 +81,7 @@ class KeyRoutes:
             raise InvalidRequest("give either key or statement")
         statement, force = _read_base64(body.statement, "statement"), request.query().flag("force")
         with trio.CancelScope(shield=True):
-            key = await self._view.apply_key_change(statement, force)
+            key = await self._view.keys.apply_statement(statement, force)
         return json_response(request, {"retired": key} if isinstance(key, str) else key_answer(key))
 
     @operation(Scope.ADMIN, FORCE, PRETTY, answer=KeyAnswer)
@@ -89,7 +90,7 @@ class KeyRoutes:
         self._access.require(Scope.ADMIN, request)
         force = request.query().flag("force")
         with trio.CancelScope(shield=True):
-            key = await self._view.use_key(key_id, force)
+            key = await self._view.keys.use(key_id, force)
         if key is None:
             raise _no_such_key(key_id)
         return json_response(request, key_answer(key))
@@ -100,7 +101,7 @@ class KeyRoutes:
         self._access.require(Scope.ADMIN, request)
         force = request.query().flag("force")
         with trio.CancelScope(shield=True):
-            is_retired = await self._view.retire_key(key_id, force)
+            is_retired = await self._view.keys.retire(key_id, force)
         if not is_retired:
             raise _no_such_key(key_id)
         return json_response(request, {"retired": key_id})

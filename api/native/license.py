@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import trio
 
-from shoal.api.facade.license import LicenseView, LicensingView
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
+from shoal.api.facade.license import LicenseView, Licensing
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import read_text_body
@@ -21,7 +21,7 @@ from shoal.protocol.error import InvalidRequest
 LICENSE_PATH = "/v1/cluster/license"
 
 
-def add_license_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_license_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add the route of the license."""
     license = LicenseRoute(view.licensing, access)
     routes = ((LICENSE_PATH, GET_HEAD, license.show), (LICENSE_PATH, PUT, license.apply))
@@ -31,7 +31,7 @@ def add_license_routes(app: HttpApp, view: NodeView, access: Access) -> None:
 class LicenseRoute:
     """Handlers over one node."""
 
-    def __init__(self, licensing: LicensingView, access: Access) -> None:
+    def __init__(self, licensing: Licensing, access: Access) -> None:
         self._licensing = licensing
         self._access = access
 

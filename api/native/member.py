@@ -7,8 +7,9 @@ from typing import Final
 import trio
 from msgspec import Raw
 
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import Coordinate
-from shoal.api.facade.node import MemberView, NodeView
+from shoal.api.facade.members import MemberView
 from shoal.api.http.encoding import JsonList, encode_json, format_moment
 from shoal.api.native.answers import CoordinateAnswer, MemberAnswer
 from shoal.scheduler import Steps, gather
@@ -20,21 +21,21 @@ AGE_MAX_S: Final = 1.0
 class MemberTexts:
     """The JSON of the members, made when a new list is first asked for. A filter then costs no more than choosing."""
 
-    def __init__(self, view: NodeView) -> None:
+    def __init__(self, view: Facade) -> None:
         self._view = view
         self._members: list[tuple[MemberView, Raw]] = []
         self._whole = Raw(b"[]")
         self._generation = -1
         self._made_at = -inf
         self.agreeing = 1
-        """As `NodeView.agreeing`, when the texts were made."""
+        """As `Facade.agreeing`, when the texts were made."""
 
     def choose(self, is_wanted: Callable[[MemberView], bool] | None, is_pretty: bool) -> Steps[Raw | JsonList]:
         """Return the list of the members that are wanted; None: of all."""
         generation = self._view.generation
         if generation != self._generation or trio.current_time() - self._made_at > AGE_MAX_S:
-            agreeing = self._view.agreeing
-            members = yield from gather((one, Raw(encode_json(member_answer(one)))) for one in self._view.members())
+            agreeing = self._view.members.agreeing
+            members = yield from gather((one, Raw(encode_json(member_answer(one)))) for one in self._view.members.all())
             self._members, self._whole = members, Raw(b"[%b]" % b",".join([text for _, text in members]))
             self._generation, self._made_at, self.agreeing = generation, trio.current_time(), agreeing
         if is_wanted is None and not is_pretty:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from fnmatch import translate
 from typing import Final
 
-from shoal.api.facade.node import MemberView
+from shoal.api.facade.members import MemberView
 from shoal.api.http.request import Query
 from shoal.api.http.responses import quote_input
 from shoal.protocol.error import InvalidRequest

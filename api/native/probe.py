@@ -2,7 +2,8 @@
 
 from functools import partial
 
-from shoal.api.facade.node import Health, NodeView
+from shoal.api.facade import Facade
+from shoal.api.facade.facade import Health
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import encode_json
@@ -16,7 +17,7 @@ from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 
 
-def add_probe_routes(app: HttpApp, view: NodeView, access: Access, counter: RequestCounter) -> None:
+def add_probe_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
     """Add /livez, /readyz and /metrics."""
 
     @operation(None, PRETTY, answer=HealthAnswer, also=(503,))

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 import trio
 
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.facade.peers import RevocationView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
@@ -32,7 +32,7 @@ STATEMENTS_MAX: Final = 16
 """A rotation adds and uses one key, and retires seven others at most."""
 
 
-def add_revocation_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_revocation_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add /v1/cluster/revocations, and the rotation that makes a revocation last."""
     revocations = RevocationRoutes(view, access)
     routes = (
@@ -60,7 +60,7 @@ class RotationRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class RevocationRoutes:
     """Handlers over one node. A change, once begun, is finished though the client hangs up."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
 
@@ -95,7 +95,7 @@ class RevocationRoutes:
             raise InvalidRequest(f"{len(body.statements)} statements, at most {STATEMENTS_MAX}")
         statements = [_read_statement(text) for text in body.statements]
         with request.waiting_for_nodes():
-            done = await self._view.peers.rotate(statements)
+            done = await self._view.keys.rotate(statements)
         answer: RotationAnswer = {
             "key": done.key_id,
             "retired": done.retired,

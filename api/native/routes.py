@@ -1,6 +1,6 @@
 """All of our own routes, added to an app."""
 
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.http.auth import Access
 from shoal.api.http.pipeline import HttpApp, RequestCounter
 from shoal.api.native.cluster import add_cluster_routes
@@ -14,7 +14,7 @@ from shoal.api.native.sign_in import add_sign_in_routes
 from shoal.api.native.token import add_token_routes
 
 
-def add_native_routes(app: HttpApp, view: NodeView, access: Access, counter: RequestCounter) -> None:
+def add_native_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
     """Add them to an app; `access` reads tokens as that app's dialect does."""
     add_cluster_routes(app, view, access)
     add_event_routes(app, view, access, counter)

@@ -8,8 +8,8 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import Final
 
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogView, TopicWatch
-from shoal.api.facade.node import NodeView
 from shoal.api.facade.service_health import Instance, NodeChecks, TagsByService, limit_repeats, read_instances
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
@@ -33,7 +33,7 @@ Fields = dict[str, object]
 """Of an answer, but for its index."""
 
 
-def add_service_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_service_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add /v1/cluster/services."""
     services = ServiceListRoutes(view, access)
     routes = (
@@ -46,7 +46,7 @@ def add_service_routes(app: HttpApp, view: NodeView, access: Access) -> None:
 class ServiceListRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
         self._backoff = Backoff()

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 import trio
 
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import read_body, secret_response
@@ -30,7 +30,7 @@ TOKEN_SCOPES: Final = (Scope.NODE_READ.value, Scope.SERVICE_READ.value)
 """What the page shows, and nothing that it could change."""
 
 
-def add_sign_in_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_sign_in_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add the routes under /v1/cluster/sign-in; a code counts at the listener that made it."""
     sign_in = SignInRoutes(view, access)
     app.add_routes(
@@ -47,7 +47,7 @@ class CodeExchange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class SignInRoutes:
     """Handlers over one node; codes are in memory alone, as hashes."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
         self._codes: dict[bytes, float] = {}

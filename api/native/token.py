@@ -5,7 +5,7 @@ import time
 import msgspec
 import trio
 
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope, TokenView
 from shoal.api.http.auth import Access
 from shoal.api.http.body import json_response, read_body, secret_response
@@ -20,7 +20,7 @@ from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 
 
-def add_token_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_token_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add the routes under /v1/cluster/tokens."""
     tokens = TokenRoutes(view, access)
     routes = (
@@ -42,7 +42,7 @@ class TokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class TokenRoutes:
     """Handlers over one node. A change, once begun, is finished though the client hangs up."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
 

@@ -9,7 +9,8 @@ from typing import Any, Final
 
 import trio
 
-from shoal.api.facade.node import Health, NodeView
+from shoal.api.facade import Facade
+from shoal.api.facade.facade import Health
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, require_join
 from shoal.api.http.blocking import require_sync
@@ -39,7 +40,7 @@ ADDRESS_COUNT_MAX: Final = 64
 _HALVES: Final = ("client", "server")
 
 
-def add_nomad_routes(app: HttpApp, view: NodeView, access: Access, counter: RequestCounter) -> None:
+def add_nomad_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
     """Add the dialect to an app."""
     nomad = NomadAgent(view, access, counter)
     reads: tuple[tuple[str, Read], ...] = (
@@ -69,7 +70,7 @@ def add_nomad_routes(app: HttpApp, view: NodeView, access: Access, counter: Requ
 class NomadAgent:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView, access: Access, counter: RequestCounter) -> None:
+    def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
         self._view = view
         self._access = access
         self._telemetry = Telemetry(view, counter)
@@ -89,13 +90,13 @@ class NomadAgent:
 
         def build() -> Response:
             answer = {
-                "config": config_answer(view.config_view(), view.version, view.servers()),
+                "config": config_answer(view.config_view(), view.version, view.cluster.servers()),
                 "member": local_answer(view),
                 "stats": stats_answer(view),
             }
             return Response(encode_json(answer, is_pretty))
 
-        return RecentAnswer(lambda: (view.generation, view.servers(), view.config_view()), build)
+        return RecentAnswer(lambda: (view.generation, view.cluster.servers(), view.config_view()), build)
 
     @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers)
     def members(self, request: Request) -> Response | Steps[Response]:
@@ -111,7 +112,7 @@ class NomadAgent:
         """List the addresses that this node uses to join the cluster and to recover from partitions."""
         self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
-        return Response(encode_json(sorted(self._view.servers()), query.is_pretty))
+        return Response(encode_json(sorted(self._view.cluster.servers()), query.is_pretty))
 
     @operation(Scope.AGENT_WRITE, ADDRESS, REGION)
     async def replace_servers(self, request: Request) -> Response:
@@ -120,7 +121,7 @@ class NomadAgent:
         self._access.require(Scope.AGENT_WRITE, request)
         check_region(self._view, request.query())
         with request.waiting_for_nodes():
-            await self._view.replace_servers(addresses, JOIN_S)
+            await self._view.cluster.replace_servers(addresses, JOIN_S)
         return empty_answer()
 
     @operation(None, ADDRESS, *NOMAD_READ, answer=NomadJoin)
@@ -160,7 +161,7 @@ class NomadAgent:
             raise InvalidRequest("invalid prune value") from None
         check_region(self._view, query)
         with trio.CancelScope(shield=True):
-            await self._view.force_leave(node, is_prune)
+            await self._view.cluster.force_leave(node, is_prune)
         return empty_answer()
 
     @operation(None, HALF, *NOMAD_READ, answer=NomadHealth, also=(500,))
@@ -204,7 +205,7 @@ class NomadAgent:
         """List the regions of the members."""
         require_sync(request, self._view.catalog)
         query = self._read_query(request)
-        regions = sorted(self._view.overview().leaders)
+        regions = sorted(self._view.members.overview().leaders)
         return Response(encode_json(regions, query.is_pretty))
 
     @operation(Scope.AGENT_READ, FORMAT, *NOMAD_READ, answer=GoMetrics)

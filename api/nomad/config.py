@@ -5,7 +5,8 @@ A key for a feature that Shoal lacks has a zero value. So do the Vault and Consu
 
 from typing import Any, Final
 
-from shoal.api.facade.node import OWN_VERSION_KEY, ConfigView
+from shoal.api.facade.facade import OWN_VERSION_KEY
+from shoal.api.facade.status import ConfigView
 
 API_VERSION: Final = "1.0.18"
 """The Nomad version that this dialect implements. Clients check it."""

@@ -14,7 +14,7 @@ from typing import Final
 
 import trio
 
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import require_sync
@@ -97,7 +97,7 @@ def _parse_topic(text: str) -> tuple[str, str]:
 class NomadEventStreams:
     """The event streams of one app."""
 
-    def __init__(self, view: NodeView, access: Access, counter: RequestCounter) -> None:
+    def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
         self._view = view
         self._access = access
         self._counter = counter

@@ -16,8 +16,8 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
-from shoal.api.facade.node import NodeView
 from shoal.api.http.blocking import index_of, wait_for_any
 from shoal.api.nomad.answers import NomadEvent, NomadNode, NomadRegistration
 from shoal.api.nomad.service import NAMESPACE, available, registration
@@ -65,7 +65,7 @@ _NOTHING: Final = _Reported()
 class EventBuffer:
     """The most recent batches of events."""
 
-    def __init__(self, view: NodeView) -> None:
+    def __init__(self, view: Facade) -> None:
         self._view = view
         self._reported: dict[str, _Reported] = {}
         self._batches: deque[Batch] = deque()
@@ -121,7 +121,7 @@ class EventBuffer:
         if index == before.index:
             return before
         rows = (registration(node, service) for service in available(catalog, node, catalog.services_of(node)))
-        member = None if node.is_external else self._view.member(node.name)
+        member = None if node.is_external else self._view.members.named(node.name)
         is_in_maintenance = any(listed.check.id == NODE_MAINTENANCE_ID for listed in catalog.checks_of(node))
         return _Reported(
             index,

@@ -2,7 +2,9 @@
 
 from typing import Final
 
-from shoal.api.facade.node import OWN_VERSION_KEY, MemberView, NodeView
+from shoal.api.facade import Facade
+from shoal.api.facade.facade import OWN_VERSION_KEY
+from shoal.api.facade.members import MemberView
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.nomad.answers import NomadMember
 from shoal.api.nomad.config import API_VERSION
@@ -59,10 +61,10 @@ def _tags(member: MemberView, is_oldest: bool) -> dict[str, str]:
     return {name: value for name, value in member.tags.items() if name not in RESERVED_TAGS} | made
 
 
-def members_answer(view: NodeView) -> JsonObject:
+def members_answer(view: Facade) -> JsonObject:
     """Build the response of /v1/agent/members."""
-    local, oldest = view.local(), view.overview().oldest_id
-    members = (member_answer(member, view.is_leaving, member.id == oldest) for member in view.members())
+    local, oldest = view.members.local(), view.members.overview().oldest_id
+    members = (member_answer(member, view.is_leaving, member.id == oldest) for member in view.members.all())
     answer = {
         "ServerName": local.name,
         "ServerRegion": local.region,
@@ -72,23 +74,23 @@ def members_answer(view: NodeView) -> JsonObject:
     return JsonObject(answer.items())
 
 
-def local_answer(view: NodeView) -> NomadMember:
+def local_answer(view: Facade) -> NomadMember:
     """Serialize the local member."""
-    local = view.local()
-    return member_answer(local, view.is_leaving, local.id == view.overview().oldest_id)
+    local = view.members.local()
+    return member_answer(local, view.is_leaving, local.id == view.members.overview().oldest_id)
 
 
-def alive_addresses(view: NodeView, region: str = "") -> Steps[JsonList]:
+def alive_addresses(view: Facade, region: str = "") -> Steps[JsonList]:
     """Return the gossip addresses of the alive members, ordered by ID, optionally in one region."""
     found = (
         str(member.address) if member.serf_status is Status.ALIVE and region in ("", member.region) else ""
-        for member in view.members()
+        for member in view.members.all()
     )
     return JsonList((yield from gather(found, bool)))
 
 
-def leader_address(view: NodeView, region: str = "") -> str:
+def leader_address(view: Facade, region: str = "") -> str:
     """Return the gossip address of the oldest alive member, which stands in for a leader, optionally in one region."""
-    leaders = view.overview().leaders
+    leaders = view.members.overview().leaders
     address = leaders.get(region) if region else next(iter(leaders.values()), None)
     return "" if address is None else str(address)

@@ -14,8 +14,8 @@ from uuid import UUID
 
 import trio
 
+from shoal.api.facade import Facade
 from shoal.api.facade.log import LOG_LEVELS, LOG_STREAMS_MAX, LogFollower
-from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import encode_json
@@ -49,7 +49,7 @@ PARAMETERS: Final = (
 class NomadMonitor:
     """The log streams of one app."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
         self._streams = OpenStreams("log")
@@ -79,7 +79,7 @@ class NomadMonitor:
         node_id, server_id = query.first("node_id"), query.first("server_id")
         if node_id and server_id:
             raise InvalidRequest("Cannot target node and server simultaneously")
-        local, target = self._view.local(), node_id or server_id
+        local, target = self._view.members.local(), node_id or server_id
         names = {local.id, str(UUID(bytes=parse_ulid(local.id))), local.name, f"{local.name}.{local.region}"}
         if leader_address(self._view, query.text("region")) == str(local.address):
             names.add("leader")

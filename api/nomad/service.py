@@ -10,8 +10,8 @@ nodes and instances in maintenance are therefore left out. A failing check does 
 from collections.abc import Sequence, Set
 from typing import Any, Final
 
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch
-from shoal.api.facade.node import NodeView
 from shoal.api.facade.service_health import TagsByService
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
@@ -47,7 +47,7 @@ Built = tuple[Any, str]
 """The value that is written as JSON, and the token of the next page, empty after the last."""
 
 
-def service_reads(view: NodeView, access: Access) -> Sequence[tuple[str, Read]]:
+def service_reads(view: Facade, access: Access) -> Sequence[tuple[str, Read]]:
     """Return the handlers of /v1/services and /v1/service/<name>."""
     services = NomadServices(view, access)
     return (
@@ -60,7 +60,7 @@ def service_reads(view: NodeView, access: Access) -> Sequence[tuple[str, Read]]:
 class NomadServices:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
         self._kept: AnswerCache[Response] = AnswerCache()
@@ -128,9 +128,9 @@ class NomadServices:
     def _ids_elsewhere(self, query: Query) -> Steps[Set[str]]:
         """Return the ids of the members in other regions than the wanted one; external nodes are in every region."""
         region = query.text("region")
-        if not region or self._view.overview().leaders.keys() == {region}:
+        if not region or self._view.members.overview().leaders.keys() == {region}:
             return frozenset()
-        ids = (member.id if member.region != region else "" for member in self._view.members())
+        ids = (member.id if member.region != region else "" for member in self._view.members.all())
         return frozenset((yield from gather(ids, bool)))
 
     def _begin(self, request: Request) -> Query:

@@ -2,13 +2,13 @@
 
 from uuid import UUID
 
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.metrics.runtime import raft_group, runtime_group, serf_group, with_node_stats
 from shoal.api.nomad.member import leader_address
 from shoal.protocol.ulid import parse_ulid
 
 
-def stats_answer(view: NodeView) -> dict[str, dict[str, str]]:
+def stats_answer(view: Facade) -> dict[str, dict[str, str]]:
     """Return Nomad's groups of statistics, together with the node's own."""
     groups = {
         "runtime": runtime_group(),
@@ -20,21 +20,21 @@ def stats_answer(view: NodeView) -> dict[str, dict[str, str]]:
     return with_node_stats(groups, view)
 
 
-def _nomad(view: NodeView) -> dict[str, str]:
+def _nomad(view: Facade) -> dict[str, str]:
     leader = leader_address(view)
     return {
         "server": "true",
-        "leader": "true" if leader == str(view.local().address) else "false",
+        "leader": "true" if leader == str(view.members.local().address) else "false",
         "leader_addr": leader,
         "bootstrap": "false",
-        "known_regions": str(len(view.overview().leaders)),
+        "known_regions": str(len(view.members.overview().leaders)),
     }
 
 
-def _client(view: NodeView) -> dict[str, str]:
+def _client(view: Facade) -> dict[str, str]:
     return {
-        "node_id": str(UUID(bytes=parse_ulid(view.local().id))),  # the NodeID of its services
-        "known_servers": ",".join(view.servers()),
+        "node_id": str(UUID(bytes=parse_ulid(view.members.local().id))),  # the NodeID of its services
+        "known_servers": ",".join(view.cluster.servers()),
         "num_allocations": "0",
         "last_heartbeat": "0s",
         "heartbeat_ttl": "0s",

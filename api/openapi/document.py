@@ -5,8 +5,7 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple, TypedDict
 
-from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import ALWAYS_ASKED
+from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
 from shoal.api.http.pipeline import HttpApp
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, is_native
 from shoal.api.openapi.operation import ATTRIBUTE, Operation, Parameter
@@ -142,7 +141,7 @@ def _security(scope: Scope | None) -> list[dict[str, list[str]]]:
     if scope is None:
         return []
     required = {"token": [scope.value]}
-    return [required] if scope in ALWAYS_ASKED else [{}, required]
+    return [required] if scope in ALWAYS_ENFORCED else [{}, required]
 
 
 def _path_parameter(name: str) -> dict[str, Any]:

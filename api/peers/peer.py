@@ -9,7 +9,7 @@ from typing import TypedDict
 import msgspec
 import trio
 
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.facade.peers import PeerView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
@@ -24,7 +24,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.scheduler import Steps
 
 
-def add_peer_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_peer_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add the routes; `access` reads the token from the bearer header alone."""
     peers = PeerRoutes(view, access)
     routes = (
@@ -85,7 +85,7 @@ class PeerChange(msgspec.Struct, frozen=True):
 class PeerRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
         self._all = self._listing(None)

@@ -20,10 +20,10 @@ from hypercorn.typing import ASGIFramework
 
 from shoal import Config, Node, open_node
 from shoal.api.app import build_http_app
+from shoal.api.facade import Facade
 from shoal.api.http.responses import JSON_TYPE
 from shoal.api.http.server import App, ListenConfig, serve
 from shoal.benchmarks.micro.material import make_authors
-from shoal.node.agent.view import AgentView
 from shoal.node.process import parent_death
 from shoal.protocol.address import Address
 from shoal.protocol.wire.message import Claim, Packet
@@ -78,7 +78,7 @@ async def main(data_dir: str, member_count: int, paths: list[str]) -> None:
     config = Config.lan(name="n1", bind="127.0.0.1:0", http="off", data_dir=Path(data_dir), log_level="error")
     async with open_node(config) as node, trio.open_nursery() as nursery:
         fill(node, member_count)
-        app = build_http_app(AgentView(node, ANY_PORT, lambda: ""))
+        app = build_http_app(Facade(node))
         client = app.test_client()
         bodies = {path: await (await client.get(path)).get_data(as_text=False) for path in paths}
         address = await nursery.start(partial(serve, cast(App, app), ListenConfig(ANY_PORT)))

@@ -16,9 +16,9 @@ from quart_trio import QuartTrio
 
 from shoal import Config, Node, open_node
 from shoal.api.app import build_consul_app, build_http_app
+from shoal.api.facade import Facade
 from shoal.benchmarks.figure import Figure, figure
-from shoal.benchmarks.http.server import ANY_PORT, fill
-from shoal.node.agent.view import AgentView
+from shoal.benchmarks.http.server import fill
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.wire.fact import Fact
@@ -63,7 +63,7 @@ async def _measure(data_dir: Path, member_count: int, rounds: int) -> list[Figur
             for path in paths:
                 turns_ms, totals_s = [], []
                 for _ in range(rounds):
-                    app, began = build(AgentView(node, ANY_PORT, lambda: "")), thread_time()
+                    app, began = build(Facade(node)), thread_time()
                     gc.collect()
                     collections_ms.append((thread_time() - began) * 1e3)
                     turn_s, total_s = await _ask(app, f"/v1/{path}")

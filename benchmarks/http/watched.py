@@ -13,6 +13,7 @@ import msgspec
 import trio
 
 from shoal import Config, open_node
+from shoal.api.facade import Facade
 from shoal.benchmarks.http.server import bare_asgi, serve_bare
 from shoal.benchmarks.lateness import RecordingLateness
 from shoal.node.agent.http import start_http
@@ -40,7 +41,7 @@ async def main(data_dir: str, key_file: str, seed: str) -> None:
                 lateness.samples.clear()
             return msgspec.json.encode(lateness.samples)
 
-        listening = await start_http(nursery, node, config, trio.Event(), lambda: "")
+        listening = await start_http(nursery, Facade(node), config, trio.Event())
         control_port = await nursery.start(serve_bare, bare_asgi(control))
         if listening.http is not None:
             print(f"ports http={listening.http.port} control={control_port}", flush=True)

@@ -1,7 +1,7 @@
 """The agent's HTTP listeners. Imported only where one is on, as their libraries cost 18 MiB."""
 
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import ip_address
@@ -10,14 +10,13 @@ from typing import cast
 import trio
 
 from shoal.api.app import HttpSettings, build_consul_app, build_http_app
+from shoal.api.facade import Facade
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, ListenFailed, TlsSlot, serve
 from shoal.node.agent.offering import offer_metrics
-from shoal.node.agent.reload import PrepareTls, Reloaded
+from shoal.node.agent.reload import PrepareTls
 from shoal.node.agent.tls import certificate_expiry, open_tls
-from shoal.node.agent.view import AgentView
 from shoal.node.config.config import Config
-from shoal.node.node import Node
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 
@@ -33,31 +32,23 @@ class Listening:
     prepare_tls: PrepareTls
 
 
-async def start_http(
-    nursery: trio.Nursery,
-    node: Node,
-    config: Config,
-    shutdown: trio.Event,
-    reason_not_ready: Callable[[], str],
-    reload: Callable[[], Awaitable[Reloaded]] | None = None,
-) -> Listening:
-    """Open all listeners that are configured; `reload` does what SIGHUP does.
+async def start_http(nursery: trio.Nursery, facade: Facade, config: Config, shutdown: trio.Event) -> Listening:
+    """Open the configured HTTP listeners.
 
     Raises:
-        InvalidRequest: one sentence: a port is in use, beyond loopback, or TLS cannot be used.
+        InvalidRequest: a port is in use, an address is exposed without protection, or the TLS files are unusable.
     """
-    view = AgentView(node, config.http, reason_not_ready, reload)
     settings = HttpSettings(frozenset(config.http_allowed_hosts), config.acl, config.join_requires_token)
     counter = RequestCounter()
     try:
         context = open_tls(config)
         tls = None if context is None else TlsSlot(context)
-        view.certificate_expires_at = certificate_expiry(config)
+        facade.certificate_expires_at = certificate_expiry(config)
 
         async def listen(address: Address | None, build: Callable[..., object]) -> Address | None:
             if address is None:
                 return None
-            app = cast(App, build(view, settings, counter))
+            app = cast(App, build(facade, settings, counter))
             wanted = ListenConfig(
                 address,
                 tls,
@@ -69,20 +60,20 @@ async def start_http(
                 _log.warning("HTTP listens on %s without TLS: tokens can be read on their way (http_tls_cert)", bound)
             return bound
 
-        view.http = await listen(config.http, build_http_app)
+        facade.http = await listen(config.http, build_http_app)
         consul_http = await listen(config.consul_http, build_consul_app)
     except ListenFailed as error:
         raise InvalidRequest(str(error)) from None
 
-    await offer_metrics(node, view.http, consul_http)
+    await offer_metrics(facade, config, facade.http, consul_http)
 
     def prepare_tls(fresh: Config) -> Callable[[], None]:
         renewed, expires_at = open_tls(fresh), certificate_expiry(fresh)
 
         def apply() -> None:
             if tls is not None and renewed is not None:
-                tls.context, view.certificate_expires_at = renewed, expires_at
+                tls.context, facade.certificate_expires_at = renewed, expires_at
 
         return apply
 
-    return Listening(view.http, consul_http, prepare_tls)
+    return Listening(facade.http, consul_http, prepare_tls)

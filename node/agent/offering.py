@@ -4,7 +4,8 @@ import logging
 from ipaddress import ip_address
 from typing import Final
 
-from shoal.node.node import Node
+from shoal.api.facade import Facade
+from shoal.node.config.config import Config
 from shoal.node.storage.error import StoreError
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.service import Service
@@ -17,20 +18,20 @@ _META: Final = (("metrics_path", "/metrics"),)
 _log = logging.getLogger("shoal.service")
 
 
-async def offer_metrics(node: Node, http: Address | None, consul_http: Address | None) -> None:
+async def offer_metrics(facade: Facade, config: Config, http: Address | None, consul_http: Address | None) -> None:
     """Register the service `shoal` at a listener's port with the dialect it speaks, or remove it if it is switched off.
 
     A failure is logged: the node runs without being found.
     """
-    held, wanted = node.services.service(OFFERED_ID), None
-    if node.config.offer_metrics:
+    held, wanted = facade.services.service(OFFERED_ID), None
+    if config.offer_metrics:
         wanted = _offer(http, "nomad") or _offer(consul_http, "consul")
     try:
         if wanted is None:
             if held is not None and held.meta == _META:
-                await node.services.deregister_service(OFFERED_ID)
+                await facade.services.deregister_service(OFFERED_ID)
         elif wanted != held:
-            await node.services.register_service(wanted)
+            await facade.services.register_service(wanted)
     except (InvalidRequest, StoreError) as error:
         _log.warning("the metrics are not offered as a service: %s", error)
 

@@ -2,10 +2,11 @@
 
 import logging
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import trio
 
+from shoal.api.facade.facade import ReloadReport
 from shoal.node.config.config import SETTINGS, Config
 from shoal.node.config.schema import Kind, Setting, show_value
 from shoal.node.node import Node
@@ -24,16 +25,6 @@ Raises:
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Reloaded:
-    """What a reload did."""
-
-    changes: tuple[str, ...]
-    """One line for each change, as it is logged."""
-    restart: tuple[str, ...]
-    """Settings that differ from those in force, and take a restart."""
-
-
 class Reloader:
     """Applies a configuration that was read again: all that may change while the node runs, or nothing."""
 
@@ -47,7 +38,7 @@ class Reloader:
         self._notifier = notifier
         self._turn = trio.Lock()
 
-    async def reload(self) -> Reloaded:
+    async def reload(self) -> ReloadReport:
         """Read the configuration, in a thread, and apply it; the log has a line for each change.
 
         Raises:
@@ -76,7 +67,7 @@ class Reloader:
                 _log.warning("changed, and in force only after a restart: %s", ", ".join(restart))
             log.set_level(fresh.log_level)
             self._node.follow_log_level()
-            return Reloaded(changes, tuple(restart))
+            return ReloadReport(changes, tuple(restart))
 
     async def _apply(self, fresh: Config) -> tuple[str, ...]:
         """Check everything, store the services, and then apply what cannot fail; return a line for each change."""

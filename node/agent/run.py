@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from shoal.api.facade import Facade
 from shoal.node.agent.reload import Reloader
 from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
@@ -73,6 +74,7 @@ class _Agent:
         self._config = config
         self._notifier = Notifier.from_environ()
         self._reloader = Reloader(node, config, reload, self._notifier)
+        self._facade = Facade(node, self._reloader.reload)
         self._shutdown = trio.Event()
 
     async def run(self) -> None:
@@ -105,14 +107,7 @@ class _Agent:
             return None
         from shoal.node.agent.http import start_http
 
-        listening = await start_http(
-            nursery,
-            self._node,
-            self._config,
-            self._shutdown,
-            lambda: self._node.unjoined_reason,
-            self._reloader.reload,
-        )
+        listening = await start_http(nursery, self._facade, self._config, self._shutdown)
         self._reloader.prepare_tls = listening.prepare_tls
         return listening
 

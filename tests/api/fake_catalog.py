@@ -1,13 +1,13 @@
 """An in-memory catalog: satisfies `api.facade.catalog.CatalogView`."""
 
 from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 from uuid import UUID
 
 import trio
 
 from shoal.api.facade.catalog import CatalogNode, Coordinate, Offer, TopicWatch
-from shoal.api.facade.node import MemberView
-from shoal.api.facade.services import ServicesView
+from shoal.api.facade.members import MemberView
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
@@ -51,7 +51,7 @@ class FakeCatalog:
     def __init__(self, members: Callable[[], tuple[MemberView, ...]]) -> None:
         self._members = members
         self.sync = FakeSync()
-        self.local: ServicesView
+        self.local: Any
         """Set once the node's own services are there."""
         self.remote: dict[str, list[Service]] = {}
         self.remote_checks: dict[str, list[Check]] = {}

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from shoal.api.facade.catalog import Coordinate
-from shoal.api.facade.external import MemberNamed
+from shoal.api.facade.errors import MemberNamed
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.service import NoSuchService, Service

@@ -1,9 +1,10 @@
-"""Peers that a test can set: satisfies `api.facade.peers.PeersView`, and records the calls."""
+"""Peers that a test can set: satisfies `api.facade.peers.Peers`, and records the calls."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from shoal.api.facade.peers import Departure, PeerView, RevocationView, Rotation
+from shoal.api.facade.keys import Rotation
+from shoal.api.facade.peers import Departure, PeerView, RevocationView
 from shoal.api.http.responses import Problem
 from shoal.protocol.address import Address, parse_address
 from shoal.protocol.error import InvalidRequest

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from shoal.api.facade import errors
 from shoal.api.facade.tokens import NewToken, Scope, TokenView
 from shoal.api.http.responses import Problem
 from shoal.protocol.error import InvalidRequest
@@ -54,11 +55,17 @@ class FakeTokens:
         self._rights |= {token_of(scope): frozenset({scope}) for scope in Scope}
         self._rights |= {token_without(scope): frozenset(set(Scope) - {scope, Scope.ADMIN}) for scope in Scope}
 
-    def authorize(self, secret: str) -> FakeAuthority | None:
-        """Return the rights of a known token."""
-        self.asked.append(secret)
-        scopes = self._rights.get(secret)
-        return None if scopes is None else FakeAuthority(id_of(secret), scopes)
+    def authorize(self, secret: str, scope: Scope) -> str:
+        """Check a token."""
+        if not secret:
+            raise errors.MissingToken
+        if len(secret) <= 512 and secret.isascii():
+            self.asked.append(secret)
+        if secret not in self._rights:
+            raise errors.UnknownToken
+        if not {scope, Scope.ADMIN} & self._rights[secret]:
+            raise errors.MissingScope
+        return id_of(secret)
 
     def forget(self, secret: str) -> None:
         """Make a token unknown."""

@@ -1,29 +1,21 @@
-"""An in-memory node: satisfies `api.facade.node.NodeView` and records the calls."""
+"""An in-memory node: satisfies `api.facade.node.Facade` and records the calls."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import trio
 
 from shoal.api.facade.catalog import TopicWatch
-from shoal.api.facade.node import (
-    ConfigView,
-    Event,
-    EventBatch,
-    ExplainedChange,
-    Explanation,
-    Health,
-    Histogram,
-    History,
-    JoinReport,
-    KeyView,
-    MemberView,
-    Metric,
-    Overview,
-    ReloadReport,
-    Sample,
-)
+from shoal.api.facade.cluster import JoinReport
+from shoal.api.facade.events import Event, EventBatch, History
+from shoal.api.facade.explain import ExplainedChange, Explanation
+from shoal.api.facade.facade import Health, ReloadReport
+from shoal.api.facade.keys import KeyView
+from shoal.api.facade.members import MemberView, Overview
+from shoal.api.facade.metrics import Histogram, Metric, Sample
+from shoal.api.facade.status import ConfigView
 from shoal.protocol.address import Address, split_host_port
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
@@ -104,6 +96,25 @@ class FakeView:
         self._news = trio.Event()
         self._keys = {"0000000a": KeyView("0000000a", "primary", 3, 3), "0000000b": KeyView("0000000b", "held", 2, 3)}
         self._tags = {"rack": "r1"}
+        self.cluster = self
+        self.metrics = self.counters
+        self.catalog.local_checks = self.services.checks
+        self.members = SimpleNamespace(
+            all=self.members,
+            local=self.local,
+            named=self.member,
+            overview=self.overview,
+            explain=self.explain,
+            agreeing=member_count,
+        )
+        self.keys = SimpleNamespace(
+            list=self.keys,
+            add=self.add_key,
+            use=self.use_key,
+            retire=self.retire_key,
+            apply_statement=self.apply_key_change,
+            rotate=self.peers.rotate,
+        )
 
     def set_status(self, number: int, status: Status) -> None:
         """Set a member's status, as the engine would."""

@@ -12,7 +12,7 @@ from quart_trio import QuartTrio
 
 from shoal.api import app as app_module
 from shoal.api.app import HttpSettings, MatchedRule, build_consul_app, build_http_app
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.http.server import CONNECTIONS_MAX, ListenConfig, serve
 from shoal.protocol.address import Address
 from tests.api.memory_node import ADMIN_TOKEN
@@ -60,8 +60,8 @@ class HttpResponse:
 
 
 def make_app(view: Any, allowed_hosts: frozenset[str] = frozenset(), acl: bool = False) -> QuartTrio:
-    """Build the app over a fake node; mypy checks here that the fake is a NodeView."""
-    node: NodeView = view
+    """Build the app over a fake node; mypy checks here that the fake is a Facade."""
+    node: Facade = view
     return build_http_app(node, HttpSettings(allowed_hosts, acl))
 
 
@@ -79,7 +79,7 @@ async def fetch(
 
 def make_consul_app(view: Any, acl: bool = False) -> QuartTrio:
     """Build the app of Consul's dialect over a fake node."""
-    node: NodeView = view
+    node: Facade = view
     return build_consul_app(node, HttpSettings(acl=acl))
 
 

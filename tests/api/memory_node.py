@@ -23,9 +23,9 @@ from typing import Any, TypeVar
 import outcome
 import trio
 
+from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.node import startup
-from shoal.node.agent.view import AgentView
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
 from shoal.node.storage.database import Batch
@@ -214,7 +214,7 @@ def _default_config() -> Config:
     )
 
 
-class MemoryNode(AgentView):
+class MemoryNode(Facade):
     """The facade of a node that knows `member_count` members, plus methods that play the other members.
 
     Keyword arguments override fields of `Config`. Create it inside a Trio test; outside one it is only good for reads.
@@ -245,7 +245,7 @@ class MemoryNode(AgentView):
         node.caller._call = self._answer_dial  # type: ignore[method-assign]
         del node.driver._handlers[Dial]
         self._end_leaves_at_once()
-        super().__init__(node, config.http, lambda: node.unjoined_reason)
+        super().__init__(node)
         for number in range(2, member_count + 1):
             self.add_member(number)
 
@@ -287,9 +287,9 @@ class MemoryNode(AgentView):
         elif status in (Status.ALIVE, Status.LEFT):
             self.change_member(number, has_left=status is Status.LEFT)
         else:
-            if self._member_of(id).status not in (Status.ALIVE, Status.SUSPECT):
+            if self._listed(id).status not in (Status.ALIVE, Status.SUSPECT):
                 self.set_status(number, Status.ALIVE)
-            engine.suspicions.accuse(self._tick(), self._member_of(id), ())
+            engine.suspicions.accuse(self._tick(), self._listed(id), ())
             if status is Status.FAILED:
                 engine.suspicions._declare_failed(self._now, id)
             self.node.driver.perform(engine.context.drain())
@@ -347,7 +347,7 @@ class MemoryNode(AgentView):
 
     # --- the outside world ----------------------------------------------------------------------
 
-    def _member_of(self, id: MemberId) -> Any:
+    def _listed(self, id: MemberId) -> Any:
         member = self.node.membership.get(id)
         assert member is not None, "no such member"
         return member

@@ -7,8 +7,8 @@ import pytest
 from quart_trio import QuartTrio
 from werkzeug.datastructures import Headers
 
-from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import TOKEN_LENGTH_MAX, bearer_token, consul_header_token, consul_token, nomad_token
+from shoal.api.facade.tokens import TOKEN_LENGTH_MAX, Scope
+from shoal.api.http.auth import bearer_token, consul_header_token, consul_token, nomad_token
 from shoal.protocol.error import InvalidRequest
 from tests.api.fake_catalog import remote_service
 from tests.api.fake_tokens import ADMIN_TOKEN, WEAK_TOKEN, token_of, token_without
@@ -182,7 +182,7 @@ APPS: dict[str, tuple[Callable[[FakeView, bool], QuartTrio], dict[str, dict[str,
 
 CASES = [(name, rule) for name, (_, routes) in APPS.items() for rule in routes]
 
-ALWAYS_ASKED = {Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_WRITE}
+ALWAYS_ENFORCED = {Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_WRITE}
 
 ARGUMENTS = {
     "/v1/agent/servers": "?address=127.0.0.1",
@@ -258,7 +258,7 @@ async def test_access_asks_for_the_scope_of_the_table(name: str, rule: str, acl:
     for method, scope in routes[rule].items():
         view = FakeView()
         app = build(view, acl)
-        is_asked = scope is not None and (acl or scope in ALWAYS_ASKED)
+        is_asked = scope is not None and (acl or scope in ALWAYS_ENFORCED)
         refused = {"missing": "", "unknown": UNKNOWN, "none": WEAK_TOKEN}
         if scope is not None:
             refused |= {other.value: token_of(other) for other in Scope if other not in (scope, Scope.ADMIN)}

@@ -15,7 +15,7 @@ async def test_any_status_can_follow_any_other(status: Status) -> None:
     for then in (*Status, *Status):
         for wanted in (status, then):
             node.set_status(2, wanted)
-            assert node.member("n2").status is wanted
+            assert node.members.named("n2").status is wanted
     assert node.live().ok
 
 
@@ -23,13 +23,13 @@ async def test_members_change_arrive_accused_and_are_reaped() -> None:
     node = MemoryNode()
     for number in range(100):
         node.change_member(2, tags={"n": str(number)}, region="eu")
-    assert (node.member("n2").tags, node.member("n2").region) == ({"n": "99"}, "eu")
+    assert (node.members.named("n2").tags, node.members.named("n2").region) == ({"n": "99"}, "eu")
     node.add_member(4, accused=True)
-    assert (node.member("n4").status, node.member("n4").serf_status) == (Status.SUSPECT, Status.FAILED)
+    assert (node.members.named("n4").status, node.members.named("n4").serf_status) == (Status.SUSPECT, Status.FAILED)
     for number, status in ((2, Status.FAILED), (3, Status.LEFT)):
         node.set_status(number, status)
         node.reap(number)
-    assert [member.name for member in node.members()] == ["n1", "n4"]
+    assert [member.name for member in node.members.all()] == ["n1", "n4"]
 
 
 async def test_local_and_remote_services_reach_the_catalog() -> None:

@@ -37,7 +37,7 @@ async def assert_round_trip(name: str, written: str) -> None:
             name
         ]
     await request(consul, "PUT", f"/v1/agent/check/deregister/{written}")
-    assert name not in view.services.checks()
+    assert name not in view.catalog.local_checks()
     await request(consul, "PUT", f"/v1/agent/service/deregister/{written}")
     assert (name in view.services.services(), "other" in view.services.services()) == (False, True)
 

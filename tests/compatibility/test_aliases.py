@@ -9,7 +9,7 @@ import trio
 from click.testing import CliRunner
 
 from shoal import Config, ConfigError, InvalidRequest, NodeEnded, open_node
-from shoal.node.agent.metrics import measure
+from shoal.api.facade.metrics import measure
 from shoal.node.cli.root import shoal
 from shoal.node.config.load import load_config
 from shoal.node.startup import bring_up

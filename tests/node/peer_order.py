@@ -9,8 +9,8 @@ from random import Random
 import pytest
 import trio
 
-from shoal.api.http.responses import Problem
-from shoal.node.agent.peers import AgentPeers
+from shoal.api.facade.peers import Peers
+from shoal.api.http.errors import STATUSES, as_problem
 from shoal.node.cluster import identity_lookup
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.node import Node
@@ -126,7 +126,7 @@ class StagedPeer:
         self._node = node
         self._record = record
         self._rng = rng
-        self._peers = AgentPeers(node)
+        self._peers = Peers(node)
         self._moment = 0
         self.pace = 1
         patch.setattr(node.caller, "invite", self._invite)
@@ -153,8 +153,8 @@ class StagedPeer:
         began = self._moment = self._moment + 1
         try:
             status = await self._answer(kind, note)
-        except Problem as refused:
-            status = refused.status
+        except tuple(STATUSES) as refused:
+            status = as_problem(refused).status
         self._moment += 1
         if kind is Kind.POST_FAILING and not _FAILURES.get():  # other requests changed the world before
             kind = Kind.POST

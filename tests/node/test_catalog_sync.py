@@ -8,9 +8,9 @@ import trio.testing
 
 from shoal import Config, Service, open_node
 from shoal.api.app import build_consul_app, build_http_app
+from shoal.api.facade import Facade
 from shoal.api.http import blocking
 from shoal.node import catalog_sync
-from shoal.node.agent.view import AgentView
 from shoal.node.catalog_sync import ABSENT_WAIT_S, GIVE_UP_S, SPREAD_WAIT_S, CatalogSync, SyncState
 from shoal.node.embedding.cluster import list_instances
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -57,7 +57,7 @@ def start(tmp_path):
         join = [f"127.0.0.1:{ports[seed]}" for seed in seeds]
         config = Config.local(name=name, data_dir=tmp_path / name, bind=f"127.0.0.1:{ports[name]}", join=join, **shared)
         async with open_node(config) as node:
-            view = AgentView(node, None, lambda: node.unjoined_reason)
+            view = Facade(node)
             async with serving(build_consul_app(view)) as consul, serving(build_http_app(view)) as nomad:
                 yield Agent(node, consul, nomad)
 
@@ -87,7 +87,7 @@ async def test_unsynced_node_fails_cluster_reads_and_serves_local_ones(start, sh
 
 
 async def write(agent, path, body):
-    response = await build_consul_app(AgentView(agent.node, None, str)).test_client().put(f"/v1/{path}", json=body)
+    response = await build_consul_app(Facade(agent.node)).test_client().put(f"/v1/{path}", json=body)
     return response.status_code
 
 

@@ -49,7 +49,7 @@ async def main(host, directory):
         with trio.fail_after(10):
             while not node.driver.datagrams.traffic.datagrams_in:
                 await trio.sleep(0.01)
-        http = (await start_http(nursery, node, first, trio.Event(), str)).http
+        http = (await start_http(nursery, Facade(node), first, trio.Event())).http
         assert http.host == host
         assert await trio.to_thread.run_sync(Client(f"http://{http}").get, "/v1/agent/members")
         nursery.cancel_scope.cancel()

@@ -13,8 +13,9 @@ from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import ANY, GET_PUT, check_readable
 from shoal.api.consul.serialize import coordinate_shape
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
-from shoal.api.facade.node import OWN_VERSION_KEY, NodeView
+from shoal.api.facade.facade import OWN_VERSION_KEY
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.filter import keep_all
 from shoal.api.http.auth import CONSUL_WORDING, Access, describe_caller
@@ -54,7 +55,7 @@ NO_OWN_TOKEN: Final = (
 )
 
 
-def add_agent_routes(app: HttpApp, view: NodeView, access: Access, counter: RequestCounter) -> None:
+def add_agent_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
     """Add the root, and the routes under /v1/agent that concern neither services nor checks."""
     agent = AgentRoutes(view, access, counter)
     app.add_routes(
@@ -75,7 +76,7 @@ def add_agent_routes(app: HttpApp, view: NodeView, access: Access, counter: Requ
 class AgentRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView, access: Access, counter: RequestCounter) -> None:
+    def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
         self._view = view
         self._access = access
         self._selves: dict[tuple[Address | None, bool], RecentAnswer] = {}
@@ -104,7 +105,7 @@ class AgentRoutes:
         view, catalog = self._view, self._view.catalog
 
         def build() -> Response:
-            local = view.local()
+            local = view.members.local()
             place = catalog.node(local.name)
             node_id = "" if place is None or place.member_id != local.id else place.id
             answer: ConsulSelf = {
@@ -155,11 +156,11 @@ class AgentRoutes:
         self._access.require(Scope.AGENT_WRITE, request)
         query = request.query()
         name = check_readable(node, request)
-        if query.first("wan") is not None or self._view.member(node) is None:
+        if query.first("wan") is not None or self._view.members.named(node) is None:
             found = find_by_wan_name(self._view, node)
             name = node if found is None else found.name
         with trio.CancelScope(shield=True):
-            await self._view.force_leave(name, _is_pruned(request, query))
+            await self._view.cluster.force_leave(name, _is_pruned(request, query))
         return empty_answer()
 
     @operation(Scope.ADMIN)
@@ -168,12 +169,12 @@ class AgentRoutes:
         try:
             token_id = self._access.require(Scope.ADMIN, request)
         except Problem as refusal:
-            if self._access.enforces or str(refusal) != CONSUL_WORDING.missing.sentence:
+            if self._access.enforces or str(refusal) != CONSUL_WORDING.missing.message:
                 raise
             raise Problem(refusal.status, refusal.code, LEAVE_REFUSED) from None
         by = describe_caller(request, token_id)
         with request.waiting_for_nodes():
-            await self._view.leave(False, by)
+            await self._view.cluster.leave(False, by)
         return empty_answer()
 
     @operation(Scope.AGENT_READ, FORMAT, PRETTY, answer=GoMetrics)

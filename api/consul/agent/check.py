@@ -10,7 +10,7 @@ from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import GET_PUT, check_readable
 from shoal.api.consul.serialize import agent_check_shape
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonObject
@@ -29,7 +29,7 @@ from shoal.protocol.escape import escape
 from shoal.scheduler import Steps
 
 
-def add_check_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_check_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add /v1/agent/checks and what changes them."""
     checks = CheckRoutes(view, access)
     app.add_routes((("/v1/agent/checks", GET, checks.list),))
@@ -48,7 +48,7 @@ def add_check_routes(app: HttpApp, view: NodeView, access: Access) -> None:
 class CheckRoutes:
     """Handlers over one node. A change, once begun, is finished though the client hangs up."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
 
@@ -57,7 +57,7 @@ class CheckRoutes:
         """List this node's checks by ID. The result is empty if the token lacks the scope."""
         query = request.query()
         keep = read_filter(query.first("filter") or "", CHECK, is_lazy=True)
-        checks = self._view.services.checks() if self._access.shows(Scope.SERVICE_READ, request) else {}
+        checks = self._view.catalog.local_checks() if self._access.shows(Scope.SERVICE_READ, request) else {}
         shapes = ((id, agent_check_shape(check)) for id, check in tuple(checks.items()))
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 

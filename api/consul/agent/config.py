@@ -5,7 +5,7 @@ A key for a feature that Shoal lacks has a zero value. Consul's keys for tokens 
 
 from typing import Any, Final
 
-from shoal.api.facade.node import ConfigView
+from shoal.api.facade.status import ConfigView
 from shoal.protocol.address import Address
 
 OFF: Final = -1

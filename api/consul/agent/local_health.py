@@ -14,7 +14,7 @@ from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty
 from shoal.api.consul.routes import check_readable
 from shoal.api.consul.serialize import local_check_shape, service_shape
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.facade.service_health import NodeChecks, limit_repeats
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
@@ -67,7 +67,7 @@ _VERDICTS: Final = {
 }
 
 
-def add_local_health_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_local_health_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add what is under /v1/agent/health."""
     health = LocalHealthRoutes(view, access)
     app.add_routes(
@@ -89,7 +89,7 @@ def aggregate(checks: Iterable[Check]) -> Severity:
 class LocalHealthRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
 
@@ -105,7 +105,7 @@ class LocalHealthRoutes:
             unknown = {"AggregatedStatus": Severity.CRITICAL.text, "Service": None, "Checks": None}
             # as text too it is JSON here, and plain below, as in Consul
             return _answer(request, HTTPStatus.NOT_FOUND, reason, reason if _wants_text(request) else unknown)
-        health = _Health(self._view.services.checks().values())
+        health = _Health(self._view.catalog.local_checks().values())
         verdict = health.verdict(service)
         return _answer(
             request, STATUSES[verdict], verdict.text, None if _wants_text(request) else health.shape(service)
@@ -122,7 +122,7 @@ class LocalHealthRoutes:
         if not named:
             reason = f"ServiceName {_cut(name)} Not Found"
             return (yield from _answer(request, HTTPStatus.NOT_FOUND, reason, None if _wants_text(request) else []))
-        health = _Health(self._view.services.checks().values())
+        health = _Health(self._view.catalog.local_checks().values())
         worst = max(map(health.verdict, named))
         yield from limit_repeats([health.checks] * len(named))
         shapes = None if _wants_text(request) else JsonList(map(health.shape, named))

@@ -4,7 +4,7 @@ import trio
 
 from shoal.api.consul.messages import ENABLE_MISSING, SERVICE_ID_MISSING
 from shoal.api.consul.routes import check_readable
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.pipeline import PUT, HttpApp
@@ -17,7 +17,7 @@ from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 
 
-def add_maintenance_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_maintenance_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add both."""
     maintenance = MaintenanceRoutes(view, access)
     app.add_routes(
@@ -31,7 +31,7 @@ def add_maintenance_routes(app: HttpApp, view: NodeView, access: Access) -> None
 class MaintenanceRoutes:
     """Handlers over one node. A change, once begun, is finished though the client hangs up."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
 

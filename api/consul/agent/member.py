@@ -6,7 +6,9 @@ from uuid import UUID
 
 from shoal.api.consul.agent.config import API_VERSION
 from shoal.api.consul.answers import ConsulMember
-from shoal.api.facade.node import OWN_VERSION_KEY, MemberView, NodeView
+from shoal.api.facade import Facade
+from shoal.api.facade.facade import OWN_VERSION_KEY
+from shoal.api.facade.members import MemberView
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import parse_ulid
 
@@ -27,10 +29,10 @@ STATUS_NUMBERS: Final = {Status.ALIVE: 1, Status.LEFT: 3, Status.FAILED: 4}
 LEAVING: Final = 2
 
 
-def members_answer(view: NodeView, is_wan: bool = False) -> Iterator[ConsulMember]:
+def members_answer(view: Facade, is_wan: bool = False) -> Iterator[ConsulMember]:
     """Yield the entries of /v1/agent/members; with `is_wan`, each name ends in its datacenter."""
-    oldest = view.overview().oldest_id
-    for member in view.members():
+    oldest = view.members.overview().oldest_id
+    for member in view.members.all():
         uuid = "" if member.serf_status is Status.LEFT else str(UUID(bytes=parse_ulid(member.id)))
         shape = _member_shape(member, uuid, view.is_leaving, member.id == oldest)
         if is_wan:
@@ -38,16 +40,16 @@ def members_answer(view: NodeView, is_wan: bool = False) -> Iterator[ConsulMembe
         yield shape
 
 
-def local_answer(view: NodeView, uuid: str) -> ConsulMember:
+def local_answer(view: Facade, uuid: str) -> ConsulMember:
     """Serialize the local member; `uuid` is its catalog ID, or empty if it has left."""
-    local = view.local()
-    return _member_shape(local, uuid, view.is_leaving, local.id == view.overview().oldest_id)
+    local = view.members.local()
+    return _member_shape(local, uuid, view.is_leaving, local.id == view.members.overview().oldest_id)
 
 
-def find_by_wan_name(view: NodeView, text: str) -> MemberView | None:
+def find_by_wan_name(view: Facade, text: str) -> MemberView | None:
     """Find a member by `name.datacenter`. Both parts may contain dots."""
     names = (text[:end] for end, letter in enumerate(text[:SHOWN_NAME_LENGTH_MAX]) if letter == ".")
-    return next((member for member in map(view.member, names) if member and wan_name(member) == text), None)
+    return next((member for member in map(view.members.named, names) if member and wan_name(member) == text), None)
 
 
 def wan_name(member: MemberView) -> str:

@@ -13,8 +13,8 @@ from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import is_pretty, read_wait_s
 from shoal.api.consul.routes import GET_PUT, check_readable
 from shoal.api.consul.serialize import hashed_service_shape, service_shape
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
-from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import index_of, require_change
@@ -34,7 +34,7 @@ PREFIX: Final = "/v1/agent/service/"
 SHOW_RULE: Final = f"{PREFIX}<rest_of_service:service_id>"
 
 
-def add_service_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_service_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add /v1/agent/services and what changes them, but for maintenance."""
     services = ServiceRoutes(view, access)
     app.add_routes(
@@ -51,7 +51,7 @@ def add_service_routes(app: HttpApp, view: NodeView, access: Access) -> None:
 class ServiceRoutes:
     """Handlers over one node. A change, once begun, is finished though the client hangs up."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
 

@@ -3,14 +3,14 @@
 from typing import Final
 
 from shoal.api.consul.agent.config import API_VERSION
-from shoal.api.facade.node import NodeView
+from shoal.api.facade import Facade
 from shoal.api.metrics.runtime import raft_group, runtime_group, serf_group, with_node_stats
 
 NOT_RUN: Final = ("ttl", "maintenance", "")
 """Kinds of checks that the agent does not run itself."""
 
 
-def stats_answer(view: NodeView) -> dict[str, dict[str, str]]:
+def stats_answer(view: Facade) -> dict[str, dict[str, str]]:
     """Return Consul's groups of statistics, together with the node's own."""
     serf = serf_group(view)
     groups = {
@@ -25,8 +25,8 @@ def stats_answer(view: NodeView) -> dict[str, dict[str, str]]:
     return with_node_stats(groups, view)
 
 
-def _agent(view: NodeView) -> dict[str, str]:
-    checks = view.services.checks().values()
+def _agent(view: Facade) -> dict[str, str]:
+    checks = view.catalog.local_checks().values()
     ttl_count = sum(listed.check.type_name == "ttl" for listed in checks)
     return {
         "check_monitors": str(sum(listed.check.type_name not in NOT_RUN for listed in checks)),
@@ -36,13 +36,13 @@ def _agent(view: NodeView) -> dict[str, str]:
     }
 
 
-def _consul(view: NodeView) -> dict[str, str]:
+def _consul(view: Facade) -> dict[str, str]:
     catalog = view.catalog
     leader = catalog.leader(catalog.datacenter)
     return {
         "bootstrap": "false",
         "known_datacenters": str(len(catalog.datacenters())),
-        "leader": "true" if leader == str(view.local().address) else "false",
+        "leader": "true" if leader == str(view.members.local().address) else "false",
         "leader_addr": leader,
         "server": "true",
     }

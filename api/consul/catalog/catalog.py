@@ -13,8 +13,8 @@ from shoal.api.consul.messages import NODE_NAME_MISSING
 from shoal.api.consul.query_options import is_pretty, read_options
 from shoal.api.consul.routes import check_readable
 from shoal.api.consul.serialize import indexed_service_shape, instance_shape, node_shape
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
-from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json
@@ -33,7 +33,7 @@ NO_NODE: Final[dict[str, Any]] = {"Node": None, "Services": None}
 """What a Consul answers for a node that it does not know, or does not show."""
 
 
-def add_catalog_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
+def add_catalog_routes(app: HttpApp, view: Facade, lister: Lister) -> None:
     """Add what is under /v1/catalog, but for the service mesh."""
     catalog = CatalogRoutes(view)
     app.add_routes(
@@ -51,7 +51,7 @@ def add_catalog_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
 class CatalogRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView) -> None:
+    def __init__(self, view: Facade) -> None:
         self._view = view
 
     @operation(None, PRETTY, answer=Texts)

@@ -12,8 +12,8 @@ from shoal.api.consul.catalog.query import Directory, node_watches
 from shoal.api.consul.query_options import is_pretty, read_block_options
 from shoal.api.consul.routes import check_readable
 from shoal.api.consul.serialize import place_shape
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
-from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import require_sync
@@ -29,7 +29,7 @@ AREA: Final = "wan"
 """Consul's name of the pool that joins data centres."""
 
 
-def add_coordinate_routes(app: HttpApp, view: NodeView, access: Access, lister: Lister) -> None:
+def add_coordinate_routes(app: HttpApp, view: Facade, access: Access, lister: Lister) -> None:
     """Add what is read under /v1/coordinate."""
     coordinates = CoordinateRoutes(view, access)
     app.add_routes(
@@ -44,7 +44,7 @@ def add_coordinate_routes(app: HttpApp, view: NodeView, access: Access, lister: 
 class CoordinateRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
 

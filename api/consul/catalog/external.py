@@ -14,9 +14,9 @@ from shoal.api.consul.bodies import ConsulDeregistrationBody, ConsulPlaceBody, C
 from shoal.api.consul.body import body_fields
 from shoal.api.consul.messages import failed
 from shoal.api.consul.query_options import check_datacenter, is_pretty, named_datacenter
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import Coordinate
-from shoal.api.facade.external import MemberNamed
-from shoal.api.facade.node import NodeView
+from shoal.api.facade.errors import MemberNamed
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import require_sync
@@ -63,7 +63,7 @@ DEREGISTER_ELSEWHERE: Final = (
 )
 
 
-def add_external_routes(app: HttpApp, view: NodeView, access: Access) -> None:
+def add_external_routes(app: HttpApp, view: Facade, access: Access) -> None:
     """Add the writes under /v1/catalog and /v1/coordinate."""
     routes = ExternalRoutes(view, access)
     app.add_routes(
@@ -78,7 +78,7 @@ def add_external_routes(app: HttpApp, view: NodeView, access: Access) -> None:
 class ExternalRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
 
@@ -124,7 +124,7 @@ class ExternalRoutes:
             if service_id or check_id or not self._has_failed(node):
                 raise InvalidRequest(DEREGISTER_ELSEWHERE) from None
             self._access.require(Scope.AGENT_WRITE, request)
-            await self._view.force_leave(node, False)
+            await self._view.cluster.force_leave(node, False)
         return _done(request)
 
     @operation(Scope.SERVICE_WRITE, DC, body=ConsulPlaceBody)
@@ -144,7 +144,7 @@ class ExternalRoutes:
         return Response(b"", 200, HTML_TYPE)
 
     def _has_failed(self, node: str) -> bool:
-        member = self._view.member(node)
+        member = self._view.members.named(node)
         return member is not None and member.status is Status.FAILED
 
     def _read_datacenter(self, request: Request, fields: Fields) -> str:

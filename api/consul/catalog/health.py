@@ -10,8 +10,8 @@ from shoal.api.consul.messages import NODE_NAME_MISSING, STATE_MISSING
 from shoal.api.consul.query_options import read_options
 from shoal.api.consul.routes import check_readable
 from shoal.api.consul.serialize import check_shape, entry_shape
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
-from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList
 from shoal.api.http.pipeline import GET, HttpApp
@@ -26,7 +26,7 @@ from shoal.scheduler import Steps, gather
 ANY_STATE: Final = "any"
 
 
-def add_health_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
+def add_health_routes(app: HttpApp, view: Facade, lister: Lister) -> None:
     """Add what is under /v1/health."""
     health = HealthRoutes(view)
     app.add_routes(
@@ -42,7 +42,7 @@ def add_health_routes(app: HttpApp, view: NodeView, lister: Lister) -> None:
 class HealthRoutes:
     """Handlers over one node."""
 
-    def __init__(self, view: NodeView) -> None:
+    def __init__(self, view: Facade) -> None:
         self._view = view
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)

@@ -19,8 +19,8 @@ import trio
 
 from shoal.api.consul.catalog.query import Directory
 from shoal.api.consul.query_options import Options
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
-from shoal.api.facade.node import NodeView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_delay, require_sync
@@ -128,7 +128,7 @@ class _Large:
 class Lister:
     """Answers the listings of one app."""
 
-    def __init__(self, view: NodeView, access: Access) -> None:
+    def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
         self._kept: AnswerCache[Content] = AnswerCache()
@@ -206,7 +206,7 @@ class Lister:
             self._large.popitem(last=False)
 
     def _build(self, listing: Listing, options: Options) -> Steps[Content]:
-        directory = Directory(self._view.catalog, options, self._view.local().name)
+        directory = Directory(self._view.catalog, options, self._view.members.local().name)
         return (yield from Content.of(listing.build(directory), options.is_pretty))
 
     def _known_leader(self) -> str:

@@ -93,6 +93,6 @@ async def make_view() -> MemoryNode:
     for body in SERVICES["n2"]:
         await fetch_consul(other, "PUT", "/v1/agent/service/register", body)
     for service in other.services.services().values():
-        own = [one.check for one in other.services.checks().values() if one.service == service]
+        own = [one.check for one in other.catalog.local_checks().values() if one.service == service]
         view.add_remote("n2", service, *own)
     return view

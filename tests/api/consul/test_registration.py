@@ -397,6 +397,6 @@ async def test_reason_of_maintenance_may_have_any_bytes(path: str, reason: str) 
     """The reason of a maintenance may have any bytes, as in Consul 1.8.7; the node keeps the first 4,096."""
     _, _, view = await _register("service", {"Name": "s"})
     assert (await fetch_consul(view, "PUT", f"{path}?enable=true&reason={reason}")).status == 200
-    [stored] = [listed.check.notes for listed in view.services.checks().values()]
+    [stored] = [listed.check.notes for listed in view.catalog.local_checks().values()]
     assert stored.encode()
     assert len(stored) >= min(len(reason), 3)

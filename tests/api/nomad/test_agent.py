@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
-from shoal.api.facade.node import Health, Histogram, JoinReport, Metric, Sample
+from shoal.api.facade.cluster import JoinReport
+from shoal.api.facade.facade import Health
+from shoal.api.facade.metrics import Histogram, Metric, Sample
 from shoal.api.facade.tokens import Scope
 from shoal.node.version import VERSION
 from shoal.protocol.catalog.service import Service
@@ -92,7 +94,7 @@ async def test_members_shape() -> None:
 async def test_members_encoded_once_per_generation() -> None:
     """The same bytes are returned until something changes, and then at once the new ones."""
     view = MemoryNode()
-    app, listings = make_app(view), count_calls(view, "members")
+    app, listings = make_app(view), count_calls(view.members, "all")
     for target in ("/v1/agent/members", "/v1/agent/members?pretty") * 3:
         await fetch_app(app, "GET", target)
     assert len(listings) == 2  # plain and pretty
@@ -247,7 +249,7 @@ async def test_join_without_report_of_why(monkeypatch: pytest.MonkeyPatch) -> No
     async def silent(addresses: object, timeout_s: float) -> JoinReport:
         return JoinReport(0)
 
-    monkeypatch.setattr(view, "join", silent)
+    monkeypatch.setattr(view.cluster, "join", silent)
     answer = await fetch(view, "POST", "/v1/agent/join?address=127.0.0.1:4648")
     assert answer.json == {"num_joined": 0, "error": "no address answered"}
 
@@ -337,7 +339,7 @@ METRICS = (
 async def test_metrics_json() -> None:
     """Metrics in JSON have go-metrics' five keys, each metric in the list of its kind."""
     view = MemoryNode()
-    view.counters = lambda: METRICS
+    view.metrics = lambda: METRICS
     answer = (await fetch(view, "GET", "/v1/metrics")).json
     assert set(answer) == {"Counters", "Gauges", "Points", "Samples", "Timestamp"}
     assert answer["Gauges"][0] == {"Labels": {"status": "alive"}, "Name": "shoal_members", "Value": 3.0}
@@ -349,7 +351,7 @@ async def test_metrics_json() -> None:
 async def test_metrics_prometheus() -> None:
     """`format=prometheus` selects Prometheus' text, any other format is JSON."""
     view = MemoryNode()
-    view.counters = lambda: METRICS
+    view.metrics = lambda: METRICS
     answer = await fetch(view, "GET", "/v1/metrics?format=prometheus")
     assert answer.headers["content-type"].startswith("text/plain; version=0.0.4")
     assert 'shoal_probe_rtt_seconds_bucket{le="0.01"} 3.0' in answer.text

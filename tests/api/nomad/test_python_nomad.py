@@ -6,7 +6,7 @@ import nomad
 import pytest
 import trio
 
-from shoal.api.facade.node import Health
+from shoal.api.facade.facade import Health
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from tests.api.http_client import fetch, make_app, serving

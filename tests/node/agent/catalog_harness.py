@@ -6,7 +6,6 @@ from typing import Any, cast
 from quart_trio import QuartTrio
 
 from shoal.api.facade.catalog import CatalogView
-from shoal.node.agent.catalog import AgentCatalog
 from shoal.node.node import Node
 from shoal.node.services.catalog import Catalog
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
@@ -20,9 +19,8 @@ from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.message import Claim
-from tests.api.fake_catalog import FakeSync
-from tests.api.fake_view import FakeView
 from tests.api.http_client import make_app, make_consul_app
+from tests.api.memory_node import MemoryNode
 from tests.protocol.wire.sample import HOME, Author, author
 
 FIRST_INDEX = 1_000
@@ -40,7 +38,7 @@ class CatalogHarness:
         self.put_member(0, "n1")
         node = SimpleNamespace(
             catalog=self.catalog,
-            catalog_sync=FakeSync(),
+            catalog_sync=SimpleNamespace(unreadable_reason="", is_partial=False),
             membership=self.membership,
             config=SimpleNamespace(datacenter="dc1"),
             engine=SimpleNamespace(coordinate=vivaldi.ORIGIN),
@@ -48,11 +46,11 @@ class CatalogHarness:
             services=SimpleNamespace(check=lambda id: None),
             members=lambda *statuses: [member for member in self.membership if member.status in statuses],
         )
-        self.view: CatalogView = AgentCatalog(cast(Node, node))
+        self.view: CatalogView = CatalogView(cast(Node, node))
 
     def apps(self) -> tuple[QuartTrio, QuartTrio]:
         """Return both apps over this catalog, without cached answers."""
-        fake: Any = FakeView(1)
+        fake: Any = MemoryNode(1)
         fake.catalog = self.view
         return make_consul_app(fake), make_app(fake)
 

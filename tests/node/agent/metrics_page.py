@@ -12,10 +12,9 @@ from pathlib import Path
 
 import trio
 
-from shoal.api.facade.node import Metric
+from shoal.api.facade.metrics import Metric, measure, measure_certificate
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.metrics.prometheus import http_metrics
-from shoal.node.agent.metrics import measure, measure_certificate
 from shoal.node.cluster.license import ClusterLicense
 from shoal.node.config.config import Config
 from shoal.node.startup import bring_up

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from shoal.api.app import build_consul_app, build_http_app
-from shoal.node.agent.view import AgentView
+from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.embedding.member import read_member
 from shoal.node.embedding.view import MembersView
@@ -76,7 +76,7 @@ class Rig:
 
     def new_apps(self):
         """Return the app of each listener, with empty caches."""
-        view = AgentView(self.node, None, lambda: "")
+        view = Facade(self.node)
         return {"http": build_http_app(view), "consul": build_consul_app(view)}
 
     def receive(self, *statements):
@@ -396,4 +396,4 @@ async def test_embedded_member_list_follows_a_change_without_an_event(rig, mock_
         change()
         await trio.testing.wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
-    assert view.members() == [read_member(rig.node, member) for member in rig.node.members()]
+    assert view.members.all() == [read_member(rig.node, member) for member in rig.node.members()]

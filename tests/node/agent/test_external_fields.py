@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from shoal.api.app import build_consul_app
-from shoal.node.agent.view import AgentView
+from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.startup import bring_up
 from shoal.protocol.catalog.check import Check
@@ -36,7 +36,7 @@ DEFINITIONS = [
 async def running(directory):
     """Start a node; yield it with a function that calls its Consul API."""
     async with bring_up(Config.local(name="n1", data_dir=directory, bind="127.0.0.1:0")) as node:
-        app = build_consul_app(AgentView(node, None, lambda: ""))
+        app = build_consul_app(Facade(node))
 
         async def call(path, body=None):
             if body is None:

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from shoal.api.facade.node import Histogram, Sample
-from shoal.node.agent.metrics import measure
+from shoal.api.facade import Facade
+from shoal.api.facade.metrics import Histogram, Sample, measure
 from shoal.node.agent.offering import offer_metrics
 from shoal.node.config.config import Config
 from shoal.node.node import Node
@@ -109,13 +109,13 @@ async def test_metrics_are_offered_while_the_setting_is_on(tmp_path: Path) -> No
     """The service `shoal` has the listener's port and dialect; without the setting the stored one is removed."""
     config = Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path, offer_metrics=True)
     async with bring_up(config) as node:
-        await offer_metrics(node, Address("127.0.0.1", 4646), Address("127.0.0.1", 8500))
+        await offer_metrics(Facade(node), node.config, Address("127.0.0.1", 4646), Address("127.0.0.1", 8500))
         (offered,) = node.services.services().values()
         assert (offered.name, offered.tags, offered.address, offered.port) == ("shoal", ("nomad",), "127.0.0.1", 4646)
-        await offer_metrics(node, None, Address("0.0.0.0", 8500))
+        await offer_metrics(Facade(node), node.config, None, Address("0.0.0.0", 8500))
         (offered,) = node.services.services().values()
         assert (offered.tags, offered.address, offered.port) == (("consul",), "", 8500)
     async with bring_up(config.replace(offer_metrics=False)) as node:
         assert node.services.services()
-        await offer_metrics(node, Address("127.0.0.1", 4646), None)
+        await offer_metrics(Facade(node), node.config, Address("127.0.0.1", 4646), None)
         assert not node.services.services()

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 import trio
 
-from shoal.node.agent.view import AgentView
+from shoal.api.facade import Facade
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
 from shoal.node.node import Node
@@ -38,7 +38,7 @@ class SeedAndMember:
     def __init__(self, node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
         """Each handshake of the node waits for the test."""
         self.node = node
-        self.view = AgentView(node, None, lambda: node.seeds.unjoined_reason)
+        self.view = Facade(node)
         self._other = NodeHarness("b", 9, node.driver.keyring)
         self._answers, self._waiting = trio.open_memory_channel[Attempt](64)
         monkeypatch.setattr(node.dialer, "_join", self._join)
@@ -99,7 +99,7 @@ class SeedAndMember:
 
     def check(self) -> None:
         """Compare the list with the readiness."""
-        shown = [(row.name, row.status) for row in self.view.members() if not row.is_local]
+        shown = [(row.name, row.status) for row in self.view.members.all() if not row.is_local]
         if any(status in (Status.ALIVE, Status.SUSPECT) for _, status in shown):
             assert self.view.health().ok, (shown, self.view.health().reason)
 

@@ -9,8 +9,8 @@ from typing import Any, NoReturn
 
 import pytest
 
+from shoal.api.facade import Facade
 from shoal.node.agent.reload import Reloader
-from shoal.node.agent.view import AgentView
 from shoal.node.config.config import Config
 from shoal.node.config.load import load_config
 from shoal.node.node import Node
@@ -90,7 +90,7 @@ async def test_reload_logs_a_line_for_each_change(tmp_path: Path, caplog: pytest
 async def test_reload_is_shown(tmp_path: Path) -> None:
     """/v1/agent/self has the files and the settings that are in force, also after a reload."""
     async with reloading(tmp_path, 'datacenter = "d1"') as me:
-        view = AgentView(me.node, None, lambda: "")
+        view = Facade(me.node)
         first = view.config_view()
         assert (first.config_files, first.datacenter, first.log_level) == ((str(me.file),), "d1", "info")
         await me.write('datacenter = "d2"\nlog_level = "warning"')
@@ -177,10 +177,10 @@ async def test_reload_by_http_reports_what_changed(tmp_path: Path) -> None:
     """The API's view of a node reports changes and settings that wait; a node that cannot read again refuses."""
     async with reloading(tmp_path, WEB) as me:
         me.file.write_text('region = "eu"')
-        report = await AgentView(me.node, None, lambda: "", me.reloader.reload).reload()
+        report = await Facade(me.node, me.reloader.reload).reload()
         assert (report.changes, report.restart) == (("service web: removed",), ("region",))
         with pytest.raises(InvalidRequest, match="without a configuration that it could read again"):
-            await AgentView(me.node, None, lambda: "").reload()
+            await Facade(me.node).reload()
 
 
 async def test_reload_keeps_the_status_of_checks(tmp_path: Path) -> None:

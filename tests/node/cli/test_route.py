@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from shoal.api.facade.errors import CannotDeleteLocal
+from shoal.api.http.errors import as_problem
 from shoal.node.cli.session import name_commands
 
 ROOT = Path(__file__).parents[3]
-SPEAKING = ("api/native", "api/peers", "node/agent")
+SPEAKING = ("api/native", "api/peers", "api/facade")
 """The source of all answers to commands."""
 
 
@@ -23,7 +25,7 @@ def _refusals() -> Iterator[str]:
                         yield part.value
 
 
-REFUSALS = sorted(set(_refusals()))
+REFUSALS = sorted({*_refusals(), str(as_problem(CannotDeleteLocal("this is the local peer")))})
 
 
 @pytest.mark.parametrize("sentence", REFUSALS)

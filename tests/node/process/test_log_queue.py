@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from shoal.node.agent.metrics import measure
+from shoal.api.facade.metrics import measure
 from shoal.node.config.config import Config
 from shoal.node.process import log, log_queue
 from shoal.node.startup import open_node

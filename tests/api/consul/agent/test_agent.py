@@ -148,7 +148,7 @@ async def test_members_segment() -> None:
 async def test_members_are_encoded_once_per_change() -> None:
     """The same bytes are returned until the list changes."""
     view = MemoryNode()
-    app, listings = make_consul_app(view), count_calls(view, "members")
+    app, listings = make_consul_app(view), count_calls(view.members, "all")
     for _ in range(3):
         await fetch_app(app, "GET", "/v1/agent/members")
     assert len(listings) == 1

@@ -40,7 +40,7 @@ def _kept(output: str) -> str:
 
 
 def _result(view: MemoryNode) -> tuple[CheckStatus, str]:
-    check = view.services.checks()["c"].check
+    check = view.catalog.local_checks()["c"].check
     return check.status, check.output
 
 
@@ -312,7 +312,7 @@ async def test_deregister(method: str) -> None:
     body = {"Name": "web", "Check": {"TTL": "1s"}}
     await fetch_consul(view, "PUT", "/v1/agent/service/register", body)
     assert (await fetch_consul(view, method, "/v1/agent/check/deregister/service:web")).status == 200
-    assert view.services.checks() == {}
+    assert view.catalog.local_checks() == {}
     assert "web" in view.services.services()
     assert (await fetch_consul(view, method, "/v1/agent/check/deregister/service:web")).status == 200
     answer = await fetch_consul(view, method, "/v1/agent/check/deregister/")

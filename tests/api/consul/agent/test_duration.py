@@ -31,7 +31,7 @@ async def test_malformed_duration_is_refused(field: str, text: str, words: str) 
     body = {"Name": "c", "TTL": "1s", field: text}
     answer = await fetch_consul(view, "PUT", "/v1/agent/check/register", body)
     assert (answer.status, answer.text) == (400, f"Request decode failed: time: {words}")
-    assert not view.services.checks()
+    assert not view.catalog.local_checks()
 
 
 def test_duration() -> None:

@@ -36,7 +36,7 @@ async def test_maintenance_ends(word: str) -> None:
         assert (await fetch_consul(view, "PUT", f"{target}?enable=true")).status == 200
     assert (await fetch_consul(view, "PUT", f"{NODE}?enable={word}")).status == 200
     assert (await fetch_consul(view, "PUT", f"{SERVICE}/w%2F1?enable={word}")).status == 200
-    assert view.services.checks() == {}
+    assert view.catalog.local_checks() == {}
 
 
 @pytest.mark.parametrize("acl", [False, True])

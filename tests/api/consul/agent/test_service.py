@@ -147,7 +147,7 @@ async def test_register_with_everything() -> None:
         ("a", "b"),
     )
     assert service.tagged_addresses == (("Elsewhere_4", "x", 0), ("lan", "1.2.3.4", 1), ("none", "", 0))
-    assert set(view.services.checks()) == {"mine", "service:web:1"}
+    assert set(view.catalog.local_checks()) == {"mine", "service:web:1"}
     listed = (await fetch_consul(view, "GET", "/v1/agent/checks")).json
     assert listed["mine"]["Name"] == "My check"
     assert listed["service:web:1"]["Status"] == "passing"
@@ -218,7 +218,7 @@ async def test_register_ignores_an_empty_check() -> None:
     """An empty check object, which some clients send, registers no check."""
     view = MemoryNode()
     assert (await fetch_consul(view, "PUT", REGISTER, {"Name": "w", "Check": {"TTL": "", "HTTP": None}})).status == 200
-    assert view.services.checks() == {}
+    assert view.catalog.local_checks() == {}
 
 
 async def test_register_refused_by_the_node() -> None:
@@ -276,7 +276,7 @@ async def test_deregister_decodes_once(method: str, sent: str, id: str) -> None:
     answer = await fetch_consul(view, method, f"/v1/agent/service/deregister/{sent}")
     assert (answer.status, answer.body) == (200, b"")
     assert view.services.services() == {}
-    assert view.services.checks() == {}
+    assert view.catalog.local_checks() == {}
 
 
 async def test_deregister_unknown_and_impossible() -> None:

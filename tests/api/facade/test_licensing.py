@@ -3,14 +3,14 @@
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from shoal.api.facade.license import LicensingView
-from shoal.api.http.responses import Problem
-from shoal.node.agent.licensing import AgentLicensing
-from shoal.node.agent.metrics import measure
-from shoal.node.agent.view import AgentView
+from shoal.api.facade import Facade
+from shoal.api.facade.errors import StoreError
+from shoal.api.facade.license import Licensing
+from shoal.api.facade.metrics import measure
 from shoal.node.cluster.license import ClusterLicense
 from shoal.node.config.config import Config
 from shoal.node.node import Node
@@ -29,9 +29,10 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
         yield node
 
 
-def licensing_of(current: License | None, store: Store, now: float = START_MS / 1000) -> AgentLicensing:
-    """Return the license of a node with seven members, at some time."""
-    return AgentLicensing(cluster_license_of(current, store), lambda: 7, lambda: now)
+def licensing_of(current: License | None, store: Store) -> Licensing:
+    """Return the license of a node with seven members."""
+    membership = SimpleNamespace(seats_taken=7)
+    return Licensing(SimpleNamespace(licensing=cluster_license_of(current, store), membership=membership))
 
 
 @pytest.fixture
@@ -42,7 +43,7 @@ def store(tmp_path: Path) -> Store:
 
 def test_licensing_shows_the_license(store: Store) -> None:
     """The license is shown with times in unix seconds and the seats taken."""
-    licensing: LicensingView = licensing_of(make_license(), store)
+    licensing: Licensing = licensing_of(make_license(), store)
     shown = licensing.current()
     assert shown is not None
     assert (shown.license_id, shown.identity, shown.issuer) == ("acme", make_license().identity, ISSUER.public_key)
@@ -58,28 +59,28 @@ def test_licensing_without_expiry(store: Store) -> None:
     assert shown.expires_at is None
 
 
-def test_licensing_warns_by_its_clock_and_seats(store: Store) -> None:
+def test_licensing_warns_by_its_clock_and_seats(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     """The warnings depend on the time and the seats at the moment of the call."""
-    over, expiry = licensing_of(make_license(), store, EXPIRY_S - 3 * DAY_S).warnings()[::-1]
+    monkeypatch.setattr(time, "time", lambda: EXPIRY_S - 3 * DAY_S)
+    over, expiry = licensing_of(make_license(), store).warnings()[::-1]
     assert over.startswith("7 members on license acme for 5")
     assert expiry == "license acme expires in 3 days, on 2026-12-30"
 
 
 async def test_licensing_applies(store: Store) -> None:
-    """A renewal is in force at once; a malformed one is refused; a disk that refuses it is a Problem."""
+    """A renewal is in force at once; a malformed one is refused; a disk that refuses it is an error."""
     licensing = licensing_of(make_license(), store)
     assert (await licensing.apply(make_license(1, max_nodes=9).text)).max_nodes == 9
     with pytest.raises(InvalidRequest, match="not later"):
         await licensing.apply(make_license().text)
     store.close()
-    with pytest.raises(Problem, match="closed") as refused:
+    with pytest.raises(StoreError, match="closed"):
         await licensing.apply(make_license(2).text)
-    assert (refused.value.status, refused.value.code) == (500, "NOT_STORED")
 
 
 async def test_view_has_license_and_warnings(node: Node) -> None:
     """The license's warnings are part of the node's health, which stays ok."""
-    view = AgentView(node, None, lambda: "")
+    view = Facade(node)
     shown = view.licensing.current()
     assert shown is not None
     assert shown.seats_taken == 1
@@ -87,8 +88,8 @@ async def test_view_has_license_and_warnings(node: Node) -> None:
     node.licensing = cluster_license_of(
         make_license(-1_000, expires_at_ms=START_MS - 999 * int(DAY_S) * 1000), node_store(node)
     )
-    health = AgentView(node, None, lambda: "leaving").health()
-    assert health.reason == "leaving"
+    health = Facade(node).health()
+    assert health.ok
     assert [warning.split(" on ")[0] for warning in health.warnings] == ["license acme expired"]
 
 

@@ -1,4 +1,4 @@
-"""The node as the HTTP API sees it: members, evidence, keys, metrics, and tokens."""
+"""The facade over a node with a real data directory: members, evidence, keys, metrics and tokens."""
 
 import sqlite3
 from collections.abc import AsyncIterator
@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from shoal.api.facade.node import NodeView, Sample
+from shoal.api.facade import Facade
+from shoal.api.facade.errors import LastAdminToken, MissingScope, MissingToken, StoreError, UnknownToken
+from shoal.api.facade.metrics import Sample
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.responses import Problem
-from shoal.node.agent.view import AgentView
 from shoal.node.config.config import Config
 from shoal.node.node import Node
 from shoal.node.startup import bring_up
@@ -38,19 +38,9 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
         yield node
 
 
-def _view(node: Node, reason: str = "") -> AgentView:
-    return AgentView(node, None, lambda: reason)
-
-
-async def test_agent_view_is_a_node_view(node: Node) -> None:
-    """AgentView satisfies the protocol NodeView; mypy checks it here."""
-    view: NodeView = _view(node)
-    assert view.cluster_id == format_ulid(node.driver.keyring.cluster_id)
-
-
 async def test_own_member_has_the_configured_values(node: Node) -> None:
     """Region and data centre have fields of their own, and are not among the tags."""
-    (row,) = _view(node).members()
+    (row,) = Facade(node).members.all()
     assert (row.name, row.region, row.datacenter, row.display_name) == ("n1", "north", "d7", "Node One")
     assert row.tags == {"role": "db"}
     assert row.is_local
@@ -60,11 +50,11 @@ async def test_own_member_has_the_configured_values(node: Node) -> None:
 
 async def test_overview_is_cached_until_a_change(node: Node) -> None:
     """It tells what the list tells: failed members are counted, lead no region, and keep theirs known."""
-    view = _view(node)
-    first = view.overview()
-    assert view.overview() is first
+    view = Facade(node)
+    first = view.members.overview()
+    assert view.members.overview() is first
     await node.set_tags({"role": "web"})
-    assert next(view.members()).tags == {"role": "web"}
+    assert next(view.members.all()).tags == {"role": "web"}
     node.engine.context.silent = True
     others = {number: author(number) for number in (1, 2, 3)}
     for (number, who), region in zip(others.items(), ("gone", "far", "far"), strict=True):
@@ -72,103 +62,105 @@ async def test_overview_is_cached_until_a_change(node: Node) -> None:
     for number in (1, 2):
         node.membership.mark_failed(0.0, node.membership.writable(others[number].id))
     await node.set_tags({"role": "db"})
-    overview, members = view.overview(), list(view.members())
+    overview, members = view.members.overview(), list(view.members.all())
     assert overview.oldest_id == members[0].id == min(member.id for member in members)
     assert overview.counts == {Status.ALIVE: 2, Status.SUSPECT: 0, Status.FAILED: 2, Status.LEFT: 0}
     alive = [(member.region, member.address) for member in members if member.status is Status.ALIVE]
     assert list(overview.leaders.items()) == [*alive, ("gone", None)]
-    assert [view.member(name) is None for name in ("m1", "m1.gone", "M1", members[0].id)] == [False, True, True, True]
+    assert [view.members.named(name) is None for name in ("m1", "m1.gone", "M1", members[0].id)] == [
+        False,
+        True,
+        True,
+        True,
+    ]
 
 
 async def test_overview_counts_a_member_that_came_unannounced(node: Node) -> None:
     """One that had left before this node heard of it raises no event."""
-    view = _view(node)
-    assert view.overview().counts[Status.LEFT] == 0
+    view = Facade(node)
+    assert view.members.overview().counts[Status.LEFT] == 0
     node.membership.apply(node.driver.now, Claim(author(1).record(1, name="m1", has_left=True)))
-    assert view.overview().counts[Status.LEFT] == 1
+    assert view.members.overview().counts[Status.LEFT] == 1
 
 
 async def test_health_has_the_reason(node: Node) -> None:
     """A node that is not ready, or is leaving, has the reason in its health."""
-    assert _view(node).health().ok
-    assert _view(node, "no seed has answered").health().reason == "no seed has answered"
+    assert Facade(node).health().ok
     await node.leave(stay=True)
-    assert _view(node).health().reason == "this node has left its cluster"
-    assert _view(node).live().ok
+    assert Facade(node).health().reason == "this node has left its cluster"
+    assert Facade(node).live().ok
 
 
 async def test_token_of_the_admin_carries_every_right(node: Node, tmp_path: Path) -> None:
     """The token in the admin's file has every right; any other text is no token."""
-    tokens = _view(node).tokens
+    tokens = Facade(node).tokens
     secret = (tmp_path / "admin.token").read_text().strip()
-    authority = tokens.authorize(secret)
-    assert authority is not None
-    assert all(authority.allows(scope) for scope in Scope)
-    for wrong in ("", "x", secret[:-1], secret + "x", "\udcff", "ключ"):
-        assert tokens.authorize(wrong) is None
+    assert {tokens.authorize(secret, scope) for scope in Scope} == {tokens.list()[0].id}
+    for wrong in ("", "x", secret[:-1], secret + "x", "\udcff", "ключ", "x" * 100_000):
+        with pytest.raises(UnknownToken if wrong else MissingToken):
+            tokens.authorize(wrong, Scope.NODE_READ)
 
 
 @pytest.mark.parametrize("scope", [scope for scope in Scope if scope is not Scope.ADMIN])
 async def test_token_carries_its_scopes_alone(node: Node, scope: Scope) -> None:
     """A token has the scopes that it was created with, and no other: write does not include read."""
-    tokens = _view(node).tokens
+    tokens = Facade(node).tokens
     made = await tokens.create("ci", [scope.value], None)
     assert made.secret not in repr(made)
-    authority = tokens.authorize(made.secret)
-    assert authority is not None
-    assert [one for one in Scope if authority.allows(one)] == [scope]
+    assert tokens.authorize(made.secret, scope) == made.token.id
+    for other in set(Scope) - {scope}:
+        with pytest.raises(MissingScope):
+            tokens.authorize(made.secret, other)
     assert [token.name for token in tokens.list()] == ["admin.token", "ci"]
     assert await tokens.revoke(made.token.id)
-    assert tokens.authorize(made.secret) is None
+    with pytest.raises(UnknownToken):
+        tokens.authorize(made.secret, scope)
 
 
 async def test_token_with_an_unknown_scope_is_refused(node: Node) -> None:
     """An unknown scope is refused with the nearest one, and the list of all."""
-    tokens = _view(node).tokens
+    tokens = Facade(node).tokens
     with pytest.raises(InvalidRequest, match=r"unknown scope 'node:raed'; did you mean 'node:read'\? \(there are"):
         await tokens.create("ci", ["admin", "node:raed"], None)
     assert len(tokens.list()) == 1
 
 
 async def test_last_admin_token_is_a_conflict(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Revoking the last admin's token that does not expire is 409; 500 where the disk refuses, and nothing changes."""
-    tokens = _view(node).tokens
+    """Revoking the last admin's token that does not expire fails, and so does a change on a full disk."""
+    tokens = Facade(node).tokens
     (admin,) = tokens.list()
-    with pytest.raises(Problem) as refused:
+    with pytest.raises(LastAdminToken):
         await tokens.revoke(admin.id)
-    assert (refused.value.status, refused.value.code) == (409, "LAST_ADMIN_TOKEN")
     made = await tokens.create("other", ["admin"], None)
     with monkeypatch.context() as broken:
         broken.setattr(Store, "_commit", _refuse_commit)
         for change in (tokens.revoke(made.token.id), tokens.create("more", ["admin"], None)):
-            with pytest.raises(Problem, match="the disk is full") as refused:
+            with pytest.raises(StoreError, match="the disk is full"):
                 await change
-            assert (refused.value.status, refused.value.code) == (500, "NOT_STORED")
     assert len(tokens.list()) == 2
 
 
 async def test_keys_are_listed_by_age_and_count(node: Node) -> None:
     """Keys are listed by age with the number of members that have shown each; unknown ids are not found."""
-    view = _view(node)
-    added = await view.add_key(None)
-    assert [(key.state, key.shown_count) for key in view.keys()]  # noqa: SIM118 == [("primary", 1), ("held", 1)]
-    assert (await view.use_key(added.id, force=False)) is not None
+    view = Facade(node)
+    added = await view.keys.add(None)
+    assert [(key.state, key.shown_count) for key in view.keys.list()] == [("primary", 1), ("held", 1)]
+    assert (await view.keys.use(added.id, force=False)) is not None
     for unknown in ("", "deadbeef", "zzzzzzzz", "0" * 100):
-        assert await view.use_key(unknown, force=True) is None
-        assert await view.retire_key(unknown, force=False) is False
+        assert await view.keys.use(unknown, force=True) is None
+        assert await view.keys.retire(unknown, force=False) is False
     with pytest.raises(InvalidRequest):
-        await view.retire_key(added.id, force=False)
+        await view.keys.retire(added.id, force=False)
 
 
 async def test_refused_by_the_disk_changes_nothing(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Tags and keys that the disk refuses are 500, and not in effect."""
-    view = _view(node)
+    """Tags and keys that the disk refuses are not in effect."""
+    view = Facade(node)
     before = (node.tags(), node.keyring.keyring.digest, node.engine.local.incarnation)
     monkeypatch.setattr(Store, "_commit", _refuse_commit)
-    for change in (view.set_tags({"role": "web"}, ()), view.add_key(None)):
-        with pytest.raises(Problem, match="the disk is full") as refused:
+    for change in (view.cluster.set_tags({"role": "web"}, ()), view.keys.add(None)):
+        with pytest.raises(StoreError, match="the disk is full"):
             await change
-        assert refused.value.status == 500
     assert (node.tags(), node.keyring.keyring.digest, node.engine.local.incarnation) == before
 
 
@@ -186,74 +178,62 @@ def _refuse_commit(store: Store, batch: Any) -> None:
 
 
 async def test_lost_data_directory_makes_the_node_unready(node: Node, tmp_path: Path) -> None:
-    """While its data directory is gone a node refuses tags with 500 NOT_STORED, and is not ready."""
-    view, moved = _view(node, "not joined yet"), tmp_path.with_name("moved")
+    """While its data directory is gone a node refuses tags, and is not ready."""
+    view, moved = Facade(node), tmp_path.with_name("moved")
     tmp_path.rename(moved)
-    with pytest.raises(Problem, match="the data directory was deleted, moved or replaced") as refused:
-        await view.set_tags({"role": "web"}, ())
-    assert (refused.value.status, refused.value.code) == (500, "NOT_STORED")
+    with pytest.raises(StoreError, match="the data directory was deleted, moved or replaced"):
+        await view.cluster.set_tags({"role": "web"}, ())
     assert node.tags() == {"role": "db"}
     health = view.health()
     assert not health.ok
-    assert health.reason.startswith("not joined yet; state cannot be stored: ")
-    metrics = {metric.name: metric.samples for metric in view.counters()}
+    assert health.reason.startswith("state cannot be stored: ")
+    metrics = {metric.name: metric.samples for metric in view.metrics()}
     assert metrics["shoal_state_stored"] == (Sample(0.0),)
     assert metrics["shoal_state_failures_total"] == (Sample(1.0),)
 
     moved.rename(tmp_path)
-    await view.set_tags({"role": "web"}, ())
-    assert _view(node).health().ok
+    await view.cluster.set_tags({"role": "web"}, ())
+    assert Facade(node).health().ok
 
 
 async def test_explain_has_the_evidence_about_a_member(node: Node) -> None:
     """The evidence about a member is found by its name, name.region and id in any case; an unknown one has none."""
-    view = _view(node)
-    log = view.explain("n1")
+    view = Facade(node)
+    log = view.members.explain("n1")
     assert log is not None
     assert log.member_id == format_ulid(node.local.id)
-    assert view.explain(log.member_id.lower()) is not None
-    assert view.explain("n1.north") is not None
-    assert view.explain("nobody") is None
-
-
-async def test_events_follow_the_journal(node: Node) -> None:
-    """Each change is an event with the member's status, in order."""
-    view = _view(node)
-    before = view.event_index
-    await node.set_tags({"role": "web"})
-    await view.wait_for_event(before)
-    batch = view.events_since(before, 10)
-    assert [event.event for event in batch.events] == ["member-update"]
-    assert batch.events[0].member_id == format_ulid(node.local.id)
+    assert view.members.explain(log.member_id.lower()) is not None
+    assert view.members.explain("n1.north") is not None
+    assert view.members.explain("nobody") is None
 
 
 async def test_servers_are_the_seeds_or_the_node_itself(node: Node) -> None:
     """Without seeds a node lists itself; a seed without a port gets the default one; none that fails is kept."""
-    view = _view(node)
-    assert view.servers() == (str(node.address),)
+    view = Facade(node)
+    assert view.cluster.servers() == (str(node.address),)
     node.seeds.replace(["10.0.0.1", "[::1]:7"])
-    assert view.servers() == ("10.0.0.1:7946", "[::1]:7")
+    assert view.cluster.servers() == ("10.0.0.1:7946", "[::1]:7")
     with pytest.raises(InvalidRequest):
-        await view.replace_servers(["127.0.0.1:1"], 2)
+        await view.cluster.replace_servers(["127.0.0.1:1"], 2)
     assert node.seeds.seeds == ("10.0.0.1", "[::1]:7")
 
 
 async def test_stats_name_the_members_that_hold_the_protocol_back(node: Node) -> None:
     """`shoal info` shows the version that all live members have, and who has no later one."""
     own = {"version": "1", "lowest": "1", "highest": "1"}
-    assert _view(node).stats()["protocol"] == own | {"common": "1"}
+    assert Facade(node).stats()["protocol"] == own | {"common": "1"}
     for number, versions in ((7, (0, 0, 0)), (8, (0, 2, 2)), (9, (0, 1, 0))):
         record = author(number).record(name=f"old{number}", protocol_range=versions)
         node.driver.perform(node.engine.handle_packet(node.driver.now, record.id, Packet((), (Claim(record),))))
-    assert _view(node).stats()["protocol"] == own | {"common": "0", "held_back_by": "old7, old9"}
+    assert Facade(node).stats()["protocol"] == own | {"common": "0", "held_back_by": "old7, old9"}
 
 
 async def test_figures_have_names_and_values(node: Node) -> None:
     """Each metric is named shoal_*, once; members by status add up to all."""
-    metrics = {metric.name: metric for metric in _view(node).counters()}
+    metrics = {metric.name: metric for metric in Facade(node).metrics()}
     assert all(name.startswith("shoal_") for name in metrics)
-    assert len(metrics) == len(_view(node).counters())
+    assert len(metrics) == len(Facade(node).metrics())
     values = [getattr(sample, "value", 0.0) for sample in metrics["shoal_members"].samples]
     assert sum(values) == 1
-    stats = _view(node).stats()
+    stats = Facade(node).stats()
     assert stats["gossip"]["members"] == "1"

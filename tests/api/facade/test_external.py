@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.agent import external
-from shoal.node.agent.external import AgentExternalNodes
+from shoal.api.facade import external
+from shoal.api.facade.external import ExternalNodes
 from shoal.node.config.config import Config
 from shoal.node.startup import bring_up
 from shoal.protocol.catalog.check import Check
@@ -37,7 +37,7 @@ async def test_deregistration_is_bounded_and_signed_in_turns(tmp_path: Path, mon
                 publish(key, value, metadata)
 
             monkeypatch.setattr(node.external, "_publish", counted)
-            assert await AgentExternalNodes(node).deregister("x")
+            assert await ExternalNodes(node).deregister("x")
         assert (rounds.counts.total(), rounds.most) == (REMEMBERED, 1)
         assert not external_names(node.catalog)
 
@@ -48,5 +48,5 @@ async def test_checks_are_published_before_their_service(tmp_path: Path, monkeyp
     async with bring_up(Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")) as node:
         monkeypatch.setattr(node.external, "_publish", lambda key, value, metadata: keys.append(key))
         service, checks = Service("s", "s"), [Check("c", "c", service_id="s")]
-        await AgentExternalNodes(node).register(ExternalNode("x", "host"), service, checks, replace_node=True)
+        await ExternalNodes(node).register(ExternalNode("x", "host"), service, checks, replace_node=True)
     assert keys[1:] == [ExternalKey("x", Part.CHECK, "c").encode(), ExternalKey("x", Part.SERVICE, "s").encode()]

@@ -5,8 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.api.facade.peers import PeersView
-from shoal.node.agent.peers import AgentPeers
+from shoal.api.facade.peers import Peers
 from shoal.node.config.config import Config
 from shoal.node.node import Node
 from shoal.node.startup import bring_up
@@ -25,7 +24,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
 
 async def test_older_revocation_is_refused(node: Node) -> None:
     """A revocation that is older than the one held is refused and changes nothing; the one held is accepted again."""
-    peers = AgentPeers(node)
+    peers = Peers(node)
     older = await node.revoker.revoke(SOMEBODY, revoked=False)
     held = await node.revoker.revoke(SOMEBODY, revoked=True)
     with pytest.raises(InvalidRequest, match=f"older than what is held about {format_ulid(SOMEBODY)}"):
@@ -36,7 +35,7 @@ async def test_older_revocation_is_refused(node: Node) -> None:
 
 async def test_version_of_the_list_changes_with_names(node: Node) -> None:
     """The version of the list changes with each display name, and not by reading."""
-    peers: PeersView = AgentPeers(node)
+    peers: Peers = Peers(node)
     seen = [peers.version]
     for id, name in ((node.local.id, "Own"), (SOMEBODY, "Note"), (SOMEBODY, "")):
         await node.peer_names.change(id, name)

@@ -1,8 +1,9 @@
-"""The evidence about a member in words, as an operator reads it."""
+"""Explain a member's status by turning the failure detector's evidence into messages for an operator."""
 
-from shoal.api.facade.node import ExplainedChange as EvidenceView
-from shoal.api.facade.node import Explanation as EvidenceLogView
+from dataclasses import dataclass
+
 from shoal.node.node import Node
+from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import Evidence, PathKind, PathResult, PathTried
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid
@@ -27,9 +28,44 @@ _TEXTS = {
 }
 
 
-def explain(node: Node, member: Member) -> EvidenceLogView:
+@dataclass(frozen=True, slots=True)
+class ExplainedChange:
+    """One piece of evidence about a member."""
+
+    at: float
+    change: str
+    """An event such as `member-suspect`, or a step toward one such as `probe-failed`."""
+    status: Status
+    """The member's status afterward."""
+    incarnation: int
+    by: tuple[str, ...] = ()
+    """The names of the members that accused or evicted it."""
+    paths: tuple[str, ...] = ()
+    """One message for each path that the probe tried."""
+    rtt_s: float | None = None
+    """The last round-trip time before the change."""
+    awareness: int = 0
+    """This node's local health score at the time."""
+    stall_s: float = 0.0
+    """How long this node itself had been paused at the time."""
+    text: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Explanation:
+    """The retained evidence about one member, oldest first."""
+
+    member_id: str
+    name: str
+    status: Status
+    entries: tuple[ExplainedChange, ...]
+    forgotten: int = 0
+    """How many older entries have been dropped."""
+
+
+def explain(node: Node, member: Member) -> Explanation:
     """Return the evidence about a member, oldest first."""
-    return EvidenceLogView(
+    return Explanation(
         member_id=format_ulid(member.id),
         name=node.membership.shown_name(member),
         status=member.status,
@@ -38,7 +74,7 @@ def explain(node: Node, member: Member) -> EvidenceLogView:
     )
 
 
-def _entry(node: Node, member: Member, evidence: Evidence) -> EvidenceView:
+def _entry(node: Node, member: Member, evidence: Evidence) -> ExplainedChange:
     text = _TEXTS.get(evidence.event, evidence.event)
     if evidence.event == "member-leave":
         text = "left" if evidence.by == member.id else "failed, and was evicted: it counts as left"
@@ -46,12 +82,12 @@ def _entry(node: Node, member: Member, evidence: Evidence) -> EvidenceView:
         text += f", after {evidence.confirmations} confirmation{'' if evidence.confirmations == 1 else 's'}"
     if evidence.note:
         text += f" ({evidence.note})"
-    return EvidenceView(
+    return ExplainedChange(
         at=node.unix_time(evidence.at),
         change=evidence.event,
         status=evidence.status,
         incarnation=evidence.incarnation,
-        by=(name_of(node, evidence.by),) if evidence.by is not None else (),
+        by=(_name_of(node, evidence.by),) if evidence.by is not None else (),
         paths=tuple(_path(node, path) for path in evidence.paths),
         rtt_s=evidence.rtt_s,
         awareness=evidence.awareness,
@@ -60,8 +96,8 @@ def _entry(node: Node, member: Member, evidence: Evidence) -> EvidenceView:
     )
 
 
-def name_of(node: Node, id: MemberId) -> str:
-    """Return a member's shown name, or its id where it is off the list."""
+def _name_of(node: Node, id: MemberId) -> str:
+    """Return a member's name, or its ID if the name is no longer known."""
     member = node.membership.get(id)
     if member is not None:
         return node.membership.shown_name(member)
@@ -76,7 +112,7 @@ def _path(node: Node, path: PathTried) -> str:
         case PathKind.STREAM:
             way = "stream"
         case PathKind.RELAY:
-            way = f"through {name_of(node, path.relay)}" if path.relay is not None else "through a relay"
+            way = f"through {_name_of(node, path.relay)}" if path.relay is not None else "through a relay"
     result = {
         PathResult.ACK: "answered",
         PathResult.NACK: "the relay is well, but had no answer either",

@@ -1,9 +1,11 @@
-"""The node's measurements, for /metrics and the metrics routes of Nomad and Consul."""
+"""The node's metrics, independent of any exposition format."""
 
 import time
 from collections.abc import Mapping
+from dataclasses import dataclass, field
+from itertools import accumulate
+from typing import Literal
 
-from shoal.api.facade.node import Histogram, Metric, Sample
 from shoal.node.node import Node
 from shoal.node.process import log_queue
 from shoal.protocol.catalog.check import CheckStatus
@@ -12,8 +14,43 @@ from shoal.protocol.status import Status
 from shoal.protocol.ulid import format_ulid
 
 
+@dataclass(frozen=True, slots=True)
+class Sample:
+    """One value of a metric."""
+
+    value: float
+    labels: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Histogram:
+    """One histogram series."""
+
+    buckets: tuple[tuple[float, int], ...]
+    """Pairs of upper bound and cumulative count, in ascending order."""
+    count: int
+    sum: float
+    labels: Mapping[str, str] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, distribution: Distribution, labels: Mapping[str, str] | None = None) -> "Histogram":
+        """Return a distribution as a histogram."""
+        buckets = tuple(zip(distribution.bounds, accumulate(distribution.counts), strict=False))
+        return cls(buckets, sum(distribution.counts), distribution.total, labels or {})
+
+
+@dataclass(frozen=True, slots=True)
+class Metric:
+    """A metric family; a counter's name ends in `_total`."""
+
+    name: str
+    help: str
+    kind: Literal["gauge", "counter", "histogram"]
+    samples: tuple[Sample | Histogram, ...]
+
+
 def measure(node: Node) -> tuple[Metric, ...]:
-    """Measure everything once."""
+    """Collect all metrics of a node."""
     return (
         *_identity(node), *_membership(node), *_services(node), *_license(node), *_engine(node), *_storage(node),
         *_traffic(node), *_logging(),
@@ -21,7 +58,7 @@ def measure(node: Node) -> tuple[Metric, ...]:
 
 
 def measure_certificate(expires_at: float | None) -> tuple[Metric, ...]:
-    """Measure the certificate of HTTP by its end, unix seconds; None: there is none."""
+    """Return the HTTPS certificate's remaining lifetime, if there is a certificate."""
     if expires_at is None:
         return ()
     help = "Time until the HTTPS certificate expires; negative once it has expired."
@@ -71,7 +108,7 @@ def _identity(node: Node) -> tuple[Metric, ...]:
 
 
 def _round_trips(node: Node) -> tuple[Metric, ...]:
-    """Return the round trip to each live member, where that is asked for: these series grow with the cluster."""
+    """Return round-trip times per member only if enabled, because these series grow with the cluster."""
     if not node.config.metrics_per_member:
         return ()
     samples = tuple(
@@ -136,7 +173,7 @@ def _member_times(node: Node) -> tuple[Metric, ...]:
 
 
 def _license(node: Node) -> tuple[Metric, ...]:
-    """Return the license's metrics: none under the open license, no expiry where the license has none."""
+    """Return the license's metrics, of which the open license has none."""
     license = node.licensing.current
     if license is None:
         return ()

@@ -1,0 +1,81 @@
+"""Operations on the cluster: joining, leaving, evicting, and this node's seeds and tags."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.node import Node
+from shoal.protocol.address import format_host_port, split_host_port
+from shoal.protocol.error import InvalidRequest
+
+
+@dataclass(frozen=True, slots=True)
+class JoinReport:
+    """The result of a join."""
+
+    joined: int
+    """How many addresses led to another member; duplicates count."""
+    errors: tuple[str, ...] = ()
+    """One message per address that failed."""
+    own: tuple[str, ...] = ()
+    """The addresses that led back to this node."""
+
+    @property
+    def answered(self) -> int:
+        """The number of successes as Nomad and Consul count them, for which joining oneself is a success."""
+        return self.joined + len(self.own)
+
+
+class ClusterOperations:
+    """Commands that change this node's place in the cluster, or another member's."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+
+    async def join(self, addresses: Sequence[str], timeout_s: float) -> JoinReport:
+        """Join through each "host", "host:port" or "[IPv6]:port". Failures and timeouts are reported, not raised."""
+        attempts = await self._node.join(addresses, timeout_s)
+        return JoinReport(
+            joined=sum(attempt.joined for attempt in attempts),
+            errors=tuple(attempt.reason for attempt in attempts if not (attempt.joined or attempt.is_self)),
+            own=tuple(text for text, attempt in zip(addresses, attempts, strict=True) if attempt.is_self),
+        )
+
+    async def leave(self, stay: bool, by: str) -> None:
+        """Announce a leave and wait for it to spread; unless `stay`, the node then stops. `by` goes to the log."""
+        await self._node.leave(stay=stay, why=by)
+
+    async def force_leave(self, name: str, prune: bool) -> bool:
+        """Evict a member given by name, name.region or ID, and with `prune` remove it; False if it is unknown.
+
+        A live member refutes the eviction and stays.
+        """
+        return await self._node.force_leave(name, prune=prune)
+
+    async def set_tags(self, changed: Mapping[str, str], deleted: Sequence[str]) -> dict[str, str]:
+        """Change this node's tags and return all of them. Deleting an unknown tag is not an error."""
+        return await self._node.set_tags(dict(changed), deleted)
+
+    def servers(self) -> tuple[str, ...]:
+        """Return the seeds as sorted host:port strings, or this node's own address if it has none."""
+        return tuple(sorted({_with_port(seed) for seed in self._node.seeds.seeds or (str(self._node.address),)}))
+
+    async def replace_servers(self, addresses: Sequence[str], timeout_s: float) -> None:
+        """Replace the seeds with those of the addresses that respond.
+
+        Raises:
+            InvalidRequest: none responds; the seeds are unchanged.
+        """
+        attempts = await self._node.join(addresses, timeout_s)
+        # This node's own address is kept, so that all nodes can be given the same list.
+        kept = [text for text, attempt in zip(addresses, attempts, strict=True) if attempt.joined or attempt.is_self]
+        if not kept:
+            raise InvalidRequest("; ".join(attempt.reason for attempt in attempts))
+        await self._node.replace_seeds([_with_port(text) for text in kept])
+
+
+def _with_port(text: str) -> str:
+    try:
+        return format_host_port(*split_host_port(text, DEFAULT_GOSSIP_PORT))
+    except ValueError as error:
+        raise InvalidRequest(str(error)) from None

@@ -1,0 +1,138 @@
+"""The `Facade` class, which gathers the subjects and reports on the node itself."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Final
+
+from shoal.api.facade import events, status
+from shoal.api.facade.catalog import CatalogView
+from shoal.api.facade.cluster import ClusterOperations
+from shoal.api.facade.external import ExternalNodes
+from shoal.api.facade.keys import Keys
+from shoal.api.facade.license import Licensing
+from shoal.api.facade.members import Members
+from shoal.api.facade.metrics import Metric, measure, measure_certificate
+from shoal.api.facade.peers import Peers
+from shoal.api.facade.tokens import Tokens
+from shoal.node.node import Node
+from shoal.node.version import VERSION
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.ulid import format_ulid
+
+OWN_VERSION_KEY: Final = "shoal-version"
+"""The key under which a dialect reports Shoal's version in free-form metadata."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReloadReport:
+    """The result of reloading the configuration."""
+
+    changes: tuple[str, ...] = ()
+    """One line per change, as logged."""
+    restart: tuple[str, ...] = ()
+    """Changed settings that take effect only after a restart."""
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """The result of a health probe."""
+
+    ok: bool
+    reason: str = ""
+    warnings: tuple[str, ...] = ()
+    """Conditions that deserve an operator's attention but do not fail the probe."""
+
+
+class Facade:
+    """A running node as its front ends see it. One instance serves all listeners."""
+
+    version: Final = VERSION
+
+    def __init__(self, node: Node, reload: Callable[[], Awaitable[ReloadReport]] | None = None) -> None:
+        self._node = node
+        self._reload = reload
+        self.members = Members(node)
+        self.cluster = ClusterOperations(node)
+        self.keys = Keys(node)
+        self.peers = Peers(node)
+        self.services = node.services
+        """The services and checks that are registered on this node."""
+        self.catalog = CatalogView(node)
+        self.external = ExternalNodes(node)
+        self.tokens = Tokens(node.tokens)
+        self.licensing = Licensing(node)
+        self.events = node.event_log
+        """The event bus: the history of member, service and check changes, and waiting for the next."""
+        self.cluster_id = format_ulid(node.driver.keyring.cluster_id)
+        self.started_at = node.started_at
+        self.http = node.config.http
+        """The address of the main HTTP listener, which updates it once it is bound."""
+        self.certificate_expires_at: float | None = None
+        """Set by the listener that serves TLS."""
+
+    @property
+    def generation(self) -> int:
+        """A counter that increases with every visible change to the members or this node, except round-trip times."""
+        return self._node.generation
+
+    @property
+    def is_leaving(self) -> bool:
+        """Whether this node has announced its leave and has not rejoined."""
+        return self._node.is_leaving
+
+    @property
+    def awareness(self) -> int:
+        """Lifeguard's local health score; 0 is healthy."""
+        return self._node.engine.context.awareness.score
+
+    def health(self) -> Health:
+        """Check readiness: the node has joined if it has seeds, has not left, has synced and can write to its disk."""
+        node = self._node
+        reasons = (node.away_reason or node.unjoined_reason or node.catalog_sync.unready_reason, node.storage_failure)
+        reason = "; ".join(filter(None, reasons))
+        return Health(not reason, reason, tuple(filter(None, (node.alone_note, *self.licensing.warnings()))))
+
+    def live(self) -> Health:
+        """Check liveness: the engine's timers are being served."""
+        if self._node.is_live():
+            return Health(True)
+        return Health(False, "the engine's timers have not run for some seconds")
+
+    def config_view(self) -> status.ConfigView:
+        """Return the running configuration."""
+        return status.read_config(self._node, self.http)
+
+    def stats(self) -> dict[str, dict[str, str]]:
+        """Return the statistics that `shoal info` shows, by group."""
+        return status.read_stats(self._node)
+
+    def metrics(self) -> tuple[Metric, ...]:
+        """Collect the node's metrics."""
+        return (*measure(self._node), *measure_certificate(self.certificate_expires_at))
+
+    async def reload(self) -> ReloadReport:
+        """Read the configuration again, and apply the settings that can change at run time."""
+        if self._reload is None:
+            raise InvalidRequest("this node was started without a configuration that it could read again")
+        return await self._reload()
+
+    # --- events ---------------------------------------------------------------------------------
+
+    @property
+    def event_index(self) -> int:
+        """The index of the newest event."""
+        return self._node.event_log.index
+
+    def events_since(self, index: int, limit: int) -> events.EventBatch:
+        """Return the oldest events above an index."""
+        batch = self._node.event_log.since(index, limit)
+        return events.EventBatch(tuple(map(events.read_event, batch.entries)), batch.gap)
+
+    def history(self, since: float) -> events.History:
+        """Return the retained events since a time."""
+        log = self._node.event_log
+        return events.History(map(events.read_event, log.after(since)), log.whole_since())
+
+    async def wait_for_event(self, index: int) -> None:
+        """Wait for an event above an index."""
+        await self._node.event_log.wait_above(index)

@@ -1,0 +1,110 @@
+"""The cluster's encryption keys, identified by 8 hex digits. Key material is never returned."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from shoal.node.cluster.keyring import parse_key_id
+from shoal.node.node import Node
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.ulid import MemberId
+
+
+@dataclass(frozen=True, slots=True)
+class KeyView:
+    """One key in the keyring."""
+
+    id: str
+    state: Literal["held", "primary"]
+    shown_count: int
+    """How many live members, including this node, have confirmed that they have the key."""
+    member_count: int
+
+
+@dataclass(frozen=True, slots=True)
+class Rotation:
+    """The result of a key rotation. Members are listed by name."""
+
+    key_id: str
+    """The new primary key."""
+    retired: tuple[str, ...]
+    added: tuple[str, ...]
+    """Keys that other members added during the rotation."""
+    missing: tuple[str, ...]
+    """Live members that have not confirmed the new key yet; they get it as soon as they respond."""
+    away: tuple[str, ...]
+    """Failed members, which get it when they return."""
+    left_out: tuple[str, ...]
+    """Members that joined after a node was revoked, which do not get it."""
+
+
+class Keys:
+    """The keyring. Changes apply to the whole cluster, and may raise `OperatorKeyRequired`.
+
+    `force` skips the check that all live members are ready for a change.
+    """
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._keys = node.keyring
+
+    def list(self) -> tuple[KeyView, ...]:
+        """Return the keys, oldest first."""
+        return tuple(self._view(key.key_id) for key in sorted(self._keys.keyring.listing(), key=lambda key: key.stamp))
+
+    async def add(self, key: bytes | None) -> KeyView:
+        """Add a key of 32 bytes, or a random one."""
+        return self._view(await self._keys.add(key))
+
+    async def use(self, key_id: str, force: bool) -> KeyView | None:
+        """Make a key primary; None if this node does not have it."""
+        found = self._find(key_id)
+        if found is None:
+            return None
+        await self._keys.use(found, force=force)
+        return self._view(found)
+
+    async def retire(self, key_id: str, force: bool) -> bool:
+        """Remove a key other than the primary; False if this node does not have it."""
+        found = self._find(key_id)
+        if found is not None:
+            await self._keys.retire(found, force=force)
+        return found is not None
+
+    async def apply_statement(self, statement: bytes, force: bool) -> KeyView | str:
+        """Apply a change signed with the operator key; return the key, or its ID if the change retired it."""
+        key_id = (await self._keys.apply_statement(statement, force=force)).key_id
+        return self._view(key_id) if key_id in self._keys.keyring.key_ids else key_id.hex()
+
+    async def rotate(self, statements: Sequence[bytes]) -> Rotation:
+        """Replace the cluster key with one that revoked nodes do not get.
+
+        A cluster with an operator key needs the signed key changes as `statements`.
+
+        Raises:
+            NotActive: this node has left or was revoked.
+            RotationIncomplete: another member changed the keys in the meantime.
+        """
+        self._node.revoker.check_active()
+        done = await self._keys.rotate([self._keys.open_change(raw) for raw in statements])
+        retired, added = (tuple(key_id.hex() for key_id in ids) for ids in (done.retired, done.added))
+        return Rotation(done.key_id.hex(), retired, added, *map(self._names, (done.missing, done.away, done.left_out)))
+
+    def _find(self, text: str) -> bytes | None:
+        try:
+            key_id = parse_key_id(text)
+        except InvalidRequest:
+            return None
+        return key_id if key_id in self._keys.keyring.key_ids else None
+
+    def _view(self, key_id: bytes) -> KeyView:
+        return KeyView(
+            key_id.hex(),
+            "primary" if key_id == self._keys.keyring.primary else "held",
+            len(self._keys.shown_by(key_id)),
+            self._node.membership.live_count,
+        )
+
+    def _names(self, ids: Sequence[MemberId]) -> tuple[str, ...]:
+        membership = self._node.membership
+        return tuple(membership.shown_name(member) for member in map(membership.get, ids) if member is not None)

@@ -1,0 +1,143 @@
+"""The member list."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from shoal.api.facade.catalog import Coordinate, show_coordinate
+from shoal.api.facade.explain import Explanation, explain
+from shoal.node.node import RESERVED_TAGS, Node
+from shoal.node.services.node_list import datacenter_of
+from shoal.protocol.address import Address
+from shoal.protocol.status import Status
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.ulid import format_ulid, ulid_time_ms
+
+
+@dataclass(frozen=True, slots=True)
+class MemberView:
+    """A snapshot of one member."""
+
+    id: str
+    name: str
+    """If two live members share a name, the one with the larger ID is shown as `name~last4`."""
+    region: str
+    datacenter: str
+    address: Address
+    """The gossip address."""
+    status: Status
+    serf_status: Status
+    """The status as Serf reports it, never suspect. A member that was suspect when first seen counts as failed."""
+    tags: Mapping[str, str]
+    """The user's tags, without `region` and `dc`."""
+    incarnation: int
+    public_key: bytes
+    protocol_range: tuple[int, int, int]
+    """The lowest and highest supported protocol versions, and the one in use."""
+    version: str
+    license_id: str
+    """Empty under the open license."""
+    display_name: str
+    is_local: bool
+    since: float
+    """When this node saw the current status begin."""
+    first_seen: float
+    """When this process first listed the member."""
+    rtt_s: float | None
+    """The smoothed round-trip time of probes; None if not measured."""
+    created_at: int
+    """The timestamp in the ID, in Unix ms."""
+    coordinate: Coordinate | None = None
+    """None if the member has published none, as is usual when all members are close together."""
+
+
+@dataclass(frozen=True, slots=True)
+class Overview:
+    """A summary of the member list."""
+
+    oldest_id: str
+    counts: Mapping[Status, int]
+    leaders: Mapping[str, Address | None]
+    """For each region, the address of its oldest alive member, or None. Ordered by the age of that member."""
+
+
+class Members:
+    """Queries of the member list, which includes this node."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._overview: tuple[int, Overview] | None = None
+        """Cached with the generation that it was computed for."""
+
+    @property
+    def agreeing(self) -> int:
+        """How many live members, including this node, are not known to have a different view of the cluster."""
+        return self._node.engine.context.agreeing_count()
+
+    def local(self) -> MemberView:
+        """Return this node."""
+        return self._view(self._node.local)
+
+    def all(self) -> Iterator[MemberView]:
+        """Yield the members in ID order. Each is read when it is reached, and skipped if it has been removed."""
+        members = map(self._node.membership.get, [member.id for member in self._node.members()])
+        return (self._view(member) for member in members if member is not None)
+
+    def named(self, name: str) -> MemberView | None:
+        """Return the member that is shown under exactly this name."""
+        member = self._node.membership.find(name)
+        return None if member is None or self._node.membership.shown_name(member) != name else self._view(member)
+
+    def explain(self, name: str) -> Explanation | None:
+        """Return the evidence for the status of a member, given by name, name.region or ID."""
+        member = self._node.membership.find(name)
+        return None if member is None else explain(self._node, member)
+
+    def overview(self) -> Overview:
+        """Summarize the list."""
+        generation = self._node.generation
+        if self._overview is None or self._overview[0] != generation:
+            self._overview = (generation, _summarize(self._node.members()))
+        return self._overview[1]
+
+    def _view(self, member: Member) -> MemberView:
+        node, record = self._node, member.record
+        return MemberView(
+            id=format_ulid(member.id),
+            name=node.membership.shown_name(member),
+            region=_region_of(member),
+            datacenter=datacenter_of(member),
+            address=record.address,
+            status=member.status,
+            serf_status=member.serf_status,
+            tags={key: value for key, value in record.tags if key not in RESERVED_TAGS},
+            incarnation=record.incarnation,
+            public_key=record.public_key,
+            protocol_range=record.protocol_range,
+            version=record.version,
+            license_id=record.license_id,
+            display_name=record.display_name,
+            is_local=member.id == node.membership.own_id,
+            since=node.unix_time(member.since),
+            first_seen=node.unix_time(member.first_seen),
+            rtt_s=node.engine.round_trip_s(member.id),
+            created_at=ulid_time_ms(member.id),
+            coordinate=show_coordinate(node.catalog.of(member.id).coordinate),
+        )
+
+
+def _region_of(member: Member) -> str:
+    return dict(member.record.tags).get("region", "global")
+
+
+def _summarize(oldest_first: Sequence[Member]) -> Overview:
+    statuses = [member.status for member in oldest_first]
+    regions = list(map(_region_of, oldest_first))
+    leaders: dict[str, Address | None] = {}
+    for member, region in zip(oldest_first, regions, strict=True):
+        if region not in leaders and member.serf_status is Status.ALIVE:
+            leaders[region] = member.address
+    return Overview(
+        oldest_id=format_ulid(oldest_first[0].id),
+        counts={status: statuses.count(status) for status in Status},
+        leaders=leaders | dict.fromkeys(set(regions) - set(leaders)),
+    )

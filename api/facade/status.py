@@ -1,0 +1,114 @@
+"""The running configuration and the statistics that the agent reports about itself."""
+
+import platform
+from dataclasses import dataclass
+
+from shoal.node.node import Node
+from shoal.protocol.address import Address
+from shoal.protocol.status import Status
+from shoal.protocol.version import common_version
+
+OUTDATED_SHOWN = 5
+"""How many members with an older protocol version are listed by name."""
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigView:
+    """The running configuration, with addresses as bound and without secrets."""
+
+    node_name: str
+    region: str
+    datacenter: str
+    bind: Address
+    advertise: Address
+    http: Address | None
+    data_dir: str
+    log_level: str
+    profile: str
+    join: tuple[str, ...] = ()
+    config_files: tuple[str, ...] = ()
+    certificate: str = ""
+    """This and the next two are paths, empty if not set."""
+    certificate_key: str = ""
+    client_authorities: str = ""
+    leave_on_interrupt: bool = True
+    leave_on_terminate: bool = False
+    rejoin_after_leave: bool = False
+    dev_mode: bool = False
+    retry_interval_s: float = 30.0
+    """The longest pause between attempts to reach a seed."""
+
+
+def read_config(node: Node, http: Address | None) -> ConfigView:
+    """Return the running configuration."""
+    config = node.config
+    return ConfigView(
+        node_name=config.name,
+        region=config.region,
+        datacenter=config.datacenter,
+        bind=node.driver.datagrams.address,
+        advertise=node.address,
+        http=http,
+        data_dir=str(config.data_dir),
+        log_level=config.log_level,
+        profile=config.profile,
+        join=config.join,
+        config_files=tuple(map(str, config.files)),
+        certificate=str(config.http_tls_cert or ""),
+        certificate_key=str(config.http_tls_key or ""),
+        client_authorities=str(config.http_tls_client_ca or ""),
+        leave_on_terminate=config.leave_on_terminate,
+        rejoin_after_leave=config.rejoin_after_leave,
+    )
+
+
+def read_stats(node: Node) -> dict[str, dict[str, str]]:
+    """Return the statistics by group, all as text."""
+    context, counters, traffic = node.engine.context, node.engine.counters, node.driver.datagrams.traffic
+    statuses = [member.status for member in node.membership]
+    keyring = node.driver.keyring
+    return {
+        "gossip": {
+            "members": str(len(statuses)),
+            "alive": str(statuses.count(Status.ALIVE)),
+            "suspect": str(statuses.count(Status.SUSPECT)),
+            "failed": str(statuses.count(Status.FAILED)),
+            "left": str(statuses.count(Status.LEFT)),
+            "awareness": str(context.awareness.score),
+            "incarnation": str(node.engine.local.incarnation),
+            "view_hash": f"{context.membership.hash.hint:016x}",
+            "broadcast_queue": str(len(node.engine.gossip.queue)),
+            "rumor_queue": str(len(node.engine.gossip.queue)),  # deprecated name
+            "address_book": str(len(context.book)),
+            "probes": str(counters.probes),
+            "probe_failures": str(counters.probe_failures),
+            "suspicions": str(counters.suspicions),
+            "refutations": str(counters.refutations),
+            "syncs": str(counters.syncs),
+            "stalls": str(counters.stalls),
+            "profile": node.config.profile,
+        },
+        "protocol": _protocol(node),
+        "keyring": {"keys": str(len(keyring.key_ids)), "primary": keyring.primary.hex()},
+        "net": {
+            "datagrams_in": str(traffic.datagrams_in),
+            "datagrams_out": str(traffic.datagrams_out),
+            "bytes_in": str(traffic.bytes_in),
+            "bytes_out": str(traffic.bytes_out),
+            "dropped": str(sum(node.driver.drops.values())),
+        },
+        "runtime": {"python": platform.python_version(), "kernel": platform.system().lower()},
+    }
+
+
+def _protocol(node: Node) -> dict[str, str]:
+    """Return this node's protocol versions, the version common to all live members, and who holds it back."""
+    own = node.local.record.protocol_range
+    older = (member for member in node.membership if member.record.protocol_range.current < own.current)
+    records = sorted((member.record for member in older if member.is_live), key=lambda record: record.id)
+    common = common_version((own, *(record.protocol_range for record in records)))
+    behind = [record.name for record in records if record.protocol_range.current == common]
+    shown = {"version": str(own.current), "lowest": str(own.lowest), "highest": str(own.highest)}
+    if common < own.current:
+        shown["held_back_by"] = ", ".join(behind[:OUTDATED_SHOWN]) + (", ..." if len(behind) > OUTDATED_SHOWN else "")
+    return shown | {"common": str(common)}
