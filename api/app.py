@@ -7,9 +7,7 @@ from functools import partial
 from quart.routing import QuartRule
 from werkzeug.routing import PathConverter
 
-from shoal.api.consul import add_consul_routes
-from shoal.api.consul.refusals import ConsulRefusals, check_request
-from shoal.api.consul.routes import GET_PUT
+from shoal.api.consul.routes import GET_PUT, ConsulUnmatched, add_consul_routes
 from shoal.api.facade import Facade
 from shoal.api.http.auth import (
     CONSUL_WORDING,
@@ -25,7 +23,7 @@ from shoal.api.http.not_found import Absence, ListenerKind
 from shoal.api.http.pipeline import HttpApp, RequestCounter
 from shoal.api.http.validation import PathCleaner, RequestValidator
 from shoal.api.native.routes import add_native_routes
-from shoal.api.nomad import add_nomad_routes
+from shoal.api.nomad.routes import add_nomad_routes
 from shoal.api.openapi.routes import add_documentation_routes
 from shoal.api.peers import add_peer_routes
 from shoal.api.ui.routes import add_root_route, add_ui_routes
@@ -119,7 +117,7 @@ def _finish(app: HttpApp, view: Facade, settings: HttpSettings, listener: Listen
     absence = Absence((rule.rule for rule in rules), listener)
     app.unmatched = absence.respond
     if listener is ListenerKind.CONSUL:
-        app.unmatched, app.check_request = ConsulRefusals(app, view, absence).respond, check_request
+        app.unmatched = ConsulUnmatched(app, view, absence).respond
 
 
 def _is_registered(view: Facade, name: str) -> bool:

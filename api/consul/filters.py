@@ -5,7 +5,7 @@ from functools import cache
 from typing import Any, Final
 
 from shoal.api.consul.answers import ConsulCheck, ConsulInstance, ConsulMember, ConsulNode, ConsulService
-from shoal.api.consul.messages import failed
+from shoal.api.consul.handlers import failed
 from shoal.api.filter.expression import BadFilter
 from shoal.api.filter.filter import Filter, bind_filter, keep_all, read_expression
 from shoal.api.filter.regexp import SlowRegexp

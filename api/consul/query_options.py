@@ -4,7 +4,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from shoal.api.consul.filters import read_filter
-from shoal.api.consul.messages import CONFLICTING, NO_PATH, failed
+from shoal.api.consul.handlers import failed, is_pretty
 from shoal.api.consul.serialize import node_meta
 from shoal.api.facade.catalog import CatalogNode, CatalogView
 from shoal.api.filter.filter import Filter, keep_all
@@ -69,7 +69,7 @@ def read_block_options(catalog: CatalogView, query: Query) -> Options:
     """
     index, wait_s = _read_index(query), read_wait_s(query)
     if query.first("stale") is not None and query.first("consistent") is not None:
-        raise InvalidRequest(CONFLICTING)
+        raise InvalidRequest("Cannot specify ?stale with ?consistent, conflicting semantics.")
     datacenter = read_datacenter(catalog, query)
     return Options(query=query, datacenter=datacenter, index=index, wait_s=wait_s, is_pretty=is_pretty(query))
 
@@ -96,13 +96,8 @@ def check_datacenter(catalog: CatalogView, name: str) -> str:
     """
     wanted = name or catalog.datacenter
     if wanted != catalog.datacenter and wanted not in catalog.datacenters():
-        raise failed(NO_PATH)
+        raise failed("No path to datacenter")
     return wanted
-
-
-def is_pretty(query: Query) -> bool:
-    """Return whether indented JSON is wanted: `pretty` is given, with any value."""
-    return query.first("pretty") is not None
 
 
 def _read_index(query: Query) -> int:

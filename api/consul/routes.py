@@ -1,25 +1,38 @@
-"""Routes of Consul's dialect: found by prefix, their last parameter decoded once, with HEAD for the root alone."""
+"""The route table of the Consul dialect, and its responses to requests that match no route."""
 
+from collections.abc import Sequence
 from typing import Final
-from urllib.parse import unquote_to_bytes
 
 from werkzeug.routing import BaseConverter
 
-from shoal.api.http.pipeline import HttpApp
+from shoal.api.consul.agent.agent import AgentRoutes
+from shoal.api.consul.agent.check import CheckRoutes
+from shoal.api.consul.agent.host import HostRoutes
+from shoal.api.consul.agent.local_health import LocalHealthRoutes
+from shoal.api.consul.agent.maintenance import MaintenanceRoutes
+from shoal.api.consul.agent.service import ServiceRoutes
+from shoal.api.consul.catalog.catalog import CatalogRoutes
+from shoal.api.consul.catalog.coordinate import CoordinateRoutes
+from shoal.api.consul.catalog.external import ExternalRoutes
+from shoal.api.consul.catalog.health import HealthRoutes
+from shoal.api.consul.catalog.listing import Lister
+from shoal.api.consul.catalog.status import StatusRoutes
+from shoal.api.consul.request import check_request
+from shoal.api.consul.stubs import Stubs
+from shoal.api.facade import Facade
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.http.auth import Access
+from shoal.api.http.not_found import Absence
+from shoal.api.http.pipeline import GET, PUT, HttpApp, RequestCounter
 from shoal.api.http.request import Request
-from shoal.protocol.error import InvalidRequest
+from shoal.api.http.responses import TEXT_TYPE, Response, is_native
 
 GET_PUT: Final = ("GET", "PUT")
-"""0.7 accepted every method, later versions only PUT: clients of both are in use."""
-
-ANY: Final = ("GET", "HEAD", "OPTIONS", "PUT", "POST", "DELETE")
-"""All methods of the root, which names what answers here."""
-
-_UNREADABLE: Final = "\N{REPLACEMENT CHARACTER}"
+"""For writes: Consul 0.7 accepted any method and later versions only PUT. Clients of both are in use."""
 
 
 class Rest(BaseConverter):
-    """All that follows a prefix: an id may begin with a slash, contain any character, or be missing."""
+    """The rest of a path. An ID may be empty, begin with a slash or contain any character."""
 
     regex = "(?s:.*)"
     part_isolating = False
@@ -27,34 +40,106 @@ class Rest(BaseConverter):
 
 
 class RestOfService(Rest):
-    """All that follows /v1/agent/service/ but the paths of other routes, which refuse every method but their own."""
+    """A service ID, unless the path is another route's. That route must reject a wrong method itself."""
 
     regex = r"(?s:(?!register\Z|(?:deregister|maintenance)(?:/|\Z)).*)"
 
 
 class RestOfIntentions(Rest):
-    """All that follows /v1/connect/intentions/ but the paths of other routes."""
+    """An intention ID, unless the path is another route's."""
 
     regex = r"(?s:(?!(?:match|check)\Z).*)"
-    part_isolating = False  # werkzeug resets it for the regex
+    part_isolating = False  # werkzeug resets it for a regex without a slash
 
 
-def prepare_routes(app: HttpApp) -> None:
-    """Register these converters with an app, as in `<rest:name>`."""
-    app.url_map.converters["rest"] = Rest
-    app.url_map.converters["rest_of_service"] = RestOfService
-    app.url_map.converters["rest_of_intentions"] = RestOfIntentions
+def add_consul_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
+    """Add the dialect to an app."""
+    agent, maintenance = AgentRoutes(view, access, counter), MaintenanceRoutes(view, access)
+    services, checks = ServiceRoutes(view, access), CheckRoutes(view, access)
+    catalog, external = CatalogRoutes(view, access), ExternalRoutes(view, access)
+    health, local_health = HealthRoutes(view, access), LocalHealthRoutes(view, access)
+    coordinates, status = CoordinateRoutes(view, access), StatusRoutes(view, access)
+    blocking = Lister(view, access).handler
+    routes = (
+        ("/", ("GET", "HEAD", "OPTIONS", "PUT", "POST", "DELETE"), agent.root),
+        ("/v1/agent/self", GET, agent.self),
+        ("/v1/agent/host", GET, HostRoutes(view, access).show),
+        ("/v1/agent/members", GET, agent.members),
+        ("/v1/agent/metrics", GET, agent.metrics),
+        ("/v1/agent/monitor", GET, agent.monitor),
+        ("/v1/agent/join/<rest:address>", GET_PUT, agent.join),
+        ("/v1/agent/force-leave/<rest:node>", GET_PUT, agent.force_leave),
+        ("/v1/agent/leave", PUT, agent.leave),
+        ("/v1/agent/reload", PUT, agent.reload),
+        ("/v1/agent/token/<rest:kind>", PUT, agent.set_token),
+        ("/v1/agent/maintenance", PUT, maintenance.set_node),
+        ("/v1/agent/services", GET, services.list),
+        ("/v1/agent/service/<rest_of_service:service_id>", GET, services.show),
+        ("/v1/agent/service/register", PUT, services.register),
+        ("/v1/agent/service/deregister/<rest:service_id>", GET_PUT, services.deregister),
+        ("/v1/agent/service/maintenance/<rest:service_id>", PUT, maintenance.set_service),
+        ("/v1/agent/checks", GET, checks.list),
+        ("/v1/agent/check/register", PUT, checks.register),
+        ("/v1/agent/check/deregister/<rest:check_id>", GET_PUT, checks.deregister),
+        ("/v1/agent/check/pass/<rest:check_id>", GET_PUT, checks.set_passing),
+        ("/v1/agent/check/warn/<rest:check_id>", GET_PUT, checks.set_warning),
+        ("/v1/agent/check/fail/<rest:check_id>", GET_PUT, checks.set_critical),
+        ("/v1/agent/check/update/<rest:check_id>", PUT, checks.update),
+        ("/v1/agent/health/service/id/<rest:service_id>", GET, local_health.by_id),
+        ("/v1/agent/health/service/name/<rest:name>", GET, local_health.by_name),
+        ("/v1/catalog/datacenters", GET, catalog.datacenters),
+        ("/v1/catalog/nodes", GET, blocking(catalog.nodes)),
+        ("/v1/catalog/services", GET, blocking(catalog.services)),
+        ("/v1/catalog/service/<rest:name>", GET, blocking(catalog.service)),
+        ("/v1/catalog/node/<rest:name>", GET, blocking(catalog.node)),
+        ("/v1/catalog/node-services/<rest:name>", GET, blocking(catalog.node_services)),
+        ("/v1/catalog/register", PUT, external.register),
+        ("/v1/catalog/deregister", PUT, external.deregister),
+        ("/v1/health/node/<rest:name>", GET, blocking(health.node)),
+        ("/v1/health/checks/<rest:name>", GET, blocking(health.checks)),
+        ("/v1/health/service/<rest:name>", GET, blocking(health.service)),
+        ("/v1/health/state/<rest:state>", GET, blocking(health.state)),
+        ("/v1/coordinate/datacenters", GET, coordinates.datacenters),
+        ("/v1/coordinate/nodes", GET, blocking(coordinates.nodes)),
+        ("/v1/coordinate/node/<rest:name>", GET, blocking(coordinates.node)),
+        ("/v1/coordinate/update", PUT, external.set_coordinate),
+        ("/v1/status/leader", GET, status.leader),
+        ("/v1/status/peers", GET, status.peers),
+        *Stubs(view, access).routes(),
+    )
+    app.url_map.converters.update(rest=Rest, rest_of_service=RestOfService, rest_of_intentions=RestOfIntentions)
+    app.add_routes(routes)
+    app.check_request = check_request
+    app.override_route = services.find_shadowed
 
 
-def check_readable(rest: str, request: Request) -> str:
-    """Return the parameter behind a prefix, decoded.
+class ConsulUnmatched:
+    """Responds like Consul if no route matches: 405 with the methods, 301 to a prefix, or 404 with an index.
 
-    Raises:
-        InvalidRequest: it is not UTF-8; replaced by a sign for that, two ids would be one.
+    Consul's 404 has no body. This one points to the right route, because the `consul` CLI prints the body.
     """
-    if _UNREADABLE in rest:
-        try:
-            unquote_to_bytes(request.scope["raw_path"]).decode()
-        except UnicodeDecodeError:
-            raise InvalidRequest("the path is not percent-encoded UTF-8") from None
-    return rest
+
+    def __init__(self, app: HttpApp, view: Facade, absence: Absence) -> None:
+        """`app` must already have all its routes."""
+        self._view = view
+        self._absence = absence
+        self._prefixes = frozenset(
+            rule.rule.partition("<")[0] for rule in app.url_map.iter_rules() if "/<rest" in rule.rule
+        )
+
+    def respond(self, request: Request, allowed: Sequence[str]) -> Response:
+        """Respond to a request without a route; `allowed` are the methods that its path has."""
+        if is_native(request.path):
+            return self._absence.respond(request, allowed)
+        if allowed:
+            allow = (("Allow", ",".join(dict.fromkeys(("OPTIONS", *allowed)))),)
+            if request.method == "OPTIONS":
+                return Response(b"", 200, TEXT_TYPE, allow)
+            return Response(f"method {request.method} not allowed".encode(), 405, TEXT_TYPE, allow)
+        if request.path + "/" in self._prefixes:
+            body = self._absence.explain_other(request.path).encode()  # for Nomad's clients, which do not follow
+            return Response(body, 301, TEXT_TYPE, (("Location", request.with_query(f"{request.path}/")),))
+        # clients read the index of every 404, and fail without it
+        index = str(max(1, self._view.catalog.index(TopicWatch("nodes"))))
+        message = self._absence.explain(request.path).encode(errors="replace")
+        return Response(message, 404, TEXT_TYPE, (("X-Consul-Index", index),))

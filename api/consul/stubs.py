@@ -1,212 +1,266 @@
-"""The stores of a Consul that Shoal does not have: keys, sessions, events, prepared queries, intentions, configuration.
+"""The routes of Consul features that Shoal does not have, in one table.
 
-Reads are answered as by a Consul whose stores are empty, and wait as there: fabio, consul-template and `consul watch`
-ask for keys for ever, and would repeat at once. They never change, so the index is always 1. Writes are refused with
-one sentence, what there is instead.
+Reads respond like a Consul server whose stores are empty, and blocking queries still wait: fabio, consul-template and
+`consul watch` poll keys forever and would otherwise spin. Writes are rejected with a pointer to the alternative. The
+routes that run a service mesh respond like a Consul server with Connect disabled.
 """
 
-from typing import Any, Final
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NoReturn
+from uuid import UUID
 
-from shoal.api.consul.answers import Empty
-from shoal.api.consul.catalog.listing import Absent, Lister, Listing, Plan
-from shoal.api.consul.catalog.query import Directory
-from shoal.api.consul.filters import INTENTION
-from shoal.api.consul.messages import NODE_NAME_MISSING, failed, uuid_failure
+from shoal.api.consul.answers import ConsulAllowed, Empty, Intentions
+from shoal.api.consul.catalog.directory import service_watches
+from shoal.api.consul.catalog.listing import Lister, Listing, NotFound, Plan
+from shoal.api.consul.filters import ENTRY, INSTANCE, INTENTION
+from shoal.api.consul.handlers import NODE_NAME_MISSING, Handlers, failed, json_response
 from shoal.api.consul.query_options import read_block_options, read_options
-from shoal.api.consul.routes import check_readable
-from shoal.api.facade import Facade
-from shoal.api.http.pipeline import GET, PUT, HttpApp, Route
-from shoal.api.http.request import Request
+from shoal.api.consul.request import path_parameter
+from shoal.api.facade.tokens import Scope
+from shoal.api.filter.schema import Schema
+from shoal.api.http.pipeline import Handler, Route
+from shoal.api.http.request import Query, Request
 from shoal.api.http.responses import Problem, Response
-from shoal.api.openapi.operation import operation
-from shoal.api.openapi.parameters import BLOCKING, KEYS, LISTING, RECURSE
+from shoal.api.openapi import parameters
+from shoal.api.openapi.operation import Parameter, operation
+from shoal.api.openapi.parameters import BLOCKING, CACHED, CHOICE, LISTING
+from shoal.protocol.catalog.external import UUID_LENGTH
+from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX, quote
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 
-DELETE: Final = ("DELETE",)
-POST: Final = ("POST",)
-PUT_DELETE: Final = ("PUT", "DELETE")
-
-KEY_MISSING: Final = "Missing key name"
-SESSION_MISSING: Final = "Missing session"
-QUERY_UNKNOWN: Final = "Query not found"
-
-CONFIG_KINDS: Final = frozenset(
-    {
-        *("service-defaults", "proxy-defaults", "service-router", "service-splitter", "service-resolver"),
-        *("ingress-gateway", "terminating-gateway"),
-    }
+CONNECT_OFF: Final = "Connect must be enabled in order to use this endpoint"
+NO_KV: Final = (
+    "there is no key-value store here: what belongs to a service goes into its Meta, with "
+    "PUT /v1/agent/service/register, and what belongs to a node into its tags, with PUT /v1/cluster/tags"
 )
-"""Of Consul 1.8."""
-
+NO_TRANSACTIONS: Final = (
+    "there are no transactions here: each service and check is registered at its own node's agent, "
+    "with PUT /v1/agent/service/register and /v1/agent/check/register"
+)
+NO_SESSIONS: Final = (
+    "there are no sessions or locks here: a check with a TTL, registered with PUT /v1/agent/check/register, "
+    "shows whether its owner lives"
+)
+NO_EVENTS: Final = (
+    "there are no user events here: GET /v1/cluster/events streams what happens to members, "
+    "and blocking queries what happens to services"
+)
+NO_QUERIES: Final = (
+    "there are no prepared queries here: GET /v1/health/service/<name>?passing&near=_agent lists what is well, "
+    "the nearest first"
+)
+NO_CONFIG: Final = (
+    "there is no central configuration here, nor a service mesh: a service carries its own Meta and Weights, "
+    "with PUT /v1/agent/service/register"
+)
+NO_CONFIG_ENTRY: Final = "there is no central configuration here, so there is nothing to delete"
 NO_INTENTIONS: Final = "there is no service mesh here, and so no intentions: nothing would heed them"
-
-REFUSALS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], str], ...]] = (
-    (
-        ("/v1/kv/<rest:key>",),
-        PUT_DELETE,
-        "there is no key-value store here: what belongs to a service goes into its Meta, with "
-        "PUT /v1/agent/service/register, and what belongs to a node into its tags, with PUT /v1/cluster/tags",
-    ),
-    (
-        ("/v1/txn",),
-        PUT,
-        "there are no transactions here: each service and check is registered at its own node's agent, "
-        "with PUT /v1/agent/service/register and /v1/agent/check/register",
-    ),
-    (
-        ("/v1/session/create", "/v1/session/destroy/<rest:id>", "/v1/session/renew/<rest:id>"),
-        PUT,
-        "there are no sessions or locks here: a check with a TTL, registered with PUT /v1/agent/check/register, "
-        "shows whether its owner lives",
-    ),
-    (
-        ("/v1/event/fire/<rest:name>",),
-        PUT,
-        "there are no user events here: GET /v1/cluster/events streams what happens to members, "
-        "and blocking queries what happens to services",
-    ),
-    (
-        ("/v1/query",),
-        POST,
-        "there are no prepared queries here: GET /v1/health/service/<name>?passing&near=_agent lists what is well, "
-        "the nearest first",
-    ),
-    (
-        ("/v1/query/<rest:id>",),
-        PUT_DELETE,
-        "there are no prepared queries here: GET /v1/health/service/<name>?passing&near=_agent lists what is well, "
-        "the nearest first",
-    ),
-    (
-        ("/v1/config",),
-        PUT,
-        "there is no central configuration here, nor a service mesh: a service carries its own Meta and Weights, "
-        "with PUT /v1/agent/service/register",
-    ),
-    (
-        ("/v1/config/<rest:entry>",),
-        DELETE,
-        "there is no central configuration here, so there is nothing to delete",
-    ),
-    (("/v1/connect/intentions",), POST, NO_INTENTIONS),
-    (("/v1/connect/intentions/<rest_of_intentions:id>",), PUT_DELETE, NO_INTENTIONS),
+NO_POLICIES: Final = (
+    "there are no policies and roles here: "
+    "tokens are made, listed and revoked at /v1/cluster/tokens, by an admin's token"
 )
-"""The refused writes: their routes, their methods, and the sentence."""
+
+CONFIG_KINDS: Final = (
+    *("service-defaults", "proxy-defaults", "service-router", "service-splitter", "service-resolver"),
+    *("ingress-gateway", "terminating-gateway"),
+)
+"""The kinds of config entry in Consul 1.8."""
+INDEX: Final = {"X-Consul-Index": "1"}
+"""Clients read the index of every 404, and fail without it."""
+
+Lookup = Callable[[str, Query], NotFound | None]
+"""Validates a path parameter. It returns None if the result is an empty list."""
 
 
-def add_vacancy_routes(app: HttpApp, view: Facade, lister: Lister) -> None:
-    """Add the reads, each as of an empty store, and refuse the writes."""
-    vacancy = VacancyRoutes(view)
-    app.add_routes(
-        (
-            ("/v1/kv/<rest:key>", GET, lister.read(vacancy.key)),
-            ("/v1/event/list", GET, lister.read(vacancy.nothing)),
-            ("/v1/session/list", GET, lister.read(vacancy.nothing)),
-            ("/v1/session/node/<rest:node>", GET, lister.read(vacancy.sessions_of_node)),
-            ("/v1/session/info/<rest:id>", GET, lister.read(vacancy.session)),
-            ("/v1/query", GET, lister.read(vacancy.nothing)),
-            ("/v1/config/<rest:entry>", GET, lister.read(vacancy.config_entry)),
-            ("/v1/connect/intentions", GET, lister.read(vacancy.intentions)),
+class Stubs(Handlers):
+    """Builds the handlers of the table, and has those few that a row cannot describe."""
+
+    def routes(self) -> Iterator[Route]:
+        """Yield a route for each row. The summaries appear in the API reference."""
+        store, mesh, nothing = self._empty_store, self._empty_mesh, self._empty_store("Return an empty list.")
+        mesh_off = _reject(CONNECT_OFF, 500, "Shoal has no service mesh")
+        no_entries = mesh(
+            "Return an empty list, as for a service without instances. Blocking queries still wait.", ENTRY
         )
-    )
-    rows: list[Route] = [("/v1/query/<rest:id>", GET, vacancy.query)]
-    for number, (rules, methods, sentence) in enumerate(REFUSALS):
-        refuse = _refusal(f"refuse {number}", sentence)
-        rows += [(rule, methods, refuse) for rule in rules]
-    app.add_routes(rows)
+        no_keys = store(
+            "Return 404 with an empty body, or an empty list when listing the root's keys.",
+            _key,
+            (parameters.KEYS, parameters.RECURSE, *BLOCKING),
+        )
+        no_config_entries = store(
+            'Return an empty list for a kind of config entry, or "not found" for a named entry.', _config_entry
+        )
+        no_intentions = store("Return an empty list. The filter is still validated.", query=LISTING, schema=INTENTION)
+        no_gateways = mesh("Return an empty list; Shoal has no gateways. This route takes no filter.", None)
+        table: tuple[tuple[str, str, Handler], ...] = (
+            ("GET PUT DELETE POST", "acl/<rest:rest>", self.acl),
+            ("GET", "kv/<rest:key>", no_keys),
+            ("PUT DELETE", "kv/<rest:key>", _reject(NO_KV)),
+            ("PUT", "txn", _reject(NO_TRANSACTIONS)),
+            ("GET", "session/list", nothing),
+            ("GET", "session/node/<rest:node>", store("Return an empty list of sessions.", _sessions_of_node)),
+            ("GET", "session/info/<rest:id>", store("Return an empty result, as for an unknown session.", _session)),
+            ("PUT", "session/create", _reject(NO_SESSIONS)),
+            ("PUT", "session/destroy/<rest:id>", _reject(NO_SESSIONS)),
+            ("PUT", "session/renew/<rest:id>", _reject(NO_SESSIONS)),
+            ("GET", "event/list", nothing),
+            ("PUT", "event/fire/<rest:name>", _reject(NO_EVENTS)),
+            ("GET", "query", nothing),
+            ("POST", "query", _reject(NO_QUERIES)),
+            ("GET", "query/<rest:id>", self.prepared_query),
+            ("PUT DELETE", "query/<rest:id>", _reject(NO_QUERIES)),
+            ("PUT", "config", _reject(NO_CONFIG)),
+            ("GET", "config/<rest:entry>", no_config_entries),
+            ("DELETE", "config/<rest:entry>", _reject(NO_CONFIG_ENTRY)),
+            ("GET", "connect/intentions", no_intentions),
+            ("POST", "connect/intentions", _reject(NO_INTENTIONS)),
+            ("GET", "connect/intentions/match", self.match_intentions),
+            ("GET", "connect/intentions/check", self.check_intention),
+            ("GET", "connect/intentions/<rest_of_intentions:id>", self.intention),
+            ("PUT DELETE", "connect/intentions/<rest_of_intentions:id>", _reject(NO_INTENTIONS)),
+            ("GET", "health/connect/<rest:name>", no_entries),
+            ("GET", "health/ingress/<rest:name>", no_entries),
+            ("GET", "catalog/connect/<rest:name>", mesh("Return an empty list; Shoal has no service mesh.", INSTANCE)),
+            ("GET", "catalog/gateway-services/<rest:name>", no_gateways),
+            ("GET", "agent/connect/ca/roots", mesh_off),
+            ("GET", "agent/connect/ca/leaf/<rest:name>", mesh_off),
+            ("POST", "agent/connect/authorize", mesh_off),
+            ("GET", "connect/ca/roots", mesh_off),
+            ("GET PUT", "connect/ca/configuration", mesh_off),
+            ("GET POST", "discovery-chain/<rest:name>", mesh_off),
+        )
+        return ((f"/v1/{rule}", methods.split(), handler) for methods, rule, handler in table)
 
+    def _empty_store(
+        self,
+        summary: str,
+        lookup: Lookup = lambda _name, _query: None,
+        query: tuple[Parameter, ...] = BLOCKING,
+        schema: Schema | None = None,
+    ) -> Handler:
+        """Return a blocking query on a store that never changes, so its index is always 1."""
 
-class VacancyRoutes:
-    """Handlers over one node."""
+        @operation(None, *query, answer=Empty)
+        def plan(request: Request, name: str = "") -> Plan:
+            catalog, given = self._view.catalog, request.query()
+            options = read_options(catalog, schema, given) if schema else read_block_options(catalog, given)
+            result: Any = lookup(path_parameter(name, request), given) or []
+            return Listing(None, (), (), lambda _: result, result), options
 
-    def __init__(self, view: Facade) -> None:
-        self._view = view
+        plan.__doc__ = summary
+        return Lister(self._view, self._access).handler(plan)
 
-    @operation(None, KEYS, RECURSE, *BLOCKING, answer=Empty)
-    def key(self, request: Request, key: str) -> Plan:
-        """Return 404 with an empty body, or an empty list when listing the root's keys."""
-        options = read_block_options(self._view.catalog, request.query())
-        check_readable(key, request)
-        lists_keys = options.query.first("keys") is not None
-        if not key and not lists_keys and options.query.first("recurse") is None:
-            raise InvalidRequest(KEY_MISSING)
-        return _hold(Absent() if key or not lists_keys else []), options
+    def _empty_mesh(self, summary: str, schema: Schema | None) -> Handler:
+        """Return a blocking query for the proxies of a service. It has the index of that service."""
 
-    @operation(None, *BLOCKING, answer=Empty)
-    def nothing(self, request: Request) -> Plan:
-        """Return an empty list."""
-        return _hold([]), read_block_options(self._view.catalog, request.query())
+        @operation(Scope.SERVICE_READ, *((CACHED, *LISTING) if schema else CHOICE), answer=Empty)
+        def plan(request: Request, name: str) -> Plan:
+            options = read_options(self._view.catalog, schema, request.query())
+            watches = service_watches(path_parameter(name, request, SERVICE_NAME_MISSING))
+            return Listing(Scope.SERVICE_READ, watches, (), lambda _: [], [], may_be_cached=bool(schema)), options
 
-    @operation(None, *LISTING, answer=Empty)
-    def intentions(self, request: Request) -> Plan:
-        """Return an empty list. The filter is still validated."""
-        return _hold([]), read_options(self._view.catalog, INTENTION, request.query())
+        plan.__doc__ = summary
+        return Lister(self._view, self._access).handler(plan)
 
-    @operation(None, *BLOCKING, answer=Empty)
-    def sessions_of_node(self, request: Request, node: str) -> Plan:
-        """Return an empty list of sessions."""
-        options = read_block_options(self._view.catalog, request.query())
-        if not check_readable(node, request):
-            raise InvalidRequest(NODE_NAME_MISSING)
-        return _hold([]), options
-
-    @operation(None, *BLOCKING, answer=Empty)
-    def session(self, request: Request, id: str) -> Plan:
-        """Return an empty result, as for an unknown session."""
-        options = read_block_options(self._view.catalog, request.query())
-        if not check_readable(id, request):
-            raise InvalidRequest(SESSION_MISSING)
-        _check_uuid(id, "failed session lookup")
-        return _hold([]), options
+    @operation(status=401)
+    def acl(self, _request: Request, _rest: str) -> NoReturn:
+        """Not supported: Shoal does not implement Consul's ACL API. Use /v1/cluster/tokens instead."""
+        if self._access.enforces:
+            raise Problem(404, "NOT_FOUND", NO_POLICIES)
+        raise Problem(401, "DISABLED", "ACL support disabled")
 
     @operation(None, *BLOCKING, status=404)
-    async def query(self, request: Request, id: str) -> Response:
+    def prepared_query(self, request: Request, id: str) -> NoReturn:
         """Return 404 immediately, as Consul does for an unknown prepared query."""
         read_block_options(self._view.catalog, request.query())
-        name, slash, verb = check_readable(id, request).rpartition("/")
-        if not (name and slash and verb in ("execute", "explain")):
+        name, _, verb = path_parameter(id, request).rpartition("/")
+        if not (name and verb in ("execute", "explain")):
             _check_uuid(id, "failed prepared query lookup")
-        # clients read the index of every 404, and fail without it
-        raise Problem(404, "NOT_FOUND", QUERY_UNKNOWN, {"X-Consul-Index": "1"})
+        raise Problem(404, "NOT_FOUND", "Query not found", INDEX)
 
-    @operation(None, *BLOCKING, answer=Empty)
-    def config_entry(self, request: Request, entry: str) -> Plan:
-        """Return an empty list for a kind of config entry, or "not found" for a named entry."""
-        options = read_block_options(self._view.catalog, request.query())
-        kind, slash, name = check_readable(entry, request).partition("/")
-        if kind and kind not in CONFIG_KINDS:
-            raise failed(f"invalid config entry kind: {escape(kind[:QUOTED_LENGTH_MAX])}")
-        absent = Absent(f"Config entry not found for {quote(kind)} / {quote(name)}")
-        return _hold(absent if slash else []), options
+    @operation(None, *BLOCKING, status=404)
+    def intention(self, request: Request, id: str) -> NoReturn:
+        """Report that the intention does not exist."""
+        read_block_options(self._view.catalog, request.query())
+        _check_uuid(path_parameter(id, request), "Bad request: failed intention lookup", InvalidRequest)
+        raise Problem(404, "NOT_FOUND", "Intention not found", INDEX)
 
+    @operation(None, parameters.BY, parameters.SERVICES, *BLOCKING, answer=Intentions)
+    def match_intentions(self, request: Request) -> Response:
+        """Return an empty list of intentions for each service."""
+        query = read_block_options(self._view.catalog, request.query()).query
+        if _required(query, "by") not in (["source"], ["destination"]):
+            raise failed("'by' parameter must be one of 'source' or 'destination'")
+        names = _required(query, "name", is_repeatable=True)
+        return json_response(request, dict.fromkeys(_check_service_name(name, "name") for name in names))
 
-def _hold(nothing: list[Any] | Absent) -> Listing:
-    """Return the listing of an empty store: it needs no right, and never changes."""
-
-    def build(directory: Directory) -> list[Any] | Absent:
-        del directory
-        return nothing
-
-    return Listing(None, (), (), build, nothing)
-
-
-def _check_uuid(text: str, failure: str) -> None:
-    """Check that an id is a UUID.
-
-    Raises:
-        Problem: 500, it is malformed, in the words of a Consul's database.
-    """
-    if reason := uuid_failure(text):
-        raise failed(f"{failure}: {reason}")
+    @operation(None, parameters.SOURCE, parameters.DESTINATION, parameters.SOURCE_KIND, *BLOCKING, answer=ConsulAllowed)
+    def check_intention(self, request: Request) -> Response:
+        """Report whether one service may connect to another: always true without `--acl`, and always false with it."""
+        query = read_block_options(self._view.catalog, request.query()).query
+        kind = query.first("source-type") or "consul"
+        [source], [destination] = _required(query, "source"), _required(query, "destination")
+        if kind != "consul":
+            raise failed(f"unsupported SourceType: {quote(kind)}")
+        _check_service_name(source, "source")
+        _check_service_name(destination, "destination")
+        return json_response(request, ConsulAllowed(Allowed=not self._access.enforces))
 
 
-def _refusal(name: str, sentence: str) -> Any:
-    @operation(status=400)
-    async def refuse(_request: Request, *_parts: str) -> Response:
-        raise InvalidRequest(sentence)
+def _reject(message: str, status: int = 400, summary: str = "") -> Handler:
+    @operation(status=status)
+    def reject(_request: Request, *_parameters: str) -> NoReturn:
+        raise Problem(status, "UNSUPPORTED", message)
 
-    refuse.__name__ = name
-    refuse.__doc__ = f"Not supported: {sentence}."
-    return refuse
+    reject.__doc__ = f"Not supported: {summary or message}."
+    return reject
+
+
+def _key(key: str, query: Query) -> NotFound | None:
+    lists_keys = query.first("keys") is not None
+    if not key and not lists_keys and query.first("recurse") is None:
+        raise InvalidRequest("Missing key name")
+    return NotFound() if key or not lists_keys else None
+
+
+def _sessions_of_node(node: str, _query: Query) -> None:
+    if not node:
+        raise InvalidRequest(NODE_NAME_MISSING)
+
+
+def _session(id: str, _query: Query) -> None:
+    if not id:
+        raise InvalidRequest("Missing session")
+    _check_uuid(id, "failed session lookup")
+
+
+def _config_entry(entry: str, _query: Query) -> NotFound | None:
+    kind, slash, name = entry.partition("/")
+    if kind and kind not in CONFIG_KINDS:
+        raise failed(f"invalid config entry kind: {escape(kind[:QUOTED_LENGTH_MAX])}")
+    return NotFound(f"Config entry not found for {quote(kind)} / {quote(name)}") if slash else None
+
+
+def _check_uuid(text: str, prefix: str, error: Callable[[str], Exception] = failed) -> None:
+    """Reject a malformed ID with the message of Consul's database."""
+    if len(text) != UUID_LENGTH:
+        raise error(f"{prefix}: index error: UUID must be {UUID_LENGTH} characters")
+    try:
+        UUID(text)
+    except ValueError:
+        raise error(f"{prefix}: index error: Invalid UUID") from None
+
+
+def _required(query: Query, name: str, *, is_repeatable: bool = False) -> list[str]:
+    values = query.every(name)
+    if not values or (len(values) > 1 and not is_repeatable):
+        raise failed(f"required query parameter '{name}' not set")
+    return values
+
+
+def _check_service_name(text: str, parameter: str) -> str:
+    if text.count("/") > 1:  # the one slash separates a namespace from the service
+        raise failed(f"{parameter} {quote(text)} is invalid: input can contain at most one '/'")
+    return text

@@ -17,8 +17,6 @@ import trio
 
 from shoal.protocol.escape import escape, escape_json, quote
 
-LOG_STREAMS_MAX: Final = 8
-"""Followers per listener. Each one formats every line."""
 LINES_MAX: Final = 512
 """Lines buffered for a follower that reads more slowly than the node logs."""
 TEXT_LENGTH_MAX: Final = 1_024

@@ -37,6 +37,11 @@ class JsonObject:
     entries: Iterable[tuple[str, Any]]
     keep: Keep | None = None
 
+    @classmethod
+    def of(cls, response_type: type, **fields: object) -> "JsonObject":
+        """Return an object with exactly the fields of a TypedDict. Its values may be lazy lists and objects."""
+        return cls([(name, fields[name]) for name in response_type.__annotations__])
+
 
 def encode_json(value: object, pretty: bool = False) -> bytes:
     """Encode a value. Its strings must be valid Unicode."""

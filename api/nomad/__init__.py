@@ -1,11 +1,6 @@
-"""Nomad's agent API, as its page of 2017 and its clients know it.
+"""Nomad's HTTP API: the agent endpoints and service discovery. Every node acts as both a client and a server.
 
-`agent` has the routes, `member`, `config` and `stats` the JSON of their answers; `service` has the routes of service
-discovery, `selection` their filters and pages; `region` checks the region of a request. `event` streams the
-events that `event_buffer` derives from the catalog, and `monitor` streams the log. A node is both client and
-server of a Nomad.
+Start with the table in `routes`. `agent` has the agent's handlers, and `member`, `config` and `stats` build their
+responses. `service` lists services, which `selection` filters and paginates. `event` streams what `event_buffer`
+derives from the catalog, and `monitor` streams the log. `answers` declares the response types.
 """
-
-from shoal.api.nomad.agent import add_nomad_routes
-
-__all__ = ["add_nomad_routes"]

@@ -5,7 +5,7 @@ Errors are plain text.
 """
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 import trio
 
@@ -17,17 +17,14 @@ from shoal.api.http.blocking import require_sync
 from shoal.api.http.cache import AnswerCache
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.join import JOIN_S, join
-from shoal.api.http.pipeline import GET, HttpApp, Read, RequestCounter
+from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.http.responses import ReadyJson, RecentAnswer, Response, empty_answer, write_response
 from shoal.api.metrics.telemetry import GoMetrics, Telemetry
-from shoal.api.nomad.answers import NomadHealth, NomadJoin, NomadMembers, NomadSelf, Texts
+from shoal.api.nomad.answers import NomadHalf, NomadHealth, NomadJoin, NomadMembers, NomadSelf, Texts
 from shoal.api.nomad.config import config_answer
-from shoal.api.nomad.event import NomadEventStreams
 from shoal.api.nomad.member import alive_addresses, leader_address, local_answer, members_answer
-from shoal.api.nomad.monitor import NomadMonitor
 from shoal.api.nomad.region import check_region
-from shoal.api.nomad.service import service_reads
 from shoal.api.nomad.stats import stats_answer
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import ADDRESS, FORMAT, HALF, NODE, NOMAD_READ, OF_REGION, PRETTY, PRUNE, REGION
@@ -37,37 +34,8 @@ from shoal.scheduler import Steps
 ADDRESS_COUNT_MAX: Final = 64
 """A cluster is joined through a few; each costs a connection at once."""
 
-_HALVES: Final = ("client", "server")
 
-
-def add_nomad_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
-    """Add the dialect to an app."""
-    nomad = NomadAgent(view, access, counter)
-    reads: tuple[tuple[str, Read], ...] = (
-        ("/v1/agent/self", nomad.self),
-        ("/v1/agent/members", nomad.members),
-        ("/v1/agent/servers", nomad.servers),
-        ("/v1/agent/health", nomad.health),
-        ("/v1/status/leader", nomad.leader),
-        ("/v1/status/peers", nomad.peers),
-        ("/v1/regions", nomad.regions),
-        ("/v1/metrics", nomad.metrics),
-        *service_reads(view, access),
-    )
-    changes: tuple[tuple[str, Any], ...] = (
-        ("/v1/agent/servers", nomad.replace_servers),
-        ("/v1/agent/join", nomad.join),
-        ("/v1/agent/force-leave", nomad.force_leave),
-    )
-    streams: tuple[tuple[str, Any], ...] = (
-        ("/v1/event/stream", NomadEventStreams(view, access, counter).open),
-        ("/v1/agent/monitor", NomadMonitor(view, access).open),
-    )
-    app.add_routes((rule, GET, handler) for rule, handler in (*reads, *streams))
-    app.add_routes((rule, ("PUT", "POST"), handler) for rule, handler in changes)
-
-
-class NomadAgent:
+class AgentRoutes:
     """Handlers over one node."""
 
     def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
@@ -89,7 +57,7 @@ class NomadAgent:
         view = self._view
 
         def build() -> Response:
-            answer = {
+            answer: NomadSelf = {
                 "config": config_answer(view.config_view(), view.version, view.cluster.servers()),
                 "member": local_answer(view),
                 "stats": stats_answer(view),
@@ -135,7 +103,7 @@ class NomadAgent:
         addresses = _addresses(request, "missing address to join")
         check_region(self._view, request.query())
         report = await join(request, self._view, addresses)
-        answer = {
+        answer: NomadJoin = {
             "num_joined": report.answered,
             "error": "" if report.answered else _joined_errors(report.errors),
         }
@@ -170,15 +138,12 @@ class NomadAgent:
         query = request.query()
         query.check_options()
         check_region(self._view, query)
-        wanted = query.every("type") or _HALVES
-        found = {"client": self._view.live, "server": self._view.health}
-        halves = {}
-        for half in _HALVES:
-            if half in wanted:
-                health = found[half]()
-                halves[half] = {"ok": health.ok, "message": _health_message(health)}
-        is_well = all(half["ok"] for half in halves.values())
-        return Response(encode_json(halves, query.is_pretty), 200 if is_well else 500)
+        wanted = query.every("type") or ("client", "server")
+        probes = {"client": self._view.live, "server": self._view.health}
+        results = {name: _health_shape(probe()) for name, probe in probes.items() if name in wanted}
+        return Response(
+            encode_json(results, query.is_pretty), 200 if all(one["ok"] for one in results.values()) else 500
+        )
 
     @operation(None, OF_REGION, PRETTY, answer=str)
     def leader(self, request: Request) -> Response:
@@ -226,10 +191,8 @@ class NomadAgent:
         return query
 
 
-def _health_message(health: Health) -> str:
-    if not health.ok:
-        return health.reason
-    return "; ".join(health.warnings) or "ok"
+def _health_shape(health: Health) -> NomadHalf:
+    return {"ok": health.ok, "message": ("; ".join(health.warnings) or "ok") if health.ok else health.reason}
 
 
 def _addresses(request: Request, missing: str) -> Sequence[str]:

@@ -157,4 +157,4 @@ class NomadEventStreams:
 def _line(subscription: Subscription, batch: Batch, start: int) -> bytes:
     """Encode the matching events among `BATCH_MAX` of a batch; empty if there are none."""
     events = [entry.event for entry in batch.entries[start : start + BATCH_MAX] if subscription.wants(entry)]
-    return encode_json({"Index": batch.catalog_index, "Events": events}) + b"\n" if events else b""
+    return encode_json(NomadEvents(Index=batch.catalog_index, Events=events)) + b"\n" if events else b""

@@ -6,7 +6,7 @@ from shoal.api.facade import Facade
 from shoal.api.facade.facade import OWN_VERSION_KEY
 from shoal.api.facade.members import MemberView
 from shoal.api.http.encoding import JsonList, JsonObject
-from shoal.api.nomad.answers import NomadMember
+from shoal.api.nomad.answers import NomadMember, NomadMembers
 from shoal.api.nomad.config import API_VERSION
 from shoal.protocol.status import Status
 from shoal.scheduler import Steps, gather
@@ -65,13 +65,13 @@ def members_answer(view: Facade) -> JsonObject:
     """Build the response of /v1/agent/members."""
     local, oldest = view.members.local(), view.members.overview().oldest_id
     members = (member_answer(member, view.is_leaving, member.id == oldest) for member in view.members.all())
-    answer = {
-        "ServerName": local.name,
-        "ServerRegion": local.region,
-        "ServerDC": local.datacenter,
-        "Members": JsonList(members),
-    }
-    return JsonObject(answer.items())
+    return JsonObject.of(
+        NomadMembers,
+        ServerName=local.name,
+        ServerRegion=local.region,
+        ServerDC=local.datacenter,
+        Members=JsonList(members),
+    )
 
 
 def local_answer(view: Facade) -> NomadMember:

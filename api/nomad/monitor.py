@@ -8,20 +8,18 @@ request to any node; here only the node that receives it can be monitored.
 """
 
 import logging
-from collections.abc import AsyncIterator, Callable
+from base64 import b64encode
 from typing import Final
 from uuid import UUID
 
-import trio
-
 from shoal.api.facade import Facade
-from shoal.api.facade.log import LOG_LEVELS, LOG_STREAMS_MAX, LogFollower
+from shoal.api.facade.log import LOG_LEVELS, LogFollower
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import encode_json
-from shoal.api.http.pipeline import wait_unless_closing
+from shoal.api.http.log_stream import LogStreams
 from shoal.api.http.request import Query, Request
-from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, OpenStreams, Response, quote_input
+from shoal.api.http.responses import JSON_TYPE, Response, quote_input
 from shoal.api.nomad.answers import NomadLogFrame
 from shoal.api.nomad.member import leader_address
 from shoal.api.nomad.region import check_region
@@ -52,7 +50,7 @@ class NomadMonitor:
     def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
-        self._streams = OpenStreams("log")
+        self._logs = LogStreams(access)
 
     @operation(Scope.AGENT_READ, *PARAMETERS, REGION, answer=NomadLogFrame)
     async def open(self, request: Request) -> Response:
@@ -68,11 +66,10 @@ class NomadMonitor:
         )
         check_region(self._view, query)
         self._check_target(query)
-        lines = LogFollower(level, is_json=is_json)
-        body = _follow(lines, request.closing, self._access.follow(Scope.AGENT_READ, request), is_plain=is_plain)
-        response = self._streams.respond(body, TEXT_TYPE if is_plain else JSON_TYPE, LOG_STREAMS_MAX, lines.detach)
-        lines.attach()
-        return response
+        follower = LogFollower(level, is_json=is_json)
+        if is_plain:
+            return self._logs.open(request, follower, b"", heartbeat_s=HEARTBEAT_S)
+        return self._logs.open(request, follower, HEARTBEAT, JSON_TYPE, _frame, HEARTBEAT_S)
 
     def _check_target(self, query: Query) -> None:
         """Reject a request for the log of another node."""
@@ -87,17 +84,5 @@ class NomadMonitor:
             raise InvalidRequest(f"{quote_input(target)} is not this node: send the request to that node's own agent")
 
 
-async def _follow(
-    lines: LogFollower, closing: trio.Event, may_follow: Callable[[], bool], *, is_plain: bool
-) -> AsyncIterator[bytes]:
-    """Yield the stream until the server stops or the token loses its scope."""
-    yield b"" if is_plain else HEARTBEAT  # sends the response head
-    while True:
-        await wait_unless_closing(lines.wait, closing, HEARTBEAT_S)
-        if closing.is_set() or not may_follow():
-            return
-        data = lines.pop().encode(errors="replace")
-        if not is_plain:
-            yield encode_json({"Data": data, "FileEvent": "log"}) + b"\n" if data else HEARTBEAT
-        elif data:
-            yield data
+def _frame(lines: bytes) -> bytes:
+    return encode_json(NomadLogFrame(Data=b64encode(lines).decode(), FileEvent="log")) + b"\n" if lines else HEARTBEAT

@@ -18,10 +18,15 @@ from shoal.api.http.auth import Access
 from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_sync
 from shoal.api.http.cache import AnswerCache
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
-from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Query, Request, parse_index
 from shoal.api.http.responses import Response
-from shoal.api.nomad.answers import NomadRegistration, NomadRegistrations, NomadServicesList
+from shoal.api.nomad.answers import (
+    NomadRegistration,
+    NomadRegistrations,
+    NomadServices,
+    NomadServicesList,
+    NomadTaggedService,
+)
 from shoal.api.nomad.region import check_region
 from shoal.api.nomad.selection import Selection
 from shoal.api.openapi.operation import operation
@@ -47,17 +52,7 @@ Built = tuple[Any, str]
 """The value that is written as JSON, and the token of the next page, empty after the last."""
 
 
-def service_reads(view: Facade, access: Access) -> Sequence[tuple[str, Read]]:
-    """Return the handlers of /v1/services and /v1/service/<name>."""
-    services = NomadServices(view, access)
-    return (
-        ("/v1/services", services.list),
-        ("/v1/service/<path:name>", services.show),
-        ("/v1/service/", services.refuse_unnamed),
-    )
-
-
-class NomadServices:
+class ServiceRoutes:
     """Handlers over one node."""
 
     def __init__(self, view: Facade, access: Access) -> None:
@@ -76,8 +71,8 @@ class NomadServices:
             if not (tags and _is_here(query)):
                 return [], ""
             named = yield from tags.in_order()
-            shapes = (JsonObject((("ServiceName", name), ("Tags", JsonList(held)))) for name, held in named)
-            return JsonList((JsonObject((("Namespace", NAMESPACE), ("Services", JsonList(shapes)))),)), ""
+            shapes = (JsonObject.of(NomadTaggedService, ServiceName=name, Tags=JsonList(held)) for name, held in named)
+            return JsonList([JsonObject.of(NomadServices, Namespace=NAMESPACE, Services=JsonList(shapes))]), ""
 
         return self._answer(request, NAMES_WATCHES, build())
 
@@ -95,12 +90,8 @@ class NomadServices:
         return self._answer(request, (TopicWatch("service", name),), build())
 
     @operation(Scope.SERVICE_READ, REGION, status=400)
-    def refuse_unnamed(self, request: Request) -> Response:
-        """Reject the request, because the service name is missing.
-
-        Raises:
-            InvalidRequest: always.
-        """
+    def reject_unnamed(self, request: Request) -> Response:
+        """Reject the request, because the service name is missing."""
         self._begin(request)
         raise InvalidRequest("missing service name")
 

@@ -20,7 +20,6 @@ GROUPS: Final = (
     ("shoal.api.nomad.", "Nomad", "Nomad's agent API and its service discovery."),
     ("shoal.api.consul.agent.", "Consul agent", "Consul's agent API: this node, its services and checks."),
     ("shoal.api.consul.catalog.", "Consul catalog", "The services, checks and coordinates of the whole cluster."),
-    ("shoal.api.consul.status", "Consul catalog", ""),
     ("shoal.api.consul.", "Consul, without effect", "Stubs for Consul features that Shoal does not have."),
     ("shoal.api.", "Pages", "The dashboard and this API reference."),
 )
@@ -79,7 +78,7 @@ def build_document(app: HttpApp, title: str, version: str) -> dict[str, Any]:
         "openapi": OPENAPI_VERSION,
         "info": {"title": title, "version": version},
         "servers": [{"url": "/"}],
-        "tags": [{"name": name, "description": text} for _, name, text in GROUPS if text and name in used],
+        "tags": [{"name": name, "description": text} for _, name, text in GROUPS if name in used],
         "paths": paths,
         "components": {"schemas": components, "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}}},
     }

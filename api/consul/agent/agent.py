@@ -1,5 +1,6 @@
 """The routes of the agent itself: self, members, join, force-leave, leave, metrics, reload."""
 
+import logging
 from typing import Final
 
 import trio
@@ -9,28 +10,29 @@ from shoal.api.consul.agent.member import find_by_wan_name, local_answer, member
 from shoal.api.consul.agent.stats import stats_answer
 from shoal.api.consul.answers import ConsulSelf, Members
 from shoal.api.consul.filters import MEMBER, read_filter
-from shoal.api.consul.messages import failed
-from shoal.api.consul.query_options import is_pretty
-from shoal.api.consul.routes import ANY, GET_PUT, check_readable
+from shoal.api.consul.handlers import Handlers, failed, is_pretty, json_response
+from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import coordinate_shape
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.facade import OWN_VERSION_KEY
+from shoal.api.facade.log import LOG_LEVELS, LogFollower, stream_record
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.filter import keep_all
 from shoal.api.http.auth import CONSUL_WORDING, Access, describe_caller
 from shoal.api.http.encoding import JsonList, encode_json
 from shoal.api.http.join import join
-from shoal.api.http.pipeline import GET, PUT, HttpApp, RequestCounter
+from shoal.api.http.log_stream import LogStreams
+from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.http.responses import TEXT_TYPE, Problem, ReadyJson, RecentAnswer, Response, empty_answer, write_response
 from shoal.api.metrics.runtime import runtime_metrics
 from shoal.api.metrics.telemetry import PROMETHEUS, GoMetrics, Telemetry
 from shoal.api.openapi.operation import operation
-from shoal.api.openapi.parameters import EXPRESSION, FORMAT, PRETTY, PRUNE, SEGMENT, WAN
+from shoal.api.openapi.parameters import EXPRESSION, FORMAT, LOG_JSON, LOG_LEVEL, PRETTY, PRUNE, SEGMENT, WAN
 from shoal.api.ui.routes import TO_PAGE, is_browser
 from shoal.protocol.address import Address
-from shoal.protocol.catalog.text import quote
+from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX, quote
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 from shoal.scheduler import Steps
@@ -55,34 +57,16 @@ NO_OWN_TOKEN: Final = (
 )
 
 
-def add_agent_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
-    """Add the root, and the routes under /v1/agent that concern neither services nor checks."""
-    agent = AgentRoutes(view, access, counter)
-    app.add_routes(
-        (
-            ("/", ANY, agent.root),
-            ("/v1/agent/self", GET, agent.self),
-            ("/v1/agent/members", GET, agent.members),
-            ("/v1/agent/join/<rest:address>", GET_PUT, agent.join),
-            ("/v1/agent/force-leave/<rest:node>", GET_PUT, agent.force_leave),
-            ("/v1/agent/leave", PUT, agent.leave),
-            ("/v1/agent/metrics", GET, agent.metrics),
-            ("/v1/agent/reload", PUT, agent.reload),
-            ("/v1/agent/token/<rest:kind>", PUT, agent.set_token),
-        )
-    )
-
-
-class AgentRoutes:
-    """Handlers over one node."""
+class AgentRoutes(Handlers):
+    """The root, and the routes under /v1/agent that concern neither services nor checks."""
 
     def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
-        self._view = view
-        self._access = access
+        super().__init__(view, access)
         self._selves: dict[tuple[Address | None, bool], RecentAnswer] = {}
         self._lan = ReadyJson(lambda: view.generation, lambda: JsonList(members_answer(view)))
         self._wan = ReadyJson(lambda: view.generation, lambda: JsonList(members_answer(view, is_wan=True)))
         self._telemetry = Telemetry(view, counter, runtime_metrics)
+        self._logs = LogStreams(access)
 
     @operation(None, answer=str, content_type=TEXT_TYPE)
     def root(self, request: Request) -> Response:
@@ -133,7 +117,7 @@ class AgentRoutes:
         keep = read_filter(query.first("filter") or "", MEMBER)
         is_wan = bool(query.first("wan"))
         if not self._access.shows(Scope.NODE_READ, request):
-            return Response(encode_json([], is_pretty(query)))
+            return json_response(request, [])
         if keep is not keep_all:
             return write_response(JsonList(members_answer(self._view, is_wan), keep), is_pretty(query))
         ready = self._wan if is_wan else self._lan
@@ -143,7 +127,7 @@ class AgentRoutes:
     async def join(self, request: Request, address: str) -> Response:
         """Join through an address, or return 500 with the reasons. `wan` is ignored, as there is one gossip pool."""
         self._access.require(Scope.AGENT_WRITE, request)
-        check_readable(address, request)
+        path_parameter(address, request)
         report = await join(request, self._view, [address])
         if report.answered:
             return empty_answer()
@@ -155,7 +139,7 @@ class AgentRoutes:
         """Mark a member as left. Returns 200 even if the member is unknown, or is alive and refutes this."""
         self._access.require(Scope.AGENT_WRITE, request)
         query = request.query()
-        name = check_readable(node, request)
+        name = path_parameter(node, request)
         if query.first("wan") is not None or self._view.members.named(node) is None:
             found = find_by_wan_name(self._view, node)
             name = node if found is None else found.name
@@ -185,6 +169,19 @@ class AgentRoutes:
         wanted = query.first("format")
         return self._telemetry.response(PROMETHEUS if _accepts_prometheus(request) else wanted, is_pretty(query))
 
+    @operation(Scope.AGENT_READ, LOG_LEVEL, LOG_JSON, answer=str, content_type=TEXT_TYPE)
+    async def monitor(self, request: Request) -> Response:
+        """Stream the agent's log until the connection is closed."""
+        self._access.require(Scope.AGENT_READ, request)
+        query = request.query()
+        wanted = query.first("loglevel") or "info"
+        level = (LOG_LEVELS | {"err": logging.ERROR}).get(wanted.lower())
+        if level is None:
+            raise InvalidRequest(f"Bad request: Unknown log level: {escape(wanted[:QUOTED_LENGTH_MAX])}")
+        follower = LogFollower(level, is_json=query.first("logjson") is not None)
+        first = follower.format(stream_record(logging.INFO, "streaming the log", loglevel=wanted.lower()))
+        return self._logs.open(request, follower, f"{first}\n".encode())
+
     @operation(Scope.AGENT_WRITE)
     async def reload(self, request: Request) -> Response:
         """Reload the configuration."""
@@ -202,7 +199,7 @@ class AgentRoutes:
         if not self._access.enforces:
             raise Problem(401, "UNAUTHORIZED", "ACL support disabled")
         self._access.require(Scope.AGENT_WRITE, request)
-        raise Problem(404, "NOT_FOUND", f"Token {quote(check_readable(kind, request))} is unknown{NO_OWN_TOKEN}")
+        raise Problem(404, "NOT_FOUND", f"Token {quote(path_parameter(kind, request))} is unknown{NO_OWN_TOKEN}")
 
 
 def _accepts_prometheus(request: Request) -> bool:

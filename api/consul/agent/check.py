@@ -4,17 +4,12 @@ import trio
 
 from shoal.api.consul.answers import LocalChecks
 from shoal.api.consul.bodies import ConsulCheckBody, ConsulReportBody
-from shoal.api.consul.body import body_fields
 from shoal.api.consul.filters import CHECK, read_filter
-from shoal.api.consul.messages import failed
-from shoal.api.consul.query_options import is_pretty
-from shoal.api.consul.routes import GET_PUT, check_readable
+from shoal.api.consul.handlers import Handlers, failed, is_pretty
+from shoal.api.consul.request import body_fields, path_parameter
 from shoal.api.consul.serialize import agent_check_shape
-from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonObject
-from shoal.api.http.pipeline import GET, PUT, HttpApp
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, empty_answer, write_response
 from shoal.api.openapi.operation import operation
@@ -29,28 +24,8 @@ from shoal.protocol.escape import escape
 from shoal.scheduler import Steps
 
 
-def add_check_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add /v1/agent/checks and what changes them."""
-    checks = CheckRoutes(view, access)
-    app.add_routes((("/v1/agent/checks", GET, checks.list),))
-    app.add_routes(
-        (
-            ("/v1/agent/check/register", PUT, checks.register),
-            ("/v1/agent/check/deregister/<rest:check_id>", GET_PUT, checks.deregister),
-            ("/v1/agent/check/pass/<rest:check_id>", GET_PUT, checks.set_passing),
-            ("/v1/agent/check/warn/<rest:check_id>", GET_PUT, checks.set_warning),
-            ("/v1/agent/check/fail/<rest:check_id>", GET_PUT, checks.set_critical),
-            ("/v1/agent/check/update/<rest:check_id>", PUT, checks.update),
-        )
-    )
-
-
-class CheckRoutes:
-    """Handlers over one node. A change, once begun, is finished though the client hangs up."""
-
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+class CheckRoutes(Handlers):
+    """/v1/agent/checks and /v1/agent/check."""
 
     @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalChecks)
     def list(self, request: Request) -> Steps[Response]:
@@ -78,7 +53,7 @@ class CheckRoutes:
     async def deregister(self, request: Request, check_id: str) -> Response:
         """Deregister a check. Returns 200 even if it does not exist."""
         self._access.require(Scope.SERVICE_WRITE, request)
-        if not check_readable(check_id, request):
+        if not path_parameter(check_id, request):
             raise failed("CheckID missing")
         with trio.CancelScope(shield=True):
             await self._view.services.deregister_check(check_id)
@@ -116,7 +91,7 @@ class CheckRoutes:
         return await self._set(request, check_id, status, request.query().text("note"))
 
     async def _set(self, request: Request, check_id: str, status: CheckStatus, output: str) -> Response:
-        check_readable(check_id, request)
+        path_parameter(check_id, request)
         with trio.CancelScope(shield=True):
             try:
                 await self._view.services.update_ttl(check_id, status, output)

@@ -14,11 +14,8 @@ from typing import Any, Final
 import trio
 
 from shoal.api.consul.answers import ConsulHost
-from shoal.api.consul.query_options import is_pretty
+from shoal.api.consul.handlers import Handlers, json_response
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
-from shoal.api.http.encoding import encode_json
-from shoal.api.http.pipeline import GET, HttpApp
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.openapi.operation import operation
@@ -69,23 +66,14 @@ FAMILIES: Final = {"debian": "debian", "ubuntu": "debian", "raspbian": "debian",
                    "alpine": "alpine", "arch": "arch"}  # fmt: skip
 
 
-def add_host_route(app: HttpApp, access: Access) -> None:
-    """Add GET /v1/agent/host."""
-    host = HostRoute(access)
-    app.add_routes((("/v1/agent/host", GET, host.show),))
-
-
-class HostRoute:
-    """The handler of one app."""
-
-    def __init__(self, access: Access) -> None:
-        self._access = access
+class HostRoutes(Handlers):
+    """/v1/agent/host."""
 
     @operation(Scope.AGENT_READ, PRETTY, answer=ConsulHost)
     async def show(self, request: Request) -> Response:
         """Show information about the host."""
         self._access.require(Scope.AGENT_READ, request)
-        return Response(encode_json(await trio.to_thread.run_sync(read_host), is_pretty(request.query())))
+        return json_response(request, await trio.to_thread.run_sync(read_host))
 
 
 def read_host() -> ConsulHost:

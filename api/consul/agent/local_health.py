@@ -10,16 +10,12 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from shoal.api.consul.answers import ConsulLocalHealth, LocalHealthList
-from shoal.api.consul.messages import failed
-from shoal.api.consul.query_options import is_pretty
-from shoal.api.consul.routes import check_readable
+from shoal.api.consul.handlers import Handlers, failed, is_pretty
+from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import local_check_shape, service_shape
-from shoal.api.facade import Facade
 from shoal.api.facade.service_health import NodeChecks, limit_repeats
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
-from shoal.api.http.pipeline import GET, HttpApp
 from shoal.api.http.request import Request
 from shoal.api.http.responses import JSON_TYPE, Response
 from shoal.api.openapi.operation import operation
@@ -67,17 +63,6 @@ _VERDICTS: Final = {
 }
 
 
-def add_local_health_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add what is under /v1/agent/health."""
-    health = LocalHealthRoutes(view, access)
-    app.add_routes(
-        (
-            ("/v1/agent/health/service/id/<rest:service_id>", GET, health.by_id),
-            ("/v1/agent/health/service/name/<rest:name>", GET, health.by_name),
-        )
-    )
-
-
 def aggregate(checks: Iterable[Check]) -> Severity:
     """Return the worst of some checks; of none: passing."""
     return max(
@@ -86,23 +71,19 @@ def aggregate(checks: Iterable[Check]) -> Severity:
     )
 
 
-class LocalHealthRoutes:
-    """Handlers over one node."""
-
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+class LocalHealthRoutes(Handlers):
+    """/v1/agent/health."""
 
     @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=ConsulLocalHealth, also=(404, 429, 503))
     def by_id(self, request: Request, service_id: str) -> Steps[Response]:
         """Show a local service and its health. Returns 404 if no service has this exact ID."""
         self._access.require(Scope.SERVICE_READ, request)
-        if not check_readable(service_id, request):
+        if not path_parameter(service_id, request):
             raise failed(SERVICE_ID_ABSENT)
         service = self._view.services.service(service_id)
         if service is None:
             reason = f"ServiceId {_cut(service_id)} not found"
-            unknown = {"AggregatedStatus": Severity.CRITICAL.text, "Service": None, "Checks": None}
+            unknown = ConsulLocalHealth(AggregatedStatus=Severity.CRITICAL.text, Service=None, Checks=None)
             # as text too it is JSON here, and plain below, as in Consul
             return _answer(request, HTTPStatus.NOT_FOUND, reason, reason if _wants_text(request) else unknown)
         health = _Health(self._view.catalog.local_checks().values())
@@ -115,7 +96,7 @@ class LocalHealthRoutes:
     def by_name(self, request: Request, name: str) -> Steps[Response]:
         """List the local services with this name and their health. The HTTP status reflects the least healthy one."""
         self._access.require(Scope.SERVICE_READ, request)
-        if not check_readable(name, request):
+        if not path_parameter(name, request):
             raise failed(SERVICE_NAME_ABSENT)
         services = self._view.services.services()
         named = [services[id] for id in sorted(services) if services[id].name == name]
@@ -145,12 +126,12 @@ class _Health:
         """Return a service with its verdict and its checks, in the order of their registration."""
         checks = self.checks.of_service(service) + self.checks.of_node
         checks.sort(key=lambda listed: self._places[listed.check.id])
-        fields = {
-            "AggregatedStatus": self.verdict(service).text,
-            "Service": service_shape(service),
-            "Checks": JsonList(map(local_check_shape, checks)),
-        }
-        return JsonObject(fields.items())
+        return JsonObject.of(
+            ConsulLocalHealth,
+            AggregatedStatus=self.verdict(service).text,
+            Service=service_shape(service),
+            Checks=JsonList(map(local_check_shape, checks)),
+        )
 
 
 def _wants_text(request: Request) -> bool:

@@ -2,12 +2,9 @@
 
 import trio
 
-from shoal.api.consul.messages import ENABLE_MISSING, SERVICE_ID_MISSING
-from shoal.api.consul.routes import check_readable
-from shoal.api.facade import Facade
+from shoal.api.consul.handlers import Handlers
+from shoal.api.consul.request import path_parameter
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
-from shoal.api.http.pipeline import PUT, HttpApp
 from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.http.responses import Problem, Response, empty_answer
 from shoal.api.openapi.operation import operation
@@ -17,23 +14,8 @@ from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 
 
-def add_maintenance_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add both."""
-    maintenance = MaintenanceRoutes(view, access)
-    app.add_routes(
-        (
-            ("/v1/agent/maintenance", PUT, maintenance.set_node),
-            ("/v1/agent/service/maintenance/<rest:service_id>", PUT, maintenance.set_service),
-        )
-    )
-
-
-class MaintenanceRoutes:
-    """Handlers over one node. A change, once begun, is finished though the client hangs up."""
-
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+class MaintenanceRoutes(Handlers):
+    """/v1/agent/maintenance and /v1/agent/service/maintenance."""
 
     @operation(Scope.AGENT_WRITE, ENABLE, REASON)
     async def set_node(self, request: Request) -> Response:
@@ -46,8 +28,7 @@ class MaintenanceRoutes:
     @operation(Scope.SERVICE_WRITE, ENABLE, REASON)
     async def set_service(self, request: Request, service_id: str) -> Response:
         """Turn maintenance mode on or off for a service. Returns 404 if it does not exist."""
-        if not check_readable(service_id, request):
-            raise InvalidRequest(SERVICE_ID_MISSING)
+        path_parameter(service_id, request, "Missing service ID")
         query = request.query()
         is_enabled = _read_enable(query)
         token_id = self._access.require(Scope.SERVICE_WRITE, request)
@@ -67,7 +48,7 @@ class MaintenanceRoutes:
 def _read_enable(query: Query) -> bool:
     text = query.first("enable")
     if text is None:
-        raise InvalidRequest(ENABLE_MISSING)
+        raise InvalidRequest("Missing value for enable")
     try:
         return parse_bool(text)
     except ValueError:

@@ -7,19 +7,16 @@ import trio
 
 from shoal.api.consul.answers import ConsulHashedService, LocalServices
 from shoal.api.consul.bodies import ConsulServiceBody
-from shoal.api.consul.body import body_fields
 from shoal.api.consul.filters import NODE_SERVICE, read_filter
-from shoal.api.consul.messages import failed
-from shoal.api.consul.query_options import is_pretty, read_wait_s
-from shoal.api.consul.routes import GET_PUT, check_readable
+from shoal.api.consul.handlers import Handlers, failed, is_pretty
+from shoal.api.consul.query_options import read_wait_s
+from shoal.api.consul.request import body_fields, path_parameter
 from shoal.api.consul.serialize import hashed_service_shape, service_shape
-from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
 from shoal.api.http.blocking import index_of, require_change
 from shoal.api.http.encoding import JsonObject, encode_json
-from shoal.api.http.pipeline import GET, PUT, HttpApp, Read
+from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request, parse_bool
 from shoal.api.http.responses import Problem, Response, empty_answer, write_response
 from shoal.api.openapi.operation import operation
@@ -31,29 +28,10 @@ from shoal.protocol.escape import escape
 from shoal.scheduler import Steps
 
 PREFIX: Final = "/v1/agent/service/"
-SHOW_RULE: Final = f"{PREFIX}<rest_of_service:service_id>"
 
 
-def add_service_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add /v1/agent/services and what changes them, but for maintenance."""
-    services = ServiceRoutes(view, access)
-    app.add_routes(
-        (
-            ("/v1/agent/services", GET, services.list),
-            (SHOW_RULE, GET, services.show),
-            ("/v1/agent/service/register", PUT, services.register),
-            ("/v1/agent/service/deregister/<rest:service_id>", GET_PUT, services.deregister),
-        ),
-    )
-    app.override_route = services.find_shadowed
-
-
-class ServiceRoutes:
-    """Handlers over one node. A change, once begun, is finished though the client hangs up."""
-
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+class ServiceRoutes(Handlers):
+    """/v1/agent/services and /v1/agent/service, except for maintenance."""
 
     def find_shadowed(self, request: Request) -> Read | None:
         """Return a handler for a service whose ID reads like another route, such as "maintenance".
@@ -80,7 +58,7 @@ class ServiceRoutes:
     @operation(Scope.SERVICE_READ, HASH, WAIT, PRETTY, answer=ConsulHashedService)
     def show(self, request: Request, service_id: str) -> Response:
         """Show a local service. With the `hash` of an earlier response, block until it changes or `wait` elapses."""
-        check_readable(service_id, request)
+        path_parameter(service_id, request)
         query = request.query()
         known, wait_s = query.first("hash") or "", read_wait_s(query)
         self._access.require(Scope.SERVICE_READ, request)
@@ -122,7 +100,7 @@ class ServiceRoutes:
     async def deregister(self, request: Request, service_id: str) -> Response:
         """Deregister a service and its checks. Returns 200 even if it does not exist."""
         self._access.require(Scope.SERVICE_WRITE, request)
-        if not check_readable(service_id, request):
+        if not path_parameter(service_id, request):
             raise failed("ServiceID missing")
         if service_id == OWN_SERVICE:
             raise failed("Deregistering the consul service is not allowed")

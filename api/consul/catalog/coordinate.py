@@ -4,21 +4,19 @@ All data centres share one coordinate space, so each lists its nodes with their 
 """
 
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Final
 
-from shoal.api.consul.answers import DatacenterPlaces, Places
-from shoal.api.consul.catalog.listing import PLACES, Absent, Lister, Listing, Plan
-from shoal.api.consul.catalog.query import Directory, node_watches
-from shoal.api.consul.query_options import is_pretty, read_block_options
-from shoal.api.consul.routes import check_readable
+from shoal.api.consul.answers import ConsulDatacenterPlaces, DatacenterPlaces, Places
+from shoal.api.consul.catalog.directory import Directory, node_watches
+from shoal.api.consul.catalog.listing import COORDINATES, Listing, NotFound, Plan
+from shoal.api.consul.handlers import Handlers, is_pretty
+from shoal.api.consul.query_options import read_block_options
+from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import place_shape
-from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
-from shoal.api.http.pipeline import GET, HttpApp
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, write_response
 from shoal.api.openapi.operation import operation
@@ -29,24 +27,8 @@ AREA: Final = "wan"
 """Consul's name of the pool that joins data centres."""
 
 
-def add_coordinate_routes(app: HttpApp, view: Facade, access: Access, lister: Lister) -> None:
-    """Add what is read under /v1/coordinate."""
-    coordinates = CoordinateRoutes(view, access)
-    app.add_routes(
-        (
-            ("/v1/coordinate/datacenters", GET, coordinates.datacenters),
-            ("/v1/coordinate/nodes", GET, lister.read(coordinates.nodes)),
-            ("/v1/coordinate/node/<rest:name>", GET, lister.read(coordinates.node)),
-        )
-    )
-
-
-class CoordinateRoutes:
-    """Handlers over one node."""
-
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+class CoordinateRoutes(Handlers):
+    """The reads under /v1/coordinate."""
 
     @operation(Scope.NODE_READ, PRETTY, answer=DatacenterPlaces)
     def datacenters(self, request: Request) -> Steps[Response]:
@@ -60,7 +42,7 @@ class CoordinateRoutes:
                 nodes.setdefault(node.datacenter, []).append(node)
             yield
         shapes = (
-            JsonObject((("Datacenter", name), ("AreaID", AREA), ("Coordinates", _places(held))))
+            JsonObject.of(ConsulDatacenterPlaces, Datacenter=name, AreaID=AREA, Coordinates=_places(held))
             for name, held in nodes.items()
         )
         return (yield from write_response(JsonList(shapes), is_pretty(request.query())))
@@ -75,22 +57,22 @@ class CoordinateRoutes:
             nodes = [] if is_elsewhere else (yield from directory.nodes())
             return _places((yield from gather(nodes, lambda node: node.coordinate)))
 
-        watches, key = (PLACES, TopicWatch("nodes")), ("places", is_elsewhere)
-        return Listing(Scope.NODE_READ, watches, key, build, [], shows_places=True), options
+        watches, key = (COORDINATES, TopicWatch("nodes")), ("places", is_elsewhere)
+        return Listing(Scope.NODE_READ, watches, key, build, [], shows_coordinates=True), options
 
     @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Places)
     def node(self, request: Request, name: str) -> Plan:
         """Return a node's network coordinate, as a list of one entry."""
         options = read_block_options(self._view.catalog, request.query())
-        check_readable(name, request)
+        path_parameter(name, request)
         is_elsewhere = bool(options.query.first("segment"))
 
-        def build(directory: Directory) -> list[dict[str, Any]] | Absent:
+        def build(directory: Directory) -> Places | NotFound:
             node = None if is_elsewhere else directory.node(name)
-            return Absent() if node is None or node.coordinate is None else [place_shape(node, node.coordinate)]
+            return NotFound() if node is None or node.coordinate is None else [place_shape(node, node.coordinate)]
 
-        watches, key = (PLACES, *node_watches(self._view.catalog, name)), ("place", name, is_elsewhere)
-        return Listing(Scope.NODE_READ, watches, key, build, Absent(), shows_places=True), options
+        watches, key = (COORDINATES, *node_watches(self._view.catalog, name)), ("place", name, is_elsewhere)
+        return Listing(Scope.NODE_READ, watches, key, build, NotFound(), shows_coordinates=True), options
 
 
 def _places(nodes: Iterable[CatalogNode]) -> JsonList:

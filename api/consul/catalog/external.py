@@ -11,17 +11,13 @@ from typing import Final
 from uuid import UUID
 
 from shoal.api.consul.bodies import ConsulDeregistrationBody, ConsulPlaceBody, ConsulRegistrationBody
-from shoal.api.consul.body import body_fields
-from shoal.api.consul.messages import failed
-from shoal.api.consul.query_options import check_datacenter, is_pretty, named_datacenter
-from shoal.api.facade import Facade
+from shoal.api.consul.handlers import Handlers, failed, json_response
+from shoal.api.consul.query_options import check_datacenter, named_datacenter
+from shoal.api.consul.request import body_fields
 from shoal.api.facade.catalog import Coordinate
 from shoal.api.facade.errors import MemberNamed
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
 from shoal.api.http.blocking import require_sync
-from shoal.api.http.encoding import encode_json
-from shoal.api.http.pipeline import PUT, HttpApp
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, Response
 from shoal.api.openapi.operation import operation
@@ -63,24 +59,8 @@ DEREGISTER_ELSEWHERE: Final = (
 )
 
 
-def add_external_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add the writes under /v1/catalog and /v1/coordinate."""
-    routes = ExternalRoutes(view, access)
-    app.add_routes(
-        (
-            ("/v1/catalog/register", PUT, routes.register),
-            ("/v1/catalog/deregister", PUT, routes.deregister),
-            ("/v1/coordinate/update", PUT, routes.place),
-        )
-    )
-
-
-class ExternalRoutes:
-    """Handlers over one node."""
-
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+class ExternalRoutes(Handlers):
+    """The writes under /v1/catalog and /v1/coordinate."""
 
     @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulRegistrationBody, answer=bool)
     async def register(self, request: Request) -> Response:
@@ -105,7 +85,7 @@ class ExternalRoutes:
                 f"failed inserting check: Missing service registration on node {quote(node.name)}: "
                 f"it has no service {quote(str(missing))}"
             ) from None
-        return _done(request)
+        return json_response(request, True)
 
     @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulDeregistrationBody, answer=bool)
     async def deregister(self, request: Request) -> Response:
@@ -117,18 +97,18 @@ class ExternalRoutes:
             service_id, check_id = fields.name("serviceid"), fields.name("checkid")
         require_sync(request, self._view.catalog)
         if self._is_elsewhere(node, datacenter):
-            return _done(request)
+            return json_response(request, True)
         try:
             await self._view.external.deregister(node, service_id=service_id, check_id=check_id)
         except MemberNamed:
             if service_id or check_id or not self._has_failed(node):
                 raise InvalidRequest(DEREGISTER_ELSEWHERE) from None
             self._access.require(Scope.AGENT_WRITE, request)
-            await self._view.cluster.force_leave(node, False)
-        return _done(request)
+            await self._view.force_leave(node, False)
+        return json_response(request, True)
 
     @operation(Scope.SERVICE_WRITE, DC, body=ConsulPlaceBody)
-    async def place(self, request: Request) -> Response:
+    async def set_coordinate(self, request: Request) -> Response:
         """Set the coordinate of an external node.
 
         A member measures its own and would overwrite it at once, so nothing happens then, as for an unknown node.
@@ -157,10 +137,6 @@ class ExternalRoutes:
         """Return whether a request names one datacenter and the node of that name is in another."""
         found = self._view.catalog.node(node) if datacenter else None
         return found is not None and found.datacenter != datacenter
-
-
-def _done(request: Request) -> Response:
-    return Response(encode_json(True, is_pretty(request.query())))
 
 
 def _read_node(fields: Fields) -> str:

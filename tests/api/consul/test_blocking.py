@@ -170,7 +170,7 @@ async def test_blocking_query_of_a_large_answer_has_a_bounded_pace(
 ) -> None:
     """A large answer that changes all the time is sent at a bounded pace; no client misses the last change."""
     monkeypatch.setattr(listing, "LARGE_SIZE", 1)
-    monkeypatch.setattr(listing, "STANDS_S_PER_BYTE", 0.001)
+    monkeypatch.setattr(listing, "REUSE_S_PER_BYTE", 0.001)
     view = MemoryNode()
     app = make_consul_app(view)
     path = "/v1/catalog/nodes"

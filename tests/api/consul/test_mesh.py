@@ -2,7 +2,7 @@
 
 import pytest
 
-from shoal.api.consul.mesh import CONNECT_OFF
+from shoal.api.consul.stubs import CONNECT_OFF
 from tests.api.http_client import fetch_consul
 from tests.api.memory_node import MemoryNode
 

@@ -5,7 +5,7 @@ from copy import deepcopy
 
 import pytest
 
-from shoal.api.consul.body import LOGGED_KEYS_MAX
+from shoal.api.consul.request import LOGGED_KEYS_MAX
 from shoal.node.process.repeat_limit import RepeatLimit
 from shoal.protocol.catalog.external import ExternalNode
 from tests.api.http_client import RawClient, fetch_app, fetch_consul, make_consul_app, serving

@@ -359,7 +359,7 @@ async def test_head_is_a_wrong_method_and_options_names_the_right_ones() -> None
     app = make_consul_app(MemoryNode())
     methods = defaultdict[str, set[str]](set)
     for rule in app.url_map.iter_rules():
-        if rule.endpoint.startswith("consul ") and rule.rule != "/":
+        if app.view_functions[rule.endpoint].__module__.startswith("shoal.api.consul.") and rule.rule != "/":
             methods[re.sub("<[^>]+>", "x", rule.rule)] |= rule.methods or set()
     assert len(methods) > 30
     for path, allowed in methods.items():

@@ -13,10 +13,12 @@ import trio.testing
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.facade.log import FIELDS, LINES_MAX, LOG_STREAMS_MAX, JsonLine, LogFollower, TextLine
+from shoal.api.facade.log import FIELDS, LINES_MAX, JsonLine, LogFollower, TextLine
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.log_stream import LOG_STREAMS_MAX
 from shoal.node.process import log
 from tests.api.http_client import RawClient, fetch_consul, make_consul_app, serving
-from tests.api.memory_node import MemoryNode
+from tests.api.memory_node import MemoryNode, token_of
 
 _log = logging.getLogger("shoal.test")
 
@@ -52,6 +54,16 @@ async def test_monitor_streams_from_its_level_upwards() -> None:
             assert rb"[WARN]  shoal.test: this one\nand no other line" + b"\n" in await client.read_until(b"line\n")
             shutdown.set()
     assert logging.getLogger("shoal").handlers == before
+
+
+async def test_monitor_ends_when_its_token_is_revoked() -> None:
+    view, token = MemoryNode(), token_of(Scope.AGENT_READ)
+    with trio.fail_after(10):
+        async with serving(make_consul_app(view, acl=True)) as address:
+            client = await _open(address, f"?token={token}")
+            view.forget_token(token)
+            _log.warning("secret")
+            assert b"secret" not in await client.read_until(b"0\r\n\r\n")
 
 
 async def test_monitor_bounds_its_streams() -> None:

@@ -121,7 +121,7 @@ def service_watches(name: str) -> tuple[TopicWatch, ...]:
     return (*own, TopicWatch("service", name))
 
 
-def choice_watches(options: Options) -> tuple[TopicWatch, ...]:
+def selection_watches(options: Options) -> tuple[TopicWatch, ...]:
     """Return what selects the nodes of a list: the nodes themselves, where the options select by them."""
     return (TopicWatch("nodes"),) if options.node_meta or options.filter_text else ()
 

@@ -1,0 +1,54 @@
+"""The node's log as a streaming response, for the monitor routes of Consul and Nomad."""
+
+from collections.abc import AsyncIterator, Callable
+from math import inf
+from typing import Final
+
+from shoal.api.facade.log import LogFollower
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.pipeline import wait_unless_closing
+from shoal.api.http.request import Request
+from shoal.api.http.responses import TEXT_TYPE, OpenStreams, Response
+
+LOG_STREAMS_MAX: Final = 8
+"""Open streams per listener. Each one formats every line."""
+
+
+class LogStreams:
+    """The open log streams of one route."""
+
+    def __init__(self, access: Access) -> None:
+        self._access = access
+        self._streams = OpenStreams("log")
+
+    def open(
+        self,
+        request: Request,
+        follower: LogFollower,
+        first: bytes,
+        content_type: str = TEXT_TYPE,
+        frame: Callable[[bytes], bytes] = bytes,
+        heartbeat_s: float = inf,
+    ) -> Response:
+        """Send `first`, then the log until the server stops or the token loses its scope.
+
+        `frame` wraps each batch of lines. It is given an empty batch after `heartbeat_s` without any.
+
+        Raises:
+            Problem: 429 if `LOG_STREAMS_MAX` streams are open.
+        """
+        closing, is_allowed = request.closing, self._access.follow(Scope.AGENT_READ, request)
+
+        async def chunks() -> AsyncIterator[bytes]:
+            yield first
+            while not closing.is_set():
+                await wait_unless_closing(follower.wait, closing, heartbeat_s)
+                if not is_allowed():
+                    return
+                if chunk := frame(follower.pop().encode(errors="replace")):
+                    yield chunk
+
+        response = self._streams.respond(chunks(), content_type, LOG_STREAMS_MAX, follower.detach)
+        follower.attach()
+        return response

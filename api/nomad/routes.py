@@ -1,0 +1,37 @@
+"""The route table of the Nomad dialect."""
+
+from typing import Final
+
+from shoal.api.facade import Facade
+from shoal.api.http.auth import Access
+from shoal.api.http.pipeline import GET, HttpApp, RequestCounter
+from shoal.api.nomad.agent import AgentRoutes
+from shoal.api.nomad.event import NomadEventStreams
+from shoal.api.nomad.monitor import NomadMonitor
+from shoal.api.nomad.service import ServiceRoutes
+
+PUT_POST: Final = ("PUT", "POST")
+
+
+def add_nomad_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
+    """Add the dialect to an app."""
+    agent, services = AgentRoutes(view, access, counter), ServiceRoutes(view, access)
+    routes = (
+        ("/v1/agent/self", GET, agent.self),
+        ("/v1/agent/members", GET, agent.members),
+        ("/v1/agent/servers", GET, agent.servers),
+        ("/v1/agent/servers", PUT_POST, agent.replace_servers),
+        ("/v1/agent/join", PUT_POST, agent.join),
+        ("/v1/agent/force-leave", PUT_POST, agent.force_leave),
+        ("/v1/agent/health", GET, agent.health),
+        ("/v1/agent/monitor", GET, NomadMonitor(view, access).open),
+        ("/v1/status/leader", GET, agent.leader),
+        ("/v1/status/peers", GET, agent.peers),
+        ("/v1/regions", GET, agent.regions),
+        ("/v1/metrics", GET, agent.metrics),
+        ("/v1/services", GET, services.list),
+        ("/v1/service/<path:name>", GET, services.show),
+        ("/v1/service/", GET, services.reject_unnamed),
+        ("/v1/event/stream", GET, NomadEventStreams(view, access, counter).open),
+    )
+    app.add_routes(routes)
