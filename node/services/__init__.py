@@ -1,1 +1,22 @@
-"""The services of the cluster: those of this node with their checks, and the catalog of all."""
+"""Service discovery: this node's own services and checks, and the catalog of the whole cluster.
+
+A registration flows through these modules:
+
+    registry            the commands; stores each change and then applies it
+    inventory           the services and checks in memory, change planning and the quota
+    publisher           turns them into facts for gossip
+    catalog             decodes the facts of all members and serves reads
+    listings            services and checks by node and by name
+    topic_index         indexes and wakeups for blocking queries
+    changes             reports visible changes to the event bus
+
+Supporting modules:
+
+    node_list           which nodes are listed, and under which names
+    removal_queue       spreads large removals over several loop iterations
+    restore             loads the registry at startup
+    timers              many named timers served by one task
+    checks/             runs health checks
+    external_registry   external nodes that this node publishes
+    external_entries    external nodes as all members publish them
+"""

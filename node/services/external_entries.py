@@ -1,8 +1,7 @@
-"""The entries of external nodes that all members publish, and which of them counts.
+"""The entries for external nodes that all members publish, merged by last-writer-wins.
 
-Several members may hold an entry under one key. The newest counts (ties: that of the member with the larger id, which
-has the same body unless two registered in the same millisecond), so members that received the same entries show the
-same.
+Several members may publish an entry under the same key. The newest one wins, and ties go to the member with the larger
+ID, so members that have received the same entries list the same nodes.
 """
 
 from bisect import bisect_left, insort
@@ -23,41 +22,41 @@ from shoal.protocol.wire.text import fold_name
 K = TypeVar("K", bound=Hashable)
 
 AHEAD_MAX_MS = 100 * 365 * 86_400 * 1_000
-"""A century: an entry dated further ahead is ignored, so that each can be followed by a later one."""
+"""Entries dated more than a century ahead are ignored, so that a later timestamp always exists."""
 MANIFESTS_MAX = 8
-"""Holders of one service whose manifests are considered. There is one more with each takeover."""
+"""How many holders' manifests are considered for one service. Each takeover adds a holder."""
 
 
 class ExternalEntries:
-    """The entries of all members by key."""
+    """All members' entries, indexed by key, by holder and by node."""
 
     def __init__(self) -> None:
-        self._held: dict[ExternalKey, dict[MemberId, ExternalEntry]] = {}
+        self._entries: dict[ExternalKey, dict[MemberId, ExternalEntry]] = {}
         self._ranks: dict[ExternalKey, list[tuple[int, MemberId]]] = {}
-        """The time and the owner of each entry, sorted: the last one counts."""
+        """The timestamp and holder of each entry, sorted so that the winner is last."""
         self._keys: dict[MemberId, set[ExternalKey]] = {}
         self._nodes: dict[str, set[ExternalKey]] = {}
-        """The keys of a node's entries, by its name in lower case."""
+        """Keys by lowercase node name."""
         self._manifests: dict[tuple[ExternalKey, MemberId], Manifest] = {}
-        """What each holder of a service publishes about its checks."""
+        """The manifest that each holder publishes for a service."""
         self._digests: dict[str, CheckDigests] = {}
-        """Of the checks that count, by node."""
+        """Digests of the winning checks, by node."""
         self.changed = trio.Event()
         """Set when an entry changes, or a member joins, fails or leaves. The external registry resets it."""
 
     def __bool__(self) -> bool:
         """Return whether any member publishes an entry."""
-        return bool(self._held)
+        return bool(self._entries)
 
     def put(
         self, owner: MemberId, key: ExternalKey, entry: ExternalEntry | None, manifest: Manifest | None = None
     ) -> bool:
-        """Set what a member holds under a key, None: nothing. Return whether another body counts than before."""
+        """Store a member's entry, or remove it with None. Return whether the winning body changed."""
         before = self.body(key)
         self.changed.set()
         self._remove(owner, key)
         if entry is not None:
-            self._held.setdefault(key, {})[owner] = entry
+            self._entries.setdefault(key, {})[owner] = entry
             insort(self._ranks.setdefault(key, []), (entry.written_at, owner))
             self._keys.setdefault(owner, set()).add(key)
             self._nodes.setdefault(key.node, set()).add(key)
@@ -78,7 +77,7 @@ class ExternalEntries:
             del self._digests[key.node]
 
     def _remove(self, owner: MemberId, key: ExternalKey) -> None:
-        held = self._held.get(key, {})
+        held = self._entries.get(key, {})
         entry = held.pop(owner, None)
         if entry is None:
             return
@@ -87,7 +86,7 @@ class ExternalEntries:
         del ranks[bisect_left(ranks, (entry.written_at, owner))]
         _discard(self._keys, owner, key)
         if not held:
-            del self._held[key], self._ranks[key]
+            del self._entries[key], self._ranks[key]
             _discard(self._nodes, key.node, key)
 
     def owners(self) -> list[MemberId]:
@@ -99,22 +98,22 @@ class ExternalEntries:
         return tuple(self._keys.get(owner, ()))
 
     def newest(self, key: ExternalKey) -> ExternalEntry | None:
-        """Return the entry that counts under a key; its body is empty where the newest change is a deregistration."""
+        """Return the winning entry. An empty body is a tombstone."""
         ranks = self._ranks.get(key)
-        return None if ranks is None else self._held[key][ranks[-1][1]]
+        return None if ranks is None else self._entries[key][ranks[-1][1]]
 
     def body(self, key: ExternalKey) -> bytes:
-        """Return the body that counts under a key; empty: nothing is registered."""
+        """Return the winning body; empty if nothing is registered."""
         entry = self.newest(key)
         return b"" if entry is None else entry.body
 
     def holders(self, key: ExternalKey) -> Iterator[MemberId]:
-        """Yield the members that hold the entry that counts, or an equal one."""
+        """Yield the members that publish the winning entry."""
         newest = self.newest(key)
         for written_at, owner in reversed(self._ranks.get(key, ())):
             if newest is None or written_at != newest.written_at:
                 return
-            if self._held[key][owner] == newest:
+            if self._entries[key][owner] == newest:
                 yield owner
 
     def compute_manifest(self, key: ExternalKey) -> Manifest:
@@ -128,12 +127,12 @@ class ExternalEntries:
         return () if None in found else tuple(filter(None, found))
 
     def standing(self, node: str) -> list[ExternalKey]:
-        """Return the keys of a node under which something is registered, the node's own among them."""
+        """Return the keys of everything that is registered for a node, including the node itself."""
         return [key for key in self._nodes.get(fold_name(node), ()) if self.body(key)]
 
     def keys(self) -> Iterable[ExternalKey]:
         """Return all keys under which a member holds an entry."""
-        return tuple(self._held)
+        return tuple(self._entries)
 
     def has_node(self, node: str) -> bool:
         """Return whether a node is registered."""

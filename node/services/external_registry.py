@@ -1,12 +1,12 @@
-"""The external nodes that were registered with this node: stored, and published to all members.
+"""Stores and publishes the external nodes that were registered with this node.
 
-An entry outlives the member that it was registered with. Where all that hold one have failed or left, the oldest live
-member takes it over; where another member has a newer one, this node drops its own.
+An entry outlives the member that it was registered with: when all its holders have failed or left, the oldest live
+member takes it over. This node drops its own entry when another member publishes a newer one.
 
-A deregistration is kept for thirty days, since a member that was away meanwhile brings its entries back. One that was
-away for longer brings back what was deregistered, too.
+A deregistration leaves a tombstone for thirty days, because a member that was away brings its entries back. A member
+that returns later than that revives what was deregistered.
 
-Each service is published with a manifest of the checks that this node knows for it, whichever member holds them
+Each service is published with a manifest of all its known checks, whichever member holds them
 (`protocol.catalog.manifest`), and is published again when they change.
 """
 
@@ -18,7 +18,7 @@ import trio
 from shoal.node.clock import unix_ms
 from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.inventory import FACT_OVERHEAD
-from shoal.node.services.publisher import Publish
+from shoal.node.services.publisher import Publish, try_publish
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.external import ExternalStore
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
@@ -28,26 +28,24 @@ from shoal.protocol.ulid import MemberId
 from shoal.scheduler import yield_if_busy
 
 ENTRIES_MAX = 1_000
-"""Held by one node. With deregistrations, services, checks and its coordinate it stays below the facts that a node may
-publish."""
+"""Per node. Together with tombstones, services and checks, this stays below the limit on a node's facts."""
 REMEMBERED_MAX = 1_000
-"""Deregistrations that are published; of more the oldest are dropped."""
+"""Beyond this, the oldest tombstones are dropped."""
 SIZE_MAX = 384 * 1_024
-"""Bytes of them, beside `inventory.PUBLISHED_SIZE_MAX` for services and checks."""
-REMEMBERED_MS = 30 * 86_400 * 1_000
-"""For how long a deregistration is published."""
-SETTLE_PAUSE_S = 1.0
-"""Between two passes over the entries of all members, since members may change without end."""
-ENTRIES_AT_ONCE = 512
-"""Compared before other tasks run: a millisecond or two."""
-TAKEN_AT_ONCE = 128
-"""Taken over in one pass: each is signed and published. The next pass takes more."""
+"""Bytes of entries, in addition to `inventory.PUBLISHED_SIZE_MAX`."""
+TOMBSTONE_MS = 30 * 86_400 * 1_000
+RECONCILE_INTERVAL_S = 1.0
+"""Rate limit for passes over all entries, because membership can change constantly."""
+ENTRIES_PER_ITERATION = 512
+"""Entries compared without yielding to other tasks: one or two milliseconds."""
+TAKEOVERS_PER_PASS = 128
+"""Each takeover needs a signature. The next pass continues with the rest."""
 
 _log = logging.getLogger("shoal.catalog")
 
 
 class ExternalRegistry:
-    """The entries that this node holds, beside those of all members."""
+    """This node's entries for external nodes. `entries` has those of all members."""
 
     def __init__(
         self,
@@ -58,7 +56,7 @@ class ExternalRegistry:
         own_id: MemberId,
         unix_ms: Callable[[], int] = unix_ms,
     ) -> None:
-        """Load the entries on the disk; `live_ids` returns all live members, this one too unless it has left.
+        """Load the stored entries. `live_ids` returns all live members, including this one unless it has left.
 
         Raises:
             StoreError: the database cannot be read.
@@ -71,8 +69,8 @@ class ExternalRegistry:
         self._unix_ms = unix_ms
         self._own = store.load()
         self._manifests: dict[ExternalKey, Manifest] = {}
-        """As last published, for each service that this node holds."""
-        self._turn = trio.Lock()
+        """The last published manifest of each service that this node holds."""
+        self._lock = trio.Lock()
 
     def publish_all(self) -> None:
         """Publish every entry that this node holds."""
@@ -80,26 +78,26 @@ class ExternalRegistry:
             self._publish_entry(key, entry)
 
     async def save(self, bodies: Mapping[ExternalKey, bytes]) -> None:
-        """Register or replace bodies by key, in the whole cluster; an empty body deregisters. All or nothing.
+        """Atomically register or replace entries for the whole cluster. An empty body deregisters.
 
         Raises:
-            InvalidRequest: this node would hold too much.
-            StoreError: the disk does not take it; nothing changed.
+            InvalidRequest: this node's limits would be exceeded.
+            StoreError: the write failed, and nothing changed.
         """
-        async with self._turn:
-            edit = {key: self._follow(key, body) for key, body in bodies.items() if self._entries.body(key) != body}
+        async with self._lock:
+            edit = {key: self._next_entry(key, body) for key, body in bodies.items() if self._entries.body(key) != body}
             if edit:
                 await self._save(edit)
 
-    def _follow(self, key: ExternalKey, body: bytes) -> ExternalEntry:
+    def _next_entry(self, key: ExternalKey, body: bytes) -> ExternalEntry:
         """Return an entry that is newer than all known ones."""
         newest = self._entries.newest(key)
         return ExternalEntry(max(self._unix_ms(), 0 if newest is None else newest.written_at + 1), body)
 
     async def _save(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:
-        self._check_room(edit)
+        self._check_limits(edit)
         edit = {**self._surplus(edit), **edit}
-        with trio.CancelScope(shield=True):  # else it would be on the disk, and not published
+        with trio.CancelScope(shield=True):  # what is on disk must also be published
             await self._store.save(edit)
             for key, entry in edit.items():
                 await yield_if_busy()  # each is signed
@@ -111,28 +109,24 @@ class ExternalRegistry:
             await self._refresh_manifests()
 
     async def _refresh_manifests(self) -> None:
-        """Publish again the services whose checks have changed."""
+        """Republish the services whose checks have changed."""
         for key, published in tuple(self._manifests.items()):
             if self._entries.compute_manifest(key) != published:
                 await yield_if_busy()
                 self._publish_entry(key, self._own[key])
 
-    def _check_room(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:
-        """Check that all entries fit. A deregistration is always allowed.
-
-        Raises:
-            InvalidRequest: they do not.
-        """
-        room = _Usage({**self._own, **edit})
+    def _check_limits(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:
+        """Raise InvalidRequest if an edit exceeds the limits. A deregistration is always allowed."""
+        usage = _Usage({**self._own, **edit})
         grows = any(entry is not None and entry.body for entry in edit.values())
-        if grows and (room.count > ENTRIES_MAX or room.size > SIZE_MAX):
+        if grows and (usage.count > ENTRIES_MAX or usage.size > SIZE_MAX):
             raise InvalidRequest(
-                f"this node would hold {room.count} entries of external nodes in {room.size} bytes, "
+                f"this node would hold {usage.count} entries of external nodes in {usage.size} bytes, "
                 f"at most {ENTRIES_MAX} in {SIZE_MAX}: register some with another node"
             )
 
     def _surplus(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> dict[ExternalKey, None]:
-        """Return the oldest deregistrations beyond the limit once an edit is made."""
+        """Return the oldest tombstones that an edit pushes over the limit."""
         held = {key: entry for key, entry in self._own.items() if not entry.body and key not in edit}
         added = sum(entry is not None and not entry.body for entry in edit.values())
         count = max(0, len(held) + added - REMEMBERED_MAX)
@@ -144,27 +138,24 @@ class ExternalRegistry:
         if key.part is Part.SERVICE and entry is not None and entry.body:
             self._manifests[key] = self._entries.compute_manifest(key)
             metadata = self._manifests[key].encode()
-        try:
-            self._publish(key.encode(), None if entry is None else entry.encode(), metadata)
-        except InvalidRequest as error:  # it is stored: that it cannot be published must not undo it
-            _log.warning("an entry of the external node %r cannot be published: %s", key.node, error)
+        try_publish(self._publish, key.encode(), None if entry is None else entry.encode(), metadata)
 
     # --- entries of other members ---------------------------------------------------------------
 
     async def run(self) -> None:
-        """Settle after each change, until cancelled."""
+        """Reconcile after each change of an entry or of a member's status, until canceled."""
         while True:
             await self._entries.changed.wait()
             self._entries.changed = trio.Event()
             if self._entries:
-                await self.settle()
-                await trio.sleep(SETTLE_PAUSE_S)
-                async with self._turn:  # the entries of a removed member go over several loop iterations
+                await self.reconcile()
+                await trio.sleep(RECONCILE_INTERVAL_S)
+                async with self._lock:  # the entries of a removed member go over several loop iterations
                     await self._refresh_manifests()
 
-    async def settle(self) -> None:
+    async def reconcile(self) -> None:
         """Drop entries that others have replaced, and take over those that no live member holds."""
-        async with self._turn:
+        async with self._lock:
             await self._refresh_manifests()
             outdated = self._outdated()
             edit = {**await self._find_orphans({**self._own, **outdated}), **outdated}
@@ -176,7 +167,7 @@ class ExternalRegistry:
 
     def _outdated(self) -> dict[ExternalKey, None]:
         """Return this node's entries that another member has replaced, and deregistrations older than thirty days."""
-        oldest_ms = self._unix_ms() - REMEMBERED_MS
+        oldest_ms = self._unix_ms() - TOMBSTONE_MS
         found: dict[ExternalKey, None] = {}
         for key, entry in self._own.items():
             newest = self._entries.newest(key)
@@ -186,23 +177,23 @@ class ExternalRegistry:
         return found
 
     async def _find_orphans(self, own: Mapping[ExternalKey, ExternalEntry | None]) -> dict[ExternalKey, ExternalEntry]:
-        """Return entries that no live member holds and that fit beside `own`, if this node is the oldest live one."""
+        """If this node is the oldest live member, return the entries without a live holder that fit beside `own`."""
         live = self._live_ids()
         if not live or min(live) != self._own_id:
             return {}
         living = frozenset(live)
-        oldest_ms = self._unix_ms() - REMEMBERED_MS
-        room = _Usage(own)
+        oldest_ms = self._unix_ms() - TOMBSTONE_MS
+        usage = _Usage(own)
         found: dict[ExternalKey, ExternalEntry] = {}
         for number, key in enumerate(self._entries.keys(), 1):
-            entry = self._entries.newest(key)  # None: it was dropped while other tasks ran
+            entry = self._entries.newest(key)  # None if it was dropped while other tasks ran
             counts = entry is not None and (entry.body or entry.written_at >= oldest_ms)
-            if entry is not None and counts and living.isdisjoint(self._entries.holders(key)) and room.add(key, entry):
+            if entry is not None and counts and living.isdisjoint(self._entries.holders(key)) and usage.add(key, entry):
                 found[key] = entry
-                if len(found) == TAKEN_AT_ONCE:
+                if len(found) == TAKEOVERS_PER_PASS:
                     self._entries.changed.set()
                     break
-            if not number % ENTRIES_AT_ONCE:
+            if not number % ENTRIES_PER_ITERATION:
                 await trio.lowlevel.checkpoint()
         return found
 
@@ -212,16 +203,16 @@ class _Usage:
 
     def __init__(self, entries: Mapping[ExternalKey, ExternalEntry | None]) -> None:
         held = {key: entry for key, entry in entries.items() if entry is not None}
-        standing = {key: entry for key, entry in held.items() if entry.body}
-        self.count = len(standing)
-        self.size = sum(_size(key, entry) for key, entry in standing.items())
-        self._remembered = len(held) - len(standing)
+        registered = {key: entry for key, entry in held.items() if entry.body}
+        self.count = len(registered)
+        self.size = sum(_size(key, entry) for key, entry in registered.items())
+        self._tombstones = len(held) - len(registered)
 
     def add(self, key: ExternalKey, entry: ExternalEntry) -> bool:
         """Add one more entry if it fits; return whether it does."""
         if not entry.body:
-            self._remembered += 1
-            return self._remembered <= REMEMBERED_MAX
+            self._tombstones += 1
+            return self._tombstones <= REMEMBERED_MAX
         size = _size(key, entry)
         if self.count >= ENTRIES_MAX or self.size + size > SIZE_MAX:
             return False

@@ -1,7 +1,7 @@
-"""The services and checks of this node in memory, and the plan of each change to them.
+"""This node's services and checks in memory, and the quota that limits them.
 
-`plan_*` check a change against the quota and return it as an edit, without any effect. The registry stores the edit,
-then applies it.
+The `plan_*` methods validate a change and return it as an `Edit` without applying it. The registry writes the edit to
+disk and then applies it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -18,18 +18,18 @@ from shoal.protocol.error import InvalidRequest
 
 SERVICES_MAX = 2_048
 CHECKS_MAX = 4_096
-"""Maintenance counts. Services and checks leave as many facts again for the tombstones of removed ones."""
+"""Includes maintenance checks. Both limits leave as many facts again for tombstones."""
 PUBLISHED_SIZE_MAX = 3_500 * 1_024
-"""Bytes of their facts; a node publishes at most 4 MiB of facts of all kinds."""
+"""Total size of the facts of services and checks. A node may publish 4 MiB of facts of all kinds."""
 FACT_OVERHEAD = 128
-"""Bytes of a fact beside key and value: owner, version, signature, metadata, heads."""
+"""Bytes of a fact besides its key and value: owner, version, signature, metadata and framing."""
 DEFINITION_SIZE_MAX = 16 * 1_024
-"""Bytes of a check's definition as JSON: its arguments and headers stay on this node."""
+"""Size of one check's definition as JSON. Definitions are stored but never published."""
 DEFINITIONS_SIZE_MAX = 16 * 1_024 * 1_024
 
 
-class Need(NamedTuple):
-    """What one service or check uses, in the order of `_LIMITS`."""
+class Usage(NamedTuple):
+    """The quota that one service or check uses, in the order of `_LIMITS`."""
 
     services: int
     checks: int
@@ -37,7 +37,7 @@ class Need(NamedTuple):
     definitions_size: int
 
 
-NOTHING = Need(0, 0, 0, 0)
+NOTHING = Usage(0, 0, 0, 0)
 _LIMITS = (
     ("services", SERVICES_MAX),
     ("checks", CHECKS_MAX),
@@ -47,17 +47,16 @@ _LIMITS = (
 
 
 @dataclass(slots=True)
-class HeldCheck:
-    """A check of this node."""
+class LocalCheck:
+    """A check of this node, with the state that is not published."""
 
     check: Check
     definition: CheckDefinition | None
-    """None: nothing runs it (maintenance)."""
+    """None for a maintenance check."""
     critical_since: float | None = None
-    """When the current series of critical results began, on Trio's clock. None if there has been no such result since
-    the check was registered or last recovered: being critical before the first result does not count."""
+    """When the current run of critical results began, on Trio's clock. The initial critical status does not count."""
     last_output: str = ""
-    """Of a TTL check: as its owner sent it, since it was registered."""
+    """The last output that a TTL check's owner reported since its registration."""
 
     @property
     def critical_s(self) -> float:
@@ -66,13 +65,13 @@ class HeldCheck:
 
 
 class Inventory:
-    """Services and checks by id, the tokens that they were registered with, and the quota that they use."""
+    """Services and checks by ID, with the tokens that registered them."""
 
     def __init__(self) -> None:
         self.services: dict[str, Service] = {}
-        self.checks: dict[str, HeldCheck] = {}
+        self.checks: dict[str, LocalCheck] = {}
         self._token_ids: dict[Registered, str] = {}
-        self._needs: dict[bytes, Need] = {}
+        self._usage: dict[bytes, Usage] = {}
         self._used = NOTHING
 
     # --- planning -------------------------------------------------------------------------------
@@ -80,10 +79,10 @@ class Inventory:
     def plan_service(
         self, service: Service, checks: Sequence[CheckDefinition], *, replace_checks: bool, token_id: str
     ) -> Edit:
-        """Plan the registration of a service with its checks; with `replace_checks` its others go, but maintenance.
+        """Plan a registration. `replace_checks` removes the service's other checks, except for maintenance.
 
         Raises:
-            InvalidRequest: the quota does not allow it.
+            InvalidRequest: the quota would be exceeded.
         """
         named = {definition.id for definition in checks}
         dropped = [
@@ -91,7 +90,7 @@ class Inventory:
             for id in self._checks_of(service.id)
             if replace_checks and self.checks[id].definition is not None and id not in named
         ]
-        edit = self._plan_checks(checks, dropped, token_id, {service_key(service.id): _service_need(service)})
+        edit = self._plan_checks(checks, dropped, token_id, {service_key(service.id): _service_usage(service)})
         if self.services.get(service.id) != service or self._token_id("services", service.id) != token_id:
             edit.services[service.id] = service
         return edit
@@ -101,7 +100,7 @@ class Inventory:
 
         Raises:
             NoSuchService: its service is not registered.
-            InvalidRequest: the quota does not allow it.
+            InvalidRequest: the quota would be exceeded.
         """
         self._require_service(definition.service_id or None)
         return self._plan_checks([definition], (), token_id, {})
@@ -111,11 +110,11 @@ class Inventory:
         checks: Sequence[CheckDefinition],
         dropped: Sequence[str],
         token_id: str,
-        needs: Mapping[bytes, Need],
+        usages: Mapping[bytes, Usage],
     ) -> Edit:
-        """Return what changes: a check that stands as it is, registered with the same token, does not."""
-        check_needs = {check_key(one.id): _check_need(one.begin(), one) for one in checks}
-        self._check_quota({**check_needs, **{check_key(id): NOTHING for id in dropped}, **needs})
+        """Plan the checks that differ from the current ones or have a different token."""
+        check_usages = {check_key(one.id): _check_usage(one.begin(), one) for one in checks}
+        self._check_quota({**check_usages, **{check_key(id): NOTHING for id in dropped}, **usages})
         changed = {
             one.id: one
             for one in checks
@@ -125,25 +124,24 @@ class Inventory:
         return Edit({}, {**changed, **dict.fromkeys(dropped)}, dict.fromkeys(stale), token_id=token_id)
 
     def plan_configured(self, services: Iterable[Service], checks: Sequence[CheckDefinition]) -> Edit:
-        """Plan that the configuration defines exactly these; what it defined before and does not now is removed.
+        """Plan to make these the only services and checks that come from configuration files.
 
-        What others registered stays, but for the same ids, which the configuration takes over, and checks of a service
-        that is removed.
+        Registrations made through the API stay, unless the configuration takes over their ID or removes their service.
 
         Raises:
-            InvalidRequest: the quota does not allow it.
+            InvalidRequest: the quota would be exceeded.
         """
         wanted, defined = {service.id: service for service in services}, {check.id for check in checks}
         configured = (id for id in self.services if self._token_id("services", id) == CONFIGURED)
         gone = dict.fromkeys(id for id in configured if id not in wanted)
         removal = self.plan_check_removal(
             id
-            for id, held in self.checks.items()
-            if id not in defined and (held.check.service_id in gone or self._token_id("checks", id) == CONFIGURED)
+            for id, local in self.checks.items()
+            if id not in defined and (local.check.service_id in gone or self._token_id("checks", id) == CONFIGURED)
         )
-        needs = {service_key(id): _service_need(service) for id, service in wanted.items()}
+        usages = {service_key(id): _service_usage(service) for id, service in wanted.items()}
         edit = self._plan_checks(
-            checks, list(removal.checks), CONFIGURED, needs | {service_key(id): NOTHING for id in gone}
+            checks, list(removal.checks), CONFIGURED, usages | {service_key(id): NOTHING for id in gone}
         )
         edit.maintenance = removal.maintenance
         edit.services = gone | {
@@ -154,21 +152,21 @@ class Inventory:
         return edit
 
     def describe(self, edit: Edit) -> Iterator[str]:
-        """Yield a line for each service that an edit adds, changes or removes, and each check of the others."""
+        """Yield a line for each change in an edit. Checks of added or removed services are not mentioned."""
         whole = {id for id, service in edit.services.items() if service is None or id not in self.services}
         for id, service in edit.services.items():
-            if service != (held := self.services.get(id)):
-                yield f"service {id}: {_describe(held, service)}"
+            if service != (local := self.services.get(id)):
+                yield f"service {id}: {_describe(local, service)}"
         for id, definition in edit.checks.items():
             service_id = (self.checks[id].check if definition is None else definition).service_id
             if service_id not in whole and definition != (before := self._definition(id)):
                 yield f"check {id}: {_describe(before, definition)}"
 
     def plan_maintenance(self, service_id: str | None, *, enabled: bool, reason: str, token_id: str) -> Edit:
-        """Plan the begin or the end of maintenance, of the node with None; empty where it is so already.
+        """Plan to enable or disable maintenance for a service, or for the node with None.
 
         Raises:
-            NoSuchService: there is no service of that id.
+            NoSuchService: the service is not registered.
             InvalidRequest: there are too many checks.
         """
         self._require_service(service_id)
@@ -178,12 +176,12 @@ class Inventory:
         if not enabled:
             return Edit(maintenance={service_id or NODE: None})
         check = maintenance_check(service_id, clip_text(reason))
-        if service_id is not None:  # the node's own has no quota: an operator can always set it
-            self._check_quota({check_key(id): _check_need(check, None)})
+        if service_id is not None:  # an operator must always be able to put the node into maintenance
+            self._check_quota({check_key(id): _check_usage(check, None)})
         return Edit(maintenance={service_id or NODE: check.notes}, token_id=token_id)
 
     def plan_removal(self, service_id: str) -> Edit:
-        """Plan the removal of a service with all its checks; empty: there is none."""
+        """Plan to remove a service and its checks. The edit is empty if the service is unknown."""
         if service_id not in self.services:
             return Edit()
         edit = self.plan_check_removal(self._checks_of(service_id))
@@ -191,23 +189,19 @@ class Inventory:
         return edit
 
     def plan_check_removal(self, ids: Iterable[str]) -> Edit:
-        """Plan the removal of checks, maintenance too; an unknown id is left out."""
+        """Plan to remove checks, including maintenance. Unknown IDs are ignored."""
         edit = Edit()
-        for held in (self.checks[id] for id in ids if id in self.checks):
-            if held.definition is None:
-                edit.maintenance[held.check.service_id or NODE] = None
+        for local in (self.checks[id] for id in ids if id in self.checks):
+            if local.definition is None:
+                edit.maintenance[local.check.service_id or NODE] = None
             else:
-                edit.checks[held.check.id] = None
+                edit.checks[local.check.id] = None
         return edit
 
-    def _check_quota(self, wanted: Mapping[bytes, Need]) -> None:
-        """Check that some needs fit in place of what the same keys use now.
-
-        Raises:
-            InvalidRequest: one sentence, which limit is exceeded; what only shrinks is never refused.
-        """
+    def _check_quota(self, wanted: Mapping[bytes, Usage]) -> None:
+        """Raise InvalidRequest if new usage for some keys would exceed a limit. Shrinking is always allowed."""
         for number, (what, most) in enumerate(_LIMITS):
-            grown = sum(need[number] - self._needs.get(key, NOTHING)[number] for key, need in wanted.items())
+            grown = sum(usage[number] - self._usage.get(key, NOTHING)[number] for key, usage in wanted.items())
             if grown > 0 and self._used[number] + grown > most:
                 raise InvalidRequest(f"this node would have {self._used[number] + grown} {what}, at most {most}")
 
@@ -216,11 +210,11 @@ class Inventory:
             raise NoSuchService(id)
 
     def _checks_of(self, service_id: str) -> list[str]:
-        return [id for id, held in self.checks.items() if held.check.service_id == service_id]
+        return [id for id, local in self.checks.items() if local.check.service_id == service_id]
 
     def _definition(self, id: str) -> CheckDefinition | None:
-        held = self.checks.get(id)
-        return None if held is None else held.definition
+        local = self.checks.get(id)
+        return None if local is None else local.definition
 
     def _is_ttl(self, id: str) -> bool:
         definition = self._definition(id)
@@ -229,57 +223,51 @@ class Inventory:
     def _token_id(self, table: Literal["services", "checks"], id: str) -> str:
         return self._token_ids.get((table, id), "")
 
-    # --- holding --------------------------------------------------------------------------------
+    # --- applying -------------------------------------------------------------------------------
 
     def put_token_ids(self, token_ids: Mapping[Registered, str]) -> None:
-        """Store with which tokens services and checks were registered."""
+        """Record the tokens that registered services and checks."""
         self._token_ids.update(token_ids)
 
     def put_service(self, service: Service) -> None:
         """Add a service, or replace it."""
         self.services[service.id] = service
-        self._set_need(service_key(service.id), _service_need(service))
+        self._set_usage(service_key(service.id), _service_usage(service))
 
-    def put_check(self, held: HeldCheck) -> None:
+    def put_check(self, local: LocalCheck) -> None:
         """Add a check, or replace it."""
-        self.checks[held.check.id] = held
-        self._set_need(check_key(held.check.id), _check_need(held.check, held.definition))
+        self.checks[local.check.id] = local
+        self._set_usage(check_key(local.check.id), _check_usage(local.check, local.definition))
 
     def drop_service(self, id: str) -> Service:
         """Remove a service, and return it."""
         self._token_ids.pop(("services", id), None)
-        self._set_need(service_key(id), NOTHING)
+        self._set_usage(service_key(id), NOTHING)
         return self.services.pop(id)
 
     def drop_check(self, id: str) -> None:
         """Remove a check."""
         self._token_ids.pop(("checks", id), None)
-        self._set_need(check_key(id), NOTHING)
+        self._set_usage(check_key(id), NOTHING)
         del self.checks[id]
 
-    def _set_need(self, key: bytes, need: Need) -> None:
-        """Set what a key uses from now on; `NOTHING`: it is removed."""
-        before = self._needs.pop(key, NOTHING)
-        if need != NOTHING:
-            self._needs[key] = need
-        self._used = Need(*(taken - old + new for taken, old, new in zip(self._used, before, need, strict=True)))
+    def _set_usage(self, key: bytes, usage: Usage) -> None:
+        before = self._usage.pop(key, NOTHING)
+        if usage != NOTHING:
+            self._usage[key] = usage
+        self._used = Usage(*(taken - old + new for taken, old, new in zip(self._used, before, usage, strict=True)))
 
 
-def _service_need(service: Service) -> Need:
-    """Return what a service uses."""
-    return Need(1, 0, len(service_key(service.id)) + len(service.encode()) + FACT_OVERHEAD, 0)
+def _service_usage(service: Service) -> Usage:
+    return Usage(1, 0, len(service_key(service.id)) + len(service.encode()) + FACT_OVERHEAD, 0)
 
 
-def _check_need(check: Check, definition: CheckDefinition | None) -> Need:
-    """Return what a check uses, with the longest output that is published.
-
-    Raises:
-        InvalidRequest: its definition is too large.
-    """
+def _check_usage(check: Check, definition: CheckDefinition | None) -> Usage:
+    """Return a check's usage with the longest output. Raises InvalidRequest if its definition is too large."""
     size = 0 if definition is None else len(encode_definition(definition))
     if size > DEFINITION_SIZE_MAX:
         raise InvalidRequest(f"check {check.id!r} has a definition of {size} bytes, at most {DEFINITION_SIZE_MAX}")
-    return Need(0, 1, len(check_key(check.id)) + check.size_max + FACT_OVERHEAD, size)
+    return Usage(0, 1, len(check_key(check.id)) + check.size_max + FACT_OVERHEAD, size)
 
 
 def _describe(before: object, after: object) -> str:

@@ -1,12 +1,11 @@
-"""When the services and checks of this node are published to other members.
+"""Publishes this node's services and checks as facts.
 
-A check or its status is published at once. Where only a check's output changed, it is published at most every 10 s: a
-check whose output has a time or a load in it would else send gossip to every member at every run. Consul defers these
-by 5 minutes because each is a write to its Raft log; here it is a few hundred bytes of gossip, and an operator who
-reads a failing check from another machine wants the output of now.
+A new check or status is published immediately. A change of output alone is published at most every 10 s, or a check
+that prints a timestamp would cause gossip on every run. Consul waits 5 minutes because each update is a Raft write;
+here it costs a few hundred bytes, and operators want current output.
 
 A service is published at the end of a change, with the manifest of its checks (`protocol.catalog.manifest`), and again
-when it gains or loses a check. A new status republishes only the check, unless it recovers while others still fail.
+whenever it gains or loses a check. A new status republishes only the check, unless it recovers while others still fail.
 """
 
 import logging
@@ -38,7 +37,7 @@ _log = logging.getLogger("shoal.service")
 
 
 class Publish(Protocol):
-    """Where facts go (`protocol.catalog`)."""
+    """Publishes one fact of this node."""
 
     def __call__(self, key: bytes, value: bytes | None, metadata: bytes = b"", /) -> None:
         """Publish the current value of a key; None deletes the key."""
@@ -53,10 +52,10 @@ class _Published:
 
 
 class ServicePublisher:
-    """Calls `publish` once for each change."""
+    """Calls `publish` once for each change. Call `flush` after a batch of changes."""
 
     def __init__(self, unix_time: Callable[[], float] = time.time) -> None:
-        self.publish: Publish = _publish_nowhere
+        self.publish: Publish = lambda *_: None
         self._unix_time = unix_time
         self._services: dict[str, bytes] = {}
         self._checks: dict[str, _Published] = {}
@@ -71,17 +70,17 @@ class ServicePublisher:
         """By scope, the checks that get a new token with the next manifest if they are failing then."""
 
     def publish_all(self) -> None:
-        """Publish everything, published before or not: `publish` is new, or its facts were dropped."""
+        """Publish everything again, for example after this node's facts were dropped."""
         for id in list(self._checks):
             self._publish_check(self._waiting.get(id, self._checks[id].check))
         if self._node_manifest is not None:
-            self._publish_value(NODE_MANIFEST_KEY, self._node_manifest.encode())
+            try_publish(self.publish, NODE_MANIFEST_KEY, self._node_manifest.encode())
         self._outdated |= dict.fromkeys(self._services)
         for step in self.flush():
             step()
 
     def put_service(self, service: Service) -> None:
-        """Have the next `flush` publish a service if it changed."""
+        """Queue a service for the next `flush` if it changed."""
         before, value = self._services.get(service.id), service.encode()
         if before == value:
             return
@@ -94,10 +93,10 @@ class ServicePublisher:
     def drop_service(self, id: str) -> None:
         """Publish the removal of a service."""
         if self._services.pop(id, None) is not None:
-            self._publish_value(service_key(id), None)
+            try_publish(self.publish, service_key(id), None)
 
     def put_check(self, check: Check) -> None:
-        """Publish a check if it changed, a change of its output alone later. A new check needs a `flush`."""
+        """Publish a check if it changed, deferring a change of output alone. A new check needs a `flush`."""
         published = self._checks.get(check.id)
         if published is None or published.check.service_id != check.service_id:
             self._publish_with_new_token(check)
@@ -116,15 +115,15 @@ class ServicePublisher:
     def drop_check(self, id: str) -> None:
         """Publish the removal of a check; needs a `flush`."""
         if self._forget_check(id):
-            self._publish_value(check_key(id), None)
+            try_publish(self.publish, check_key(id), None)
 
     def flush(self) -> Iterator[Callable[[], None]]:
-        """Yield the steps that end a change: they publish the services and manifests that it has outdated."""
+        """Yield one step for each service or manifest that has to be published."""
         for scope in list(self._outdated):
             yield partial(self._publish_scope, scope)
 
     async def run(self) -> None:
-        """Publish outputs once they are due, until cancelled."""
+        """Publish deferred outputs until canceled."""
         while True:
             self._publish_check(self._waiting[await self._schedule.next_due()])
 
@@ -150,7 +149,7 @@ class ServicePublisher:
             node = self._node_manifest
             node_stamp = node.node_stamp if node is not None and node.digest else 0
             manifest = Manifest(self._digests.digest(id), self._digests.status(id), node_stamp)
-            self._publish_value(service_key(id), self._services[id], manifest.encode())
+            try_publish(self.publish, service_key(id), self._services[id], manifest.encode())
         self._outdated.pop(id, None)
 
     def _publish_node_manifest(self) -> None:
@@ -160,7 +159,7 @@ class ServicePublisher:
             del self._outdated[NODE_SCOPE]
             digest, status = self._digests.digest(NODE_SCOPE), self._digests.status(NODE_SCOPE)
             self._node_manifest = Manifest(digest, status, self._next_stamp())
-            self._publish_value(NODE_MANIFEST_KEY, self._node_manifest.encode())
+            try_publish(self.publish, NODE_MANIFEST_KEY, self._node_manifest.encode())
 
     def _renew_tokens(self, scope: str) -> None:
         """Give failing checks new tokens, so that a copy from when they still passed matches no new manifest."""
@@ -183,16 +182,10 @@ class ServicePublisher:
         value, token = check.encode(), self._checks[check.id].token if new_token is None else new_token
         self._checks[check.id] = _Published(check, value, token, trio.current_time())
         self._digests.put(check.id, check, token)
-        self._publish_value(check_key(check.id), value, encode_token(token))
-
-    def _publish_value(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
-        try:
-            self.publish(key, value, metadata)
-        except InvalidRequest as error:  # the change is made and stored: that it cannot be published must not undo it
-            _log.warning("%s cannot be published: %s", ascii(key.decode(errors="replace")), error)
+        try_publish(self.publish, check_key(check.id), value, encode_token(token))
 
     def _forget_check(self, id: str) -> bool:
-        """Take a check out of its scope; return whether it was published."""
+        """Remove a check from its scope, and return whether it was published."""
         self._forget_waiting(id)
         published = self._checks.pop(id, None)
         if published is None:
@@ -210,5 +203,9 @@ class ServicePublisher:
         self._schedule.disarm(id)
 
 
-def _publish_nowhere(key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
-    """Stand in where nothing publishes, as in tests of a node's parts."""
+def try_publish(publish: Publish, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
+    """Publish a fact, only logging a failure: the change is already on disk and must not be undone."""
+    try:
+        publish(key, value, metadata)
+    except InvalidRequest as error:
+        _log.warning("%s cannot be published: %s", ascii(key.decode(errors="replace")), error)

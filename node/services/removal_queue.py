@@ -1,6 +1,6 @@
-"""Removals from the catalog, of which a turn carries out a bounded number.
+"""Spreads removals from the catalog over several loop iterations.
 
-One datagram can end four owners of 16,000 entries each. What does not fit its turn waits here, in order.
+One datagram can remove four members with 16,000 facts each, which would otherwise stall the failure detector.
 """
 
 from collections import deque
@@ -9,49 +9,49 @@ from collections.abc import Callable, Iterable, Iterator
 import trio
 import trio.lowlevel
 
-GONE_AT_ONCE = 500
-"""Entries removed in one turn, some 10 ms."""
-GONE_PER_FACT = 2
-"""Entries removed for each fact that comes while removals wait. So no flood of facts adds them faster than they go."""
+REMOVALS_PER_ITERATION = 500
+"""About 10 ms of work."""
+REMOVALS_PER_FACT = 2
+"""Removals performed for each new fact while there is a backlog, so a flood of facts cannot outrun them."""
 
 Removal = Callable[[], None]
-"""Removes one entry, unless it was published again meanwhile."""
+"""Removes one entry, unless it has been published again."""
 
 
 class RemovalQueue:
-    """The removals that wait. Owned by one Catalog."""
+    """A FIFO queue of removals with a budget per loop iteration."""
 
     def __init__(self) -> None:
         self.backlog: deque[Iterator[Removal]] = deque()
-        self._left = GONE_AT_ONCE
-        """How many more this turn may carry out."""
+        self._left = REMOVALS_PER_ITERATION
+        """The remaining budget of this iteration."""
         self._is_used = trio.Event()
 
     def add(self, removals: Iterable[Removal]) -> None:
-        """Carry out removals: now as far as this turn may, the others soon. Each is drawn when it is due."""
+        """Perform removals now as far as the budget allows, and queue the rest. The iterable is consumed lazily."""
         self.backlog.append(iter(removals))
         if self._left:
-            self._left -= self._carry_out(self._left)
+            self._left -= self._perform(self._left)
             self._is_used.set()
 
     def keep_pace(self) -> None:
-        """Carry out the removals that one new fact pays for."""
-        self._carry_out(GONE_PER_FACT)
+        """Perform the removals that one new fact pays for."""
+        self._perform(REMOVALS_PER_FACT)
 
-    def take_turn(self) -> None:
-        """Begin a turn, and carry out as many as it may."""
-        self._left = GONE_AT_ONCE - self._carry_out(GONE_AT_ONCE)
+    def start_iteration(self) -> None:
+        """Reset the budget and spend it on the backlog."""
+        self._left = REMOVALS_PER_ITERATION - self._perform(REMOVALS_PER_ITERATION)
 
     async def run(self) -> None:
-        """Carry out the removals that wait, a portion a turn, until cancelled."""
+        """Work through the backlog until canceled."""
         while True:
             await self._is_used.wait()
             self._is_used = trio.Event()
-            while self._left < GONE_AT_ONCE:
-                self.take_turn()
+            while self._left < REMOVALS_PER_ITERATION:
+                self.start_iteration()
                 await trio.lowlevel.checkpoint()
 
-    def _carry_out(self, count_max: int) -> int:
+    def _perform(self, count_max: int) -> int:
         count = 0
         while self.backlog and count < count_max:
             removal = next(self.backlog[0], None)

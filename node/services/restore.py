@@ -1,17 +1,17 @@
-"""The services and checks of an earlier run, restored at the start, and brought up to date with the configuration.
+"""Restores the registry from disk at startup, and then applies the configuration.
 
-Checks start critical, as their state is unknown, or as a file of the configuration says. Only the last report of a TTL
-check's owner still counts if it has not expired; its time restarts. What cannot be restored is dropped with a line in
-the log: one damaged or outdated definition must not keep a node from starting.
+Checks start as critical, or with the status that a configuration file gives them. A TTL check keeps its last report if
+that has not expired, and its TTL restarts. Anything invalid is logged and dropped, so that one damaged definition
+cannot keep the node from starting.
 """
 
 import logging
-import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from random import Random
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from shoal.node.config.config import Config
 from shoal.node.config.load import log_warnings
@@ -23,7 +23,7 @@ from shoal.protocol.catalog.definition import CheckDefinition, check_definition
 from shoal.protocol.catalog.service import Service, name_service
 from shoal.protocol.error import InvalidRequest
 
-Filed = TypeVar("Filed", Service, CheckDefinition)
+Stored = TypeVar("Stored", Service, CheckDefinition)
 
 _log = logging.getLogger("shoal.service")
 
@@ -31,17 +31,15 @@ _log = logging.getLogger("shoal.service")
 async def open_services(
     config: Config, store: Store, rng: Random | None = None, unix_time: Callable[[], float] = time.time
 ) -> ServiceRegistry:
-    """Return the registry of a node's services: those on the disk, and those of the configuration's files.
-
-    Its `run` is not started yet.
+    """Return a registry with the stored and the configured services. The caller starts its `run`.
 
     Raises:
-        InvalidRequest: what the files define does not fit beside the others.
+        InvalidRequest: the configured definitions exceed the quota.
         StoreError: the database cannot be read or written.
     """
     services = ServiceStore(store)
-    chance = rng if rng is not None else Random(int.from_bytes(os.urandom(16), "big"))
-    registry = ServiceRegistry(services, chance, scripts_enabled=config.enable_script_checks, unix_time=unix_time)
+    rng = rng or Random()
+    registry = ServiceRegistry(services, rng, scripts_enabled=config.enable_script_checks, unix_time=unix_time)
     found = services.load()
     dropped = _restore(registry, found, unix_time())
     if dropped:
@@ -53,37 +51,38 @@ async def open_services(
 
 
 def _restore(registry: ServiceRegistry, found: StoredServices, now: float) -> Edit:
-    """Restore what is valid; return what is to be dropped."""
+    """Restore everything that is valid, and return an edit that deletes the rest."""
     dropped = found.broken
     for what, ids in (("service", dropped.services), ("check", dropped.checks), ("state", dropped.states)):
         for id in ids:
             _warn(what, id, "its row cannot be read")
-    registry.hold_token_ids(found.token_ids)
+    registry.add_token_ids(found.token_ids)
     for id, service in found.services.items():
-        try:
-            registry.hold_service(_filed(id, name_service(service)))
-        except InvalidRequest as error:
-            _warn("service", id, error)
-            dropped.services[id] = None
+        with _dropping("service", id, dropped.services):
+            registry.add_service(_stored_under(id, name_service(service)))
     for id, definition in found.checks.items():
-        try:
-            is_configured = found.token_ids.get(("checks", id)) == CONFIGURED
-            status = definition.status if is_configured and definition.status else CheckStatus.CRITICAL
-            _restore_check(registry, _filed(id, check_definition(definition)), status, found.states.get(id), now)
-        except InvalidRequest as error:
-            _warn("check", id, error)
-            dropped.checks[id] = None
+        is_configured = found.token_ids.get(("checks", id)) == CONFIGURED
+        status = definition.status if is_configured and definition.status else CheckStatus.CRITICAL
+        with _dropping("check", id, dropped.checks):
+            _restore_check(registry, _stored_under(id, check_definition(definition)), status, found.states.get(id), now)
     for id, state in found.states.items():
         if id not in found.checks or state.expires_at <= now:
             dropped.states[id] = None
     for id, reason in found.maintenance.items():
-        try:
+        with _dropping("maintenance", id, dropped.maintenance):
             _check_service(registry, id)
-            registry.hold_check(maintenance_check(None if id == NODE else id, reason), None)
-        except InvalidRequest as error:
-            _warn("maintenance", id, error)
-            dropped.maintenance[id] = None
+            registry.add_check(maintenance_check(None if id == NODE else id, reason), None)
     return dropped
+
+
+@contextmanager
+def _dropping(what: str, id: str, table: dict[str, Any]) -> Iterator[None]:
+    """Log a row that turns out to be invalid, and mark it for deletion."""
+    try:
+        yield
+    except InvalidRequest as error:
+        _warn(what, id, error)
+        table[id] = None
 
 
 def _restore_check(
@@ -94,15 +93,15 @@ def _restore_check(
     check = replace(definition.begin(), status=status)
     if state is not None and state.expires_at > now and definition.kind is CheckKind.TTL:
         check = replace(check, status=state.status, output=state.output)
-    registry.hold_check(check, definition, check.output)
+    registry.add_check(check, definition, check.output)
 
 
 def _check_service(registry: ServiceRegistry, id: str) -> None:
-    if id and id not in registry.services():
+    if id and registry.service(id) is None:
         raise InvalidRequest("its service is not there")
 
 
-def _filed(id: str, found: Filed) -> Filed:
+def _stored_under(id: str, found: Stored) -> Stored:
     if found.id != id:
         raise InvalidRequest("it is filed under another id")
     return found

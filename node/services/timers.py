@@ -1,18 +1,15 @@
-"""Names with the times at which they are due, and one task that waits for the earliest."""
+"""Many named timers, served by one task."""
 
 from heapq import heapify, heappop, heappush
 
 import trio
 
 STALE_MIN = 64
-"""Entries of disarmed names that are not worth a sweep."""
+"""The number of stale heap entries that is not worth a rebuild."""
 
 
 class Timers:
-    """Each name at most once, the earliest first. Times are seconds of Trio's clock.
-
-    Ten thousand names cost a heap entry each, and one task for all.
-    """
+    """A heap of deadlines on Trio's clock, at most one per name."""
 
     def __init__(self) -> None:
         self._armed: dict[str, float] = {}
@@ -23,21 +20,21 @@ class Timers:
         return len(self._armed)
 
     def arm(self, name: str, at: float) -> None:
-        """Set when a name is due, in place of an earlier time."""
+        """Set the deadline for a name, replacing any previous one."""
         self._armed[name] = at
         heappush(self._heap, (at, name))
         if len(self._heap) > STALE_MIN + 2 * len(self._armed):
-            self._heap = [(due, held) for held, due in self._armed.items()]
+            self._heap = [(due, other) for other, due in self._armed.items()]
             heapify(self._heap)
         if self._heap[0] == (at, name):
             self._earlier.set()
 
     def disarm(self, name: str) -> None:
-        """Drop a name; nothing happens if it is not there."""
+        """Cancel a timer if it exists."""
         self._armed.pop(name, None)
 
     async def next_due(self) -> str:
-        """Wait for the earliest name, remove it and return it; for one task at a time."""
+        """Wait until a timer expires, remove it and return its name. Only one task may wait at a time."""
         await trio.lowlevel.checkpoint()
         while True:
             self._earlier = trio.Event()

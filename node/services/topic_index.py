@@ -1,12 +1,10 @@
-"""The index of each answer of the catalog, and the tasks that wait for its next change.
+"""Indexes and wakeups for blocking queries.
 
-Indexes begin at the unix time of the start in milliseconds, so they continue above those of an earlier run: a watcher
-that outlives a restart gets an immediate response with a larger index.
+A topic identifies a set of catalog responses, and its index is that of its last change. Indexes start at the Unix time
+of startup in milliseconds. A watcher that outlives a restart therefore gets an immediate response with a higher index.
 
-Some changes show in thousands of answers at once: a check of a node shows beside each service of that node. Such a
-change touches one topic, which stands for all of them. The index of an answer is the largest among its topic and
-those that `sources` returns for it, computed on demand. So the cost of a change does not grow with the answers that
-show it.
+Some changes affect thousands of topics: a node check is listed with every service of that node. Such a change touches a
+single *source* topic instead. The index of a topic is the highest among itself and its sources, computed on demand.
 """
 
 from collections import OrderedDict
@@ -16,13 +14,13 @@ from dataclasses import dataclass, field
 import trio
 
 TOPICS_MAX = 16_384
-"""Answers whose last change is remembered; for a forgotten one it is that of the newest forgotten."""
+"""Topics whose index is stored. The others report the highest index that was evicted."""
 SOURCES_MIN = 8
-"""With fewer sources an index is computed each time; with more it is cached until a source changes."""
+"""The index of a topic with at least this many sources is cached until a source changes."""
 
 Topic = tuple[str, str | bytes]
-"""What an answer shows: kind (`nodes`, `services`, `service`, `node`, `checks`, `coordinates`); name, in lower case.
-With the id of a node instead of a name it is a source: of all answers of that kind that show something of the node."""
+"""A kind (`nodes`, `services`, `service`, `node`, `checks`, `coordinates`) and a lowercase name. With a node's ID in
+place of the name, it is a source for all topics of that kind that include the node."""
 
 
 NODES: Topic = ("nodes", "")
@@ -33,42 +31,37 @@ AVAILABILITY: Topic = ("availability", "")
 """Changes when a node fails or recovers, and when maintenance begins or ends."""
 
 
-def no_sources(topic: Topic) -> Collection[Topic]:
-    """Return nothing: no answer has sources."""
-    del topic
-    return ()
-
-
 @dataclass(slots=True)
 class _Waiting:
-    """The tasks that wait for one answer."""
+    """The tasks that wait for one topic."""
 
     sources: Collection[Topic]
-    """The topics, besides the answer's own, whose change wakes them."""
+    """Other topics whose changes wake them."""
     event: trio.Event = field(default_factory=trio.Event)
     count: int = 0
 
 
 class TopicIndex:
-    """The number of the last change by topic; one number is assigned to all topics that a change touches.
+    """The index of each topic's last change.
 
-    A change that adds or removes a source of an answer touches the answer's own topic, too.
+    A change that adds or removes a source of a topic must also touch the topic itself.
     """
 
-    def __init__(self, first_index: int, sources: Callable[[Topic], Collection[Topic]] = no_sources) -> None:
+    def __init__(self, first_index: int, sources: Callable[[Topic], Collection[Topic]] = lambda _: ()) -> None:
         self._sources = sources
         self._changed: OrderedDict[Topic, int] = OrderedDict()
         self._waiting: dict[Topic, _Waiting] = {}
         self._waiting_on: dict[Topic, dict[Topic, None]] = {}
-        """By source: the answers that tasks wait for."""
+        """The awaited topics that depend on each source."""
         self._source_changed = first_index
-        """The number of the last change of any source."""
+        """The index of the last change of any source."""
         self._computed: dict[Topic, tuple[int, int, int]] = {}
-        """By topic: its own number and `_source_changed` when its index was computed, and that index."""
+        """For each topic, the two inputs of the last computation (its own index and `_source_changed`) and the
+        result."""
         self.floor = first_index
-        """The number of all that have not changed, or were forgotten."""
+        """The index of topics that never changed or were evicted."""
         self.newest = first_index
-        """The number of the last change: no answer has had a larger one."""
+        """The index of the latest change."""
 
     @property
     def has_waiters(self) -> bool:
@@ -76,7 +69,7 @@ class TopicIndex:
         return bool(self._waiting or self._waiting_on)
 
     def index(self, topic: Topic) -> int:
-        """Return the number of the last change of an answer."""
+        """Return the index of a topic."""
         own = self._changed.get(topic, self.floor)
         computed = self._computed.get(topic)
         if computed is not None and computed[:2] == (own, self._source_changed):
@@ -93,7 +86,7 @@ class TopicIndex:
         self._computed[topic] = computed
 
     async def wait(self, topic: Topic, index: int) -> None:
-        """Return once an answer's number is above `index`; costs an event while waiting."""
+        """Wait until the index of a topic exceeds `index`."""
         while self.index(topic) <= index:
             waiting = self._waiting.get(topic) or self._begin_waiting(topic)
             waiting.count += 1
@@ -111,7 +104,7 @@ class TopicIndex:
         return waiting
 
     def _end_waiting(self, topic: Topic) -> None:
-        """Wake the tasks that wait for an answer, if there are any."""
+        """Wake the tasks that wait for a topic."""
         waiting = self._waiting.pop(topic, None)
         if waiting is None:
             return
@@ -123,7 +116,7 @@ class TopicIndex:
         waiting.event.set()
 
     def touch(self, topics: Iterable[Topic], sources: Iterable[Topic] = ()) -> int:
-        """Assign the next number to some answers, and to all that have one of `sources`; wake their waiting tasks."""
+        """Assign the next index to some topics and sources, wake their waiters, and return it."""
         self.newest += 1
         for topic in dict.fromkeys(topics):
             self._assign(topic)
@@ -143,7 +136,7 @@ class TopicIndex:
         self._changed.move_to_end(topic)
 
     def touch_all(self) -> None:
-        """Assign the next number to every answer, and wake all tasks."""
+        """Assign the next index to every topic, and wake all waiters."""
         self.newest += 1
         self.floor = self._source_changed = self.newest
         self._changed.clear()

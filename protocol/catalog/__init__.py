@@ -1,16 +1,14 @@
-"""What members offer: services, and the checks of their health.
+"""Services and health checks: their values, encodings and validation, shared by the node and its APIs.
 
-service       Service: a service of a member
-check         Check: a check of a member, with CheckStatus and CheckKind
-definition    CheckDefinition: how a check is run, as it was registered
-registration  both, read from JSON as Consul has it: `fields`, with `duration`, `meta` and `text`
-unsupported   the fields of a registration that are rejected
-external      ExternalNode: a machine without an agent, and the entries that describe it; with `external_definition`
-listed        Indexed, ListedCheck: these values as catalog and API list them
-manifest      Manifest: how a reader knows that it holds all checks of a service
-key           the keys of their facts
-bounds        how large each may be
+    service               Service, and its encoding
+    check                 Check: the state of a check as all members see it
+    definition            CheckDefinition: how a check is run, known only to its own node
+    manifest              how a reader knows that it has all checks of a service
+    listed                services and checks with their catalog indexes
+    external              nodes without an agent; `external_definition` has the definitions of their checks
+    registration          parses registrations in Consul's JSON format, using `fields`, `duration` and `text`
+    bounds                size limits
 
-The node and its HTTP API share these values. Services and checks travel as facts, a key and a value each, signed by
-their member (`protocol.wire.fact`). The id is in the key alone.
+Services and checks are gossiped as signed facts (`protocol.wire.fact`). A fact's key is a one-letter prefix followed by
+the ID in UTF-8; the value does not repeat the ID.
 """

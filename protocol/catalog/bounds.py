@@ -1,13 +1,13 @@
-"""How large services and checks may be. Texts hold any character; lengths are in characters unless they say bytes."""
+"""Size limits for services and checks. A LENGTH is in characters and a SIZE is in bytes."""
 
 SERVICE_ID_LENGTH_MAX = 255
 SERVICE_ID_SIZE_MAX = 480
-"""Bytes: the id of a service's maintenance, made of this one, still fits a key."""
+"""Leaves room in a fact's key for the prefix of the service's maintenance check."""
 SERVICE_NAME_LENGTH_MAX = 255
 CHECK_ID_LENGTH_MAX = 320
-"""Room for a service's id with a prefix and a number; likewise the name."""
+"""Leaves room for a default ID, which adds a prefix and a number to the service's ID."""
 CHECK_ID_SIZE_MAX = 511
-"""Bytes: a fact's key has at most 512."""
+"""A fact's key has at most 512 bytes, including the prefix."""
 CHECK_NAME_LENGTH_MAX = 320
 ADDRESS_LENGTH_MAX = 255
 TAGS_MAX = 64
@@ -18,16 +18,16 @@ META_KEY_LENGTH_MAX = 128
 META_VALUE_LENGTH_MAX = 512
 NOTES_LENGTH_MAX = 512
 NOTES_SIZE_MAX = 1_536
-"""Bytes of a check's notes that travel: a fact has room for them beside the longest ids and output."""
+"""Published notes. They must fit in a fact along with the longest IDs and output."""
 OUTPUT_SIZE_MAX = 512
-"""Bytes of a check's output that travel: enough to see what is wrong. The node that runs it shows 4,096."""
+"""Published output: enough to see what is wrong."""
 KEPT_OUTPUT_SIZE_MAX = 4_096
-"""Bytes of a check's output and notes that its own node keeps."""
+"""Output and notes as stored on the check's own node."""
 TAGGED_ADDRESSES_MAX = 16
-"""Networks that a service has an address for: Consul's own are lan and wan, each by IP version too."""
+"""Consul itself uses lan and wan, each also per IP version."""
 TAGGED_ADDRESS_NAME_LENGTH_MAX = 128
 FACT_SIZE_MAX = 3_500
-"""Bytes of key and value together: a fact has at most 4,096, with its owner, version and signature."""
+"""Key and value together. With its owner, version and signature, a fact has at most 4,096 bytes."""
 PORT_MAX = 65_535
 WEIGHT_MAX = 65_535
 EXTERNAL_NODE_NAME_LENGTH_MAX = 128

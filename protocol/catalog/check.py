@@ -1,6 +1,6 @@
-"""A check as all members see it, and its encoding; `definition.py` has how its own node runs it.
+"""The published state of a check, and its encoding. `definition` describes how its node runs it.
 
-A new field goes to the end of the encoding: older nodes ignore it, and readers accept checks without it.
+Add new fields at the end of the encoding: older nodes ignore them, and readers must accept checks without them.
 """
 
 from dataclasses import dataclass, replace
@@ -34,17 +34,17 @@ CHECK_PREFIX = b"c"
 SERF_HEALTH_ID = "serfHealth"
 NODE_MAINTENANCE_ID = "_node_maintenance"
 SERVICE_MAINTENANCE_PREFIX = "_service_maintenance:"
-"""Followed by the id of the service."""
+"""Followed by the ID of the service."""
 PENDING_ID = "_pending_checks"
 """The ID of the check that stands in for missing checks of a node; for a service, a colon and its ID follow."""
 CHECK_KIND_MAX = 255
-"""Of all versions."""
+"""The highest number that any version may use for a kind."""
 _FIELD_COUNT = 6
 _DEFAULT_NOTES = "Maintenance mode is enabled for this {}, but no reason was provided. This is a default message."
 
 
 class CheckStatus(Enum):
-    """The result of a check. The order is that of the numbers on the wire."""
+    """The health that a check reports. The order defines the numbers on the wire."""
 
     PASSING = "passing"
     WARNING = "warning"
@@ -52,7 +52,7 @@ class CheckStatus(Enum):
 
 
 class CheckKind(Enum):
-    """What determines the status of a check. The order is that of the numbers on the wire."""
+    """The type of a check. The order defines the numbers on the wire."""
 
     NONE = ""
     """Nothing runs: maintenance and serfHealth."""
@@ -63,7 +63,7 @@ class CheckKind(Enum):
     DOCKER = "docker"
     GRPC = "grpc"
     ALIAS = "alias"
-    """It mirrors the checks of a service."""
+    """Mirrors the health of another service or node."""
 
 
 _STATUSES = tuple(CheckStatus)
@@ -74,24 +74,24 @@ _KIND_NUMBERS = {kind: number for number, kind in enumerate(_KINDS)}
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """A check of one member with its current status. Ids are unique within a member."""
+    """A health check and its current status. IDs are unique within a node."""
 
     id: str
     name: str
     status: CheckStatus = CheckStatus.CRITICAL
     notes: str = ""
-    """Of this node's own check 4,096 bytes, of another's at most 512 characters and 1,536 bytes."""
+    """Up to 4,096 bytes on the check's own node; elsewhere up to 512 characters and 1,536 bytes."""
     output: str = ""
-    """Of this node's own check 4,096 bytes, of another's at most 512."""
+    """Up to 4,096 bytes on the check's own node; elsewhere up to 512."""
     service_id: str = ""
-    """Empty: it is a check of the whole node."""
+    """Empty for a node check."""
     kind: CheckKind = CheckKind.NONE
     external: ExternalDefinition | None = None
     """The type and definition that an external node's check was registered with."""
 
     @property
     def is_maintenance(self) -> bool:
-        """Whether it stands while a service or the node is in maintenance: only its id shows that."""
+        """Whether this check marks a service or node as being in maintenance."""
         return self.id == NODE_MAINTENANCE_ID or self.id.startswith(SERVICE_MAINTENANCE_PREFIX)
 
     @property
@@ -101,13 +101,13 @@ class Check:
 
     @property
     def type_name(self) -> str:
-        """Its kind as HTTP answers name it, `maintenance` among them; empty for serfHealth."""
+        """The type as the HTTP APIs show it, which may be `maintenance`; empty for serfHealth."""
         if self.external is not None and self.external.type_name:
             return self.external.type_name
         return "maintenance" if self.kind is CheckKind.NONE and self.is_maintenance else self.kind.value
 
     def encode(self) -> bytes:
-        """Return the value of its fact, output and notes clipped; the id is in the key."""
+        """Return the value of its fact, with output and notes truncated."""
         output, notes = clip_output(self.output), _clip_notes(self.notes)
         status, kind = _STATUS_NUMBERS[self.status], _KIND_NUMBERS[self.kind]
         added = () if self.external is None else (self.external.to_wire(),)
@@ -118,7 +118,7 @@ class Check:
         """Decode the value under the key of a check.
 
         Raises:
-            MalformedMessage: any field of another type or beyond its bound.
+            MalformedMessage: a field has the wrong type or exceeds its limit.
         """
         expect_text_id(id, "check id", CHECK_ID_LENGTH_MAX, CHECK_ID_SIZE_MAX)
         if (size := 1 + len(id.encode()) + len(data)) > FACT_SIZE_MAX:
@@ -141,14 +141,14 @@ class Check:
 
     @property
     def size_max(self) -> int:
-        """Bytes of its value with the longest output that travels."""
+        """The size of its encoding with the longest output."""
         return len(replace(self, output="x" * OUTPUT_SIZE_MAX).encode())
 
     def checked(self) -> Self:
-        """Return this check if it is within all bounds, whatever its output will be.
+        """Return this check if it stays within all limits with any output.
 
         Raises:
-            InvalidRequest: one sentence, what is out of bounds.
+            InvalidRequest: a field exceeds its limit.
         """
         try:
             self.decode(self.id, replace(self, output="x" * OUTPUT_SIZE_MAX).encode())
@@ -165,22 +165,22 @@ def check_key(id: str) -> bytes:
 
 
 def serf_health(is_failed: bool) -> Check:
-    """Return the check that the catalog shows of each member: whether it is alive."""
+    """Return the check that shows whether a member is alive."""
     status = CheckStatus.CRITICAL if is_failed else CheckStatus.PASSING
     output = "Agent not live or unreachable" if is_failed else "Agent alive and reachable"
     return Check(SERF_HEALTH_ID, "Serf Health Status", status, output=output)
 
 
 def maintenance_id(service_id: str | None) -> str:
-    """Return the id of the maintenance of a service, or (None) of the node."""
+    """Return the ID of the maintenance check of a service, or of the node with None."""
     return NODE_MAINTENANCE_ID if service_id is None else SERVICE_MAINTENANCE_PREFIX + service_id
 
 
 def maintenance_check(service_id: str | None, reason: str) -> Check:
-    """Return the check that stands while a service, or (None) the node, is in maintenance: critical.
+    """Return the critical check that marks maintenance of a service, or of the node with None.
 
     Raises:
-        InvalidRequest: the reason is no Unicode text.
+        InvalidRequest: the reason is not valid Unicode.
     """
     what = "node" if service_id is None else "service"
     check = Check(
@@ -198,7 +198,7 @@ def is_pending_id(id: str) -> bool:
 
 
 def clip_text(text: str, size_max: int = KEPT_OUTPUT_SIZE_MAX) -> str:
-    """Return the beginning of a text, with a note of its whole size if it was longer."""
+    """Truncate text to `size_max` bytes, appending a note on its original size."""
     data = text.encode(errors="replace")
     if len(data) <= size_max:
         return data.decode()
@@ -207,12 +207,12 @@ def clip_text(text: str, size_max: int = KEPT_OUTPUT_SIZE_MAX) -> str:
 
 
 def clip_output(text: str) -> str:
-    """Return the beginning of an output, at most 512 bytes of UTF-8, cut between characters."""
+    """Truncate output to the published size, at a character boundary."""
     return text.encode(errors="replace")[:OUTPUT_SIZE_MAX].decode(errors="ignore")
 
 
 def _clip_notes(text: str) -> str:
-    """Return the beginning of notes, at most 512 characters and 1,536 bytes.
+    """Truncate notes to the published length and size.
 
     Raises:
         UnicodeEncodeError: it contains a lone surrogate.
@@ -224,6 +224,6 @@ def _clip_notes(text: str) -> str:
 
 
 def _read_kind(number: Any) -> CheckKind:
-    """Return the kind of a check; one that only later versions know is shown as none."""
+    """Decode a kind. One from a later version becomes NONE."""
     number = expect_int(number, "check kind", CHECK_KIND_MAX)
     return _KINDS[number] if number < len(_KINDS) else CheckKind.NONE

@@ -1,4 +1,4 @@
-"""How a check is run, as it was registered; `check.py` has what all members see of it."""
+"""Check definitions and their validation. `check` has the state that is published."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -10,38 +10,36 @@ from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 
 INTERVAL_MIN_S = 1.0
-"""A shorter interval is raised to this: a typing error must not keep a machine busy."""
+"""Shorter intervals are raised to this, so that a typo cannot overload a machine."""
 DEREGISTER_MIN_S = 60.0
-"""A service that restarts must not be deregistered meanwhile."""
+"""Gives a restarting service time to recover before it is deregistered."""
 DURATION_MAX_S = 100 * 365 * 86_400.0
 URL_LENGTH_MAX = 4_096
-NETWORK_TIMEOUT_S = 10.0
-PROGRAM_TIMEOUT_S = 30.0
 
 
 class NotTtl(Exception):
-    """There is no check of that id, or it is no TTL check."""
+    """The check does not exist, or is not a TTL check."""
 
 
 @dataclass(frozen=True, slots=True)
 class CheckDefinition:
     """How a check is run.
 
-    Exactly one way is given: ttl_s, http, tcp, grpc, args, docker_container with args, or the service that it mirrors
-    (alias_node, alias_service).
+    Set exactly one of `ttl_s`, `http`, `tcp`, `grpc`, `args` (optionally with `docker_container`), or an alias target
+    (`alias_node`, `alias_service`).
     """
 
     id: str = ""
     name: str = ""
     notes: str = ""
     status: CheckStatus | None = None
-    """The initial one; None: critical."""
+    """The initial status; critical by default."""
     service_id: str = ""
-    """Empty: it is a check of the whole node. Set by the node for the checks of a service."""
+    """Empty for a node check. Filled in when the check is registered with a service."""
     ttl_s: float = 0.0
     interval_s: float = 0.0
     timeout_s: float = 0.0
-    """0: the default of its kind. It may exceed the interval."""
+    """Defaults to 10 s for network checks and 30 s for programs. It may exceed the interval."""
     http: str = ""
     """URL."""
     method: str = "GET"
@@ -51,35 +49,35 @@ class CheckDefinition:
     """host:port."""
     args: tuple[str, ...] = ()
     docker_container: str = ""
-    """Then `args` are run in it."""
+    """The container in which to run `args`."""
     deregister_after_s: float = 0.0
-    """0: never. Only for checks of a service."""
+    """Deregister the service once the check has been critical for this long; 0 disables this."""
     body: str = ""
-    """Of an HTTP request."""
+    """The body of the HTTP request."""
     success_before_passing: int = 0
-    """How many runs in a row must pass or warn before the check passes; 0 and 1: each counts. Not for TTL."""
+    """Consecutive passing or warning results needed to change the status. Ignored by TTL checks."""
     failures_before_critical: int = 0
-    """How many runs in a row must fail before the check is critical; 0 and 1: each counts. Not for TTL."""
+    """Consecutive failures needed to become critical. Ignored by TTL checks."""
     output_max_size: int = 0
-    """Bytes of an output that are kept; 0, and above 4,096: 4,096."""
+    """Bytes of output to keep. The default and the maximum are 4,096."""
     grpc: str = ""
     """host:port, or host:port/service."""
     grpc_use_tls: bool = False
     alias_node: str = ""
-    """A node's name; empty: this one."""
+    """The node to mirror; this node by default."""
     alias_service: str = ""
-    """The id of a service there; empty: the node as a whole."""
+    """The ID of the service to mirror; the whole node by default."""
     tls_server_name: str = ""
-    """The name that the server's certificate must have; empty: the host that is asked."""
+    """The name to verify in the server's certificate; the host by default."""
     tcp_use_tls: bool = False
     disable_redirects: bool = False
-    """The first HTTP answer counts, also where it leads elsewhere."""
+    """Use the first HTTP response even if it is a redirect."""
     failures_before_warning: int = 0
-    """How many runs in a row must fail before the check warns; 0: as many as make it critical. Not for TTL."""
+    """Consecutive failures needed for a warning; 0 means no warning stage. Ignored by TTL checks."""
 
     @property
     def kind(self) -> CheckKind:
-        """What determines its status; NONE: no way is given."""
+        """The type of the check; NONE if the definition specifies none."""
         if self.ttl_s:
             return CheckKind.TTL
         if self.http:
@@ -96,17 +94,12 @@ class CheckDefinition:
 
     @property
     def is_awaited(self) -> bool:
-        """Whether its status is reported, by its owner or the service that it mirrors: nothing is run."""
+        """Whether this is a TTL or alias check, whose status is reported instead of polled."""
         return self.kind in (CheckKind.TTL, CheckKind.ALIAS)
 
     @property
-    def timeout(self) -> float:
-        """Seconds that one run may take: `timeout_s`, or the default for its kind."""
-        return self.timeout_s or (PROGRAM_TIMEOUT_S if self.runs_programs else NETWORK_TIMEOUT_S)
-
-    @property
     def output_size(self) -> int:
-        """Bytes of an output that are kept, 1 to 4,096."""
+        """The effective limit on output, from 1 to 4,096 bytes."""
         return min(self.output_max_size or KEPT_OUTPUT_SIZE_MAX, KEPT_OUTPUT_SIZE_MAX)
 
     @property
@@ -115,10 +108,10 @@ class CheckDefinition:
         return bool(self.args) or bool(self.docker_container)
 
     def checked(self) -> Self:
-        """Return this definition with its times raised to the minimum.
+        """Validate this definition, and return it with its durations raised to their minimums.
 
         Raises:
-            InvalidRequest: one sentence, what is missing or out of bounds.
+            InvalidRequest: a field is missing or out of range.
         """
         program, mirrored = self.docker_container or self.args, self.alias_node or self.alias_service
         ways = (self.ttl_s != 0, self.http, self.tcp, self.grpc, program, mirrored)
@@ -156,26 +149,26 @@ class CheckDefinition:
         )
 
     def begin(self) -> Check:
-        """Return the check as it stands before its first result.
+        """Return the check's state before its first result.
 
         Raises:
-            InvalidRequest: its texts are out of bounds.
+            InvalidRequest: a text field exceeds its limit.
         """
         status = self.status or CheckStatus.CRITICAL
         return Check(self.id, self.name, status, self.notes, "", self.service_id, self.kind).checked()
 
     def runs_like(self, other: "CheckDefinition") -> bool:
-        """Return whether another definition is run in the same way, whatever its name and notes."""
+        """Return whether two definitions differ only in name, notes and initial status."""
         return replace(self, name="", notes="", status=None) == replace(other, name="", notes="", status=None)
 
 
 def name_checks(service: Service, checks: Sequence[CheckDefinition]) -> list[CheckDefinition]:
-    """Return a service's checks with default ids and names where they have none, and long notes clipped.
+    """Validate a service's checks, filling in default IDs and names and truncating long notes.
 
-    Of two checks with one id the last counts, as in Consul.
+    As in Consul, the last of several checks with the same ID wins.
 
     Raises:
-        InvalidRequest: one is out of bounds.
+        InvalidRequest: one of them is invalid.
     """
     ids = [f"service:{service.id}" + (f":{number}" if len(checks) > 1 else "") for number in range(1, len(checks) + 1)]
     named = [
@@ -192,10 +185,10 @@ def name_checks(service: Service, checks: Sequence[CheckDefinition]) -> list[Che
 
 
 def check_definition(definition: CheckDefinition) -> CheckDefinition:
-    """Return a check with its name as id where it has none, and its times raised to the minimum.
+    """Validate a check for registration. Its ID defaults to its name.
 
     Raises:
-        InvalidRequest: it is out of bounds, or its id is reserved for the node's own checks.
+        InvalidRequest: it is invalid, or its ID is reserved for a built-in check.
     """
     if not definition.name:
         raise InvalidRequest("a check must have a name")

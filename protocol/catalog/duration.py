@@ -1,4 +1,4 @@
-"""Durations as Go writes them, which is what Nomad's and Consul's clients send, and definitions hold."""
+"""Durations in Go's syntax, as used by Consul and Nomad clients and in definition files."""
 
 import re
 from typing import Final
@@ -19,9 +19,9 @@ _UNITS: Final = {
     "h": 3_600 * SECOND,
 }
 DURATION_MAX: Final = (1 << 63) - 1
-"""Go's int64 of nanoseconds, some 292 years."""
+"""Go's maximum, about 292 years."""
 TEXT_LENGTH_MAX: Final = 64
-"""Longer than any duration a client writes; keeps whole-number arithmetic small."""
+"""Longer than any real duration; keeps the integer arithmetic cheap."""
 
 _NUMBER: Final = re.compile(r"[0-9]*\.?[0-9]*")
 _UNIT: Final = re.compile(r"[^.0-9]*")
@@ -29,9 +29,7 @@ _PART: Final = re.compile("([0-9]*)(?:\\.([0-9]*))?(ns|us|\u00b5s|\u03bcs|ms|s|m
 
 
 def parse_duration(text: str) -> int:
-    """Return a duration ("300ms", "1.5h", "1h30m", ".5s", "+5s", "-1s" or "0") in whole nanoseconds, cut towards zero.
-
-    Follows Go's time.ParseDuration.
+    """Parse a duration such as "300ms", "1h30m", ".5s" or "-1s" into nanoseconds, like Go's time.ParseDuration.
 
     Raises:
         ValueError: a missing or unknown unit, a space, or beyond 64 bits.
@@ -56,15 +54,11 @@ def parse_duration(text: str) -> int:
 
 
 def read_duration(text: str) -> int:
-    """Return "300ms", "1.5h", "1h30m", "-1s" or "0" in whole nanoseconds.
-
-    Raises:
-        ValueError: it is no duration; the text is Go's.
-    """
+    """Like `parse_duration`, but with Go's error messages."""
     try:
         return parse_duration(text)
     except ValueError:
-        raise ValueError(f"time: {_find_wrong(text)}") from None
+        raise ValueError(f"time: {_describe_error(text)}") from None
 
 
 def format_duration(nanoseconds: int) -> str:
@@ -83,8 +77,8 @@ def _in_unit(nanoseconds: int, unit: str) -> str:
     return f"{whole}.{fraction * SECOND // _UNITS[unit]:09}".rstrip("0").removesuffix(".") + unit
 
 
-def _find_wrong(text: str) -> str:
-    """Return the first error that Go finds from left to right; any other is a value out of bounds."""
+def _describe_error(text: str) -> str:
+    """Return the message for the leftmost error, as Go reports it."""
     position = 1 if text[:1] in ("+", "-") else 0
     while position < len(text):
         number = _NUMBER.match(text, position)

@@ -1,8 +1,8 @@
 """External nodes: machines without an agent, whose services and checks any member may register.
 
-Each is described by entries, each under its own key: the node, a service, a check, its coordinate. A member signs the
-entries that were registered with it. Several members may hold entries of one key: then the newest counts everywhere. A
-deregistration is an entry without a body, which replaces older ones.
+The node, each service, each check and the coordinate are separate *entries*, each signed by the member that it was
+registered with. If several members publish the same key, the newest entry wins. A deregistration is a tombstone: an
+entry with an empty body.
 """
 
 from dataclasses import dataclass
@@ -38,7 +38,6 @@ from shoal.protocol.wire.field import (
 from shoal.protocol.wire.text import fold_name
 
 EXTERNAL_PREFIX = b"x"
-"""The first byte of an entry's key, as `s` and `c` are for a member's own services and checks."""
 WRITTEN_MAX = U63_MAX - 1
 """Leaves room for a later entry."""
 UUID_LENGTH = 36
@@ -49,7 +48,7 @@ _FIELD_COUNT = 6
 
 
 class Part(Enum):
-    """What an entry describes. A removed node takes its other entries along."""
+    """What an entry describes. Deregistering a node also deregisters its other entries."""
 
     NODE = b"n"
     SERVICE = b"s"
@@ -62,10 +61,10 @@ class ExternalKey:
     """The key of one entry."""
 
     node: str
-    """The node's name with A to Z in lower case (`fold_name`): names are compared without case."""
+    """The node's name with ASCII letters in lowercase (`fold_name`)."""
     part: Part
     id: str = ""
-    """Of the service or check."""
+    """The ID of the service or check."""
 
     def encode(self) -> bytes:
         """Return the key of its fact.
@@ -91,15 +90,15 @@ class ExternalKey:
 
     @staticmethod
     def is_one(key: bytes) -> bool:
-        """Return whether a fact's key is an entry's."""
+        """Return whether a fact's key belongs to an external node."""
         return key[:1] == EXTERNAL_PREFIX
 
     @classmethod
     def decode(cls, key: bytes) -> Self | None:
-        """Decode the key of a fact; None: it is no entry's.
+        """Decode the key of a fact, or return None if it does not belong to an external node.
 
         Raises:
-            MalformedMessage: it is an entry's, and malformed.
+            MalformedMessage: it belongs to an external node but is malformed.
         """
         if not cls.is_one(key):
             return None
@@ -123,18 +122,18 @@ def _check_names(node: str, part: Part, id: str) -> None:
 
 
 def external_id(name: str) -> MemberId:
-    """Return the 16 bytes that identify an external node where members have their id; no member's are equal."""
+    """Derive the 16-byte ID that takes the place of a member ID for an external node."""
     return MemberId(blake2b(fold_name(name).encode(), digest_size=ULID_SIZE, person=_ID_PERSON).digest())
 
 
 @dataclass(frozen=True, slots=True)
 class ExternalEntry:
-    """What was registered or deregistered under one key."""
+    """One registration or deregistration."""
 
     written_at: int
-    """Unix ms, or one more than the entry that it replaces; the larger counts."""
+    """Unix time in milliseconds, raised if necessary to exceed that of the entry it replaces."""
     body: bytes
-    """An encoded ExternalNode, Service, Check or Coordinate; empty: deregistered."""
+    """An encoded ExternalNode, Service, Check or Coordinate; empty in a tombstone."""
 
     def encode(self) -> bytes:
         """Return the value of its fact."""
@@ -145,7 +144,7 @@ class ExternalEntry:
         """Decode the value of a fact, but not the body in it.
 
         Raises:
-            MalformedMessage: any field of another type or beyond its bound.
+            MalformedMessage: a field has the wrong type or exceeds its limit.
         """
         written_at, body = expect_fields(unpack(data, FIELDS_MAX), "entry of an external node", 2)
         return cls(expect_int(written_at, "time of an entry", WRITTEN_MAX), expect_blob(body, "entry", FACT_SIZE_MAX))
@@ -162,9 +161,9 @@ class ExternalNode:
     """As registered; may be empty."""
     datacenter: str = ""
     tagged_addresses: tuple[tuple[str, str], ...] = ()
-    """Sorted by name, each once."""
+    """Sorted by name, without duplicates."""
     meta: tuple[tuple[str, str], ...] = ()
-    """Sorted by key, each once."""
+    """Sorted by key, without duplicates."""
 
     def encode(self) -> bytes:
         """Return the body of its entry."""
@@ -175,7 +174,7 @@ class ExternalNode:
         """Decode the body of an entry.
 
         Raises:
-            MalformedMessage: any field of another type or beyond its bound.
+            MalformedMessage: a field has the wrong type or exceeds its limit.
         """
         fields = expect_fields(unpack(data, max(META_MAX, FIELDS_MAX)), "external node", _FIELD_COUNT)
         name, address, uuid, datacenter, tagged_addresses, meta = fields
@@ -183,7 +182,7 @@ class ExternalNode:
             expect_any_text(name, "external node's name", EXTERNAL_NODE_NAME_LENGTH_MAX, 1),
             expect_any_text(address, "external node's address", ADDRESS_LENGTH_MAX),
             expect_any_text(uuid, "external node's id", UUID_LENGTH),
-            expect_any_text(datacenter, "data centre", DATACENTER_LENGTH_MAX),
+            expect_any_text(datacenter, "data center", DATACENTER_LENGTH_MAX),
             expect_pairs(
                 tagged_addresses,
                 "tagged addresses",
@@ -195,10 +194,10 @@ class ExternalNode:
         )
 
     def checked(self) -> Self:
-        """Return this node if it is within all bounds.
+        """Return this node if it is within all limits.
 
         Raises:
-            InvalidRequest: one sentence, what is out of bounds.
+            InvalidRequest: a field exceeds its limit.
         """
         try:
             return self.decode(self.encode())

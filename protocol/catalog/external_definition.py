@@ -53,7 +53,7 @@ class ExternalDefinition:
 
     @classmethod
     def read(cls, type_name: str, fields: Fields | None) -> Self | None:
-        """Read a `Definition`; None: neither it nor the type says anything.
+        """Parse a `Definition`, or return None if both it and the type are empty.
 
         Raises:
             InvalidRequest: a value has the wrong type.
@@ -77,7 +77,7 @@ class ExternalDefinition:
 
     @classmethod
     def from_wire(cls, field: object) -> Self | None:
-        """Decode that field; None: it is malformed. The check still counts then, as it does on older nodes."""
+        """Decode the wire field; None if it is malformed. The check remains valid, as it does on older nodes."""
         match field:
             case (str(type_name), str(text), *_):
                 try:

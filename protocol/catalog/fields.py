@@ -1,11 +1,11 @@
-"""JSON objects as Consul's clients write them: keys in any case and spelling, null for a missing value.
+"""Typed access to JSON objects, as lenient as Consul's decoder.
 
-Keys are compared in lower case and without underscores, so `ServiceID`, `serviceid` and `service_id` are one; the last
-of them counts. Unknown keys are ignored, as by 0.7: later versions refuse them, which breaks clients. Once an object
-has been read, `Fields.ignored` lists them.
+Keys are matched ignoring case and underscores, so `ServiceID`, `serviceid` and `service_id` are the same key, and the
+last one wins. Null means missing. Unknown keys are ignored, as in Consul 0.7, because rejecting them breaks clients;
+`Fields.ignored` lists them afterward.
 
-Text may have any bytes, as in Go: what is not Unicode becomes U+FFFD, so that no report of a TTL check is lost for its
-output. Only names and ids are strict: two of them would become one.
+As in Go, text may contain any bytes. Invalid UTF-8 arrives here as lone surrogates and becomes U+FFFD, so a TTL update
+is never lost because of its output. Names and IDs are strict, because two different ones could otherwise become equal.
 """
 
 import re
@@ -20,11 +20,11 @@ from shoal.protocol.error import InvalidRequest
 _INTEGER_MAX: Final = (1 << 63) - 1
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 PARTS_MAX: Final = 4_096
-"""Objects in one list or object: as many checks as a node may have. A body has room for 340,000."""
+"""Objects in one list or map: as many as a node may have checks. A request body could hold 340,000."""
 
 
 class Undecoded(InvalidRequest):
-    """A value is of another type than its field; the text begins as Consul's does."""
+    """A field has an invalid value. The message starts as Consul's does."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"Request decode failed: {reason}")
@@ -53,7 +53,7 @@ def is_unicode(text: str) -> bool:
 
 
 def replace_surrogates(text: str) -> str:
-    """Return a text with U+FFFD for each byte, or half a surrogate pair, that is not Unicode."""
+    """Replace each lone surrogate with U+FFFD."""
     return text if text.isascii() else _SURROGATE.sub("\N{REPLACEMENT CHARACTER}", text)
 
 
@@ -63,7 +63,7 @@ def fold_key(key: str) -> str:
 
 
 class Fields:
-    """One JSON object; a missing value is empty or zero. All methods that read raise InvalidRequest."""
+    """One JSON object. A missing value reads as empty or zero, and a value of the wrong type raises InvalidRequest."""
 
     __slots__ = ("_discarded", "_keys", "_parts", "_read", "_values")
 
@@ -104,7 +104,7 @@ class Fields:
         return not any(self._values.values())
 
     def text(self, name: str) -> str:
-        """Return text of any bytes: what is not Unicode becomes U+FFFD."""
+        """Return text, with U+FFFD in place of invalid UTF-8."""
         return replace_surrogates(self._raw_text(name))
 
     def name(self, name: str) -> str:
@@ -132,7 +132,7 @@ class Fields:
         return value
 
     def integer(self, name: str, default: int = 0) -> int:
-        """Return a whole number of 64 bits; 8000.0 is one."""
+        """Return a 64-bit integer, which may be written as a float like 8000.0."""
         value = self._get(name, default)
         if isinstance(value, float) and value.is_integer():
             value = int(value)
@@ -156,7 +156,7 @@ class Fields:
         return self._duration(name) / SECOND
 
     def duration_ns(self, name: str) -> int:
-        """Return such a duration in whole nanoseconds."""
+        """Like `duration_s`, in nanoseconds."""
         return int(self._duration(name))
 
     def _duration(self, name: str) -> float:
@@ -175,21 +175,21 @@ class Fields:
         return value
 
     def texts(self, name: str) -> tuple[str, ...]:
-        """Return a list of texts; null in it is the empty text."""
+        """Return a list of strings, reading null as ""."""
         value = self._get(name, [])
         if not isinstance(value, list) or not all(item is None or isinstance(item, str) for item in value):
             raise _wrong(name, "a list of text", value)
         return tuple(replace_surrogates(item or "") for item in value)
 
     def text_map(self, name: str) -> dict[str, str]:
-        """Return an object of texts; its keys stay as they are, and null in it is the empty text."""
+        """Return a map of strings, reading null as "". Keys keep their case."""
         value = self._get(name, {})
         if not isinstance(value, dict) or not all(item is None or isinstance(item, str) for item in value.values()):
             raise _wrong(name, "an object of text", value)
         return {_key(name, key): replace_surrogates(item or "") for key, item in value.items()}
 
     def texts_map(self, name: str) -> dict[str, tuple[str, ...]]:
-        """Return an object of lists of texts; its keys stay as they are, and null is the empty list or text."""
+        """Return a map of string lists, reading null as empty. Keys keep their case."""
         value = self._get(name, {})
         if not isinstance(value, dict):
             raise _wrong(name, "an object of lists of text", value)
@@ -200,7 +200,7 @@ class Fields:
         return {key: tuple(replace_surrogates(item or "") for item in items) for key, items in lists.items()}
 
     def part_map(self, name: str) -> "dict[str, Fields]":
-        """Return an object of objects; its keys stay as they are, and null in it is an empty one."""
+        """Return a map of objects, reading null as an empty object. Keys keep their case."""
         value = self._get(name, {})
         if not isinstance(value, dict) or not all(item is None or isinstance(item, dict) for item in value.values()):
             raise _wrong(name, "an object of objects", value)
@@ -210,7 +210,7 @@ class Fields:
         return parts
 
     def part(self, name: str) -> "Fields | None":
-        """Return an object inside this one; None: there is none."""
+        """Return a nested object, or None if it is missing."""
         value = self._get(name, None)
         if value is None:
             return None
@@ -219,7 +219,7 @@ class Fields:
         return self._parts.setdefault(name, [Fields(value)])[0]
 
     def parts(self, name: str) -> "list[Fields]":
-        """Return a list of objects; null in it is skipped."""
+        """Return a list of objects, skipping nulls."""
         value = self._get(name, [])
         if not isinstance(value, list) or not all(item is None or isinstance(item, dict) for item in value):
             raise _wrong(name, "a list of objects", value)
@@ -264,7 +264,7 @@ def _wrong(name: str, wanted: str, value: object) -> Undecoded:
 
 
 def kind_of(value: object) -> str:
-    """Return what a value is, as a refusal names it."""
+    """Describe the type of a value for an error message."""
     match value:
         case None:
             return "null"

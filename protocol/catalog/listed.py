@@ -1,4 +1,4 @@
-"""Values as the catalog lists them: with the indexes of their changes, a check with its node and service."""
+"""Services and checks with the extra fields that catalog responses include."""
 
 from dataclasses import dataclass
 from typing import Generic, TypeVar
@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Indexed(Generic[T]):
-    """A value, and the indexes of the changes that made it and changed it last."""
+    """A value with the indexes of its creation and its last change."""
 
     value: T
     create_index: int
@@ -20,17 +20,17 @@ class Indexed(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class ListedCheck:
-    """A check as lists show it. The indexes are 0 where a node lists its own checks."""
+    """A check with its node and service. The indexes are 0 in an agent's list of its own checks."""
 
     check: Check
     node: str
-    """The node's shown name."""
+    """The node's display name."""
     service: Service | None = None
-    """The service that the check belongs to; None: it belongs to the node, or its service is not registered."""
+    """None for a node check, or if the service is not registered."""
     create_index: int = 0
     modify_index: int = 0
 
     @property
     def service_name(self) -> str:
-        """The name of its service; empty: without one."""
+        """The name of its service, or an empty string."""
         return "" if self.service is None else self.service.name

@@ -1,14 +1,14 @@
-"""Manifests: how a reader knows that it holds all checks of an instance.
+"""Manifests, which tell a reader whether it has all checks of a service instance.
 
-A service and its checks are separate facts, which arrive in any order. So each check has a 64-bit *token*, and each
-service a *manifest* with the XOR of its checks' tokens. A reader whose tokens add up to another digest lacks a check,
-or holds one of an earlier registration. Both travel in the metadata of their facts, which older nodes relay and ignore.
+A service and its checks are separate facts that arrive in any order. Each check therefore has a 64-bit *token*, and
+each service has a *manifest* with the XOR of its checks' tokens. A reader that computes a different digest is missing a
+check or has an outdated one. Tokens and manifests travel in fact metadata, which older nodes relay but ignore.
 
-The checks of the node itself have one manifest, a fact under `NODE_MANIFEST_KEY`. A service names the oldest one that
-it accepts, so a change of the node's checks republishes no service.
+Node checks share one manifest, published under `NODE_MANIFEST_KEY`. A service names the oldest node manifest that it
+accepts, so a change to the node's checks republishes no service.
 
-Any member may change the checks of an external node, so their tokens follow from ID and status alone, and the digest of
-an external service covers the checks of its node, too.
+Any member may change the checks of an external node. Their tokens are therefore derived from ID and status alone, and
+the digest of an external service also covers the checks of its node.
 """
 
 from collections import Counter
@@ -35,7 +35,7 @@ class Manifest:
 
     digest: int
     status: CheckStatus
-    """The worst among them and the checks of the node."""
+    """The worst status among these checks and the node checks."""
     node_stamp: int = 0
     """In the node's manifest, a number that grows with each one. In a service's, the least that the node's must have;
     0 if the node had no checks."""

@@ -1,7 +1,7 @@
-"""Registrations, from requests and from files: every spelling of every version of Consul's clients.
+"""Parses service and check registrations from requests and files, in the formats of all Consul versions.
 
-Where a check names several kinds, the first of TTL, HTTP, TCP, gRPC, Docker and script counts, as in 0.7, whose page
-shows all of them in one example. A kind without its interval does not count, and an alias allows no other kind.
+If a check specifies several types, the first of TTL, HTTP, TCP, gRPC, Docker and script wins, because the documentation
+of Consul 0.7 shows them all in one example. A type without its interval is ignored, and an alias excludes all others.
 """
 
 import re
@@ -18,7 +18,8 @@ from shoal.protocol.catalog.text import quote, shorten
 from shoal.protocol.error import InvalidRequest
 
 ABSENT_KINDS: Final = {"udp": "UDP", "h2ping": "H2PING", "osservice": "OSService"}
-"""Kinds of checks of later Consuls that no node here runs, by key; ignored, such a check would seem to lack a TTL."""
+"""Check types of later Consul versions that Shoal does not run. Ignoring one would give a confusing error about a
+TTL."""
 TTL_MISSING: Final = "Invalid check: TTL must be > 0 for TTL checks"
 INTERVAL_MISSING: Final = "Invalid check: Interval must be > 0 for Script, HTTP, or TCP checks"
 OUTPUT_SIZE_BAD: Final = "Invalid check: MaxOutputMaxSize must be positive"
@@ -32,13 +33,13 @@ SERVICE_STATUS_BAD: Final = "Status for checks must 'passing', 'warning', 'criti
 SERVICE_ADDRESS_BAD: Final = "Invalid service address"
 
 OWN_SERVICE: Final = "consul"
-"""The id of every node's own service, as Consul's dialect shows it."""
+"""The ID of the built-in service that the Consul API lists for every node."""
 SHELL: Final = "/bin/sh"
 SERVICE_FIELDS: Final = (
     *("name", "id", "tags", "address", "port", "meta", "weights", "tagged_addresses", "enable_tag_override"),
     *("check", "checks", "namespace"),
 )
-"""What is read of a service, in snake_case."""
+"""The supported fields of a service, in snake_case."""
 CHECK_FIELDS: Final = (
     *("name", "id", "check_id", "service_id", "notes", "status", "interval", "timeout", "ttl", "http", "method"),
     *("header", "body", "disable_redirects", "tls_server_name", "tls_skip_verify", "tcp", "tcp_use_tls"),
@@ -46,9 +47,9 @@ CHECK_FIELDS: Final = (
     *("docker_container_id", "alias_node", "alias_service", "deregister_critical_service_after"),
     *("success_before_passing", "failures_before_critical", "output_max_size", "namespace"),
 )
-"""What is read of a check, in snake_case."""
+"""The supported fields of a check, in snake_case."""
 _ANY_ADDRESSES: Final = frozenset({"0.0.0.0", "::", "[::]"})
-"""A service may listen there, but no client can connect to it; exactly these are refused."""
+"""Wildcard addresses, which a service can listen on but no client can connect to."""
 
 RESERVED_META_PREFIX: Final = "consul-"
 _META_KEY: Final = re.compile(r"[a-zA-Z0-9_-]+\Z")
@@ -123,7 +124,7 @@ def reject_connect(fields: Fields) -> None:
 
 
 def read_status(text: str) -> CheckStatus | None:
-    """Return a status, exactly as written; None: there is no such status."""
+    """Parse a status, case-sensitively; None if it is unknown."""
     return _STATUSES.get(text)
 
 
@@ -142,7 +143,7 @@ def read_check(fields: Fields) -> CheckDefinition:
     """Read the body of /v1/agent/check/register.
 
     Raises:
-        InvalidRequest: an unsupported field; else, in Consul's order and words: no name, a bad status, no usable kind.
+        InvalidRequest: a field is unsupported, or the name, status or type is invalid (with Consul's messages).
     """
     reject_unsupported(fields, TENANCY)
     name = fields.name("name")
@@ -155,10 +156,10 @@ def read_check(fields: Fields) -> CheckDefinition:
 
 
 def read_service(fields: Fields, *, single_first: bool = False) -> tuple[Service, list[CheckDefinition]]:
-    """Read a service with the checks of `Checks` and then `Check`, or in a request the other way round, as a Consul.
+    """Parse a service and its checks: `Checks` and then `Check`, or the reverse with `single_first`, as in requests.
 
     Raises:
-        InvalidRequest: in Consul's words: no name, an unusable address, a bad status or kind of a check; a reserved id.
+        InvalidRequest: a field is missing or invalid (with Consul's messages), or the ID is reserved.
     """
     name = fields.name("name")
     if not name:
@@ -176,7 +177,7 @@ def read_service(fields: Fields, *, single_first: bool = False) -> tuple[Service
 
 
 def read_common_fields(fields: Fields, id: str, name: str) -> Service:
-    """Read the fields that agent and catalog have in common: all but the weights.
+    """Parse the service fields that agent and catalog registrations share: all except the weights.
 
     Raises:
         InvalidRequest: an unsupported field, an unusable name or address, or a port out of range.
@@ -239,7 +240,7 @@ def _read_status_and_kind(fields: Fields, bad_status: str) -> CheckDefinition:
 
 
 def _discard_other_kinds(check: CheckDefinition, fields: Fields) -> None:
-    """Count the kinds that another one overrode as ignored."""
+    """Mark the check types that another one overrode as ignored."""
     kept = {"http": check.http, "tcp": check.tcp, "grpc": check.grpc, "dockercontainerid": check.docker_container}
     for name, value in (kept | dict.fromkeys(("args", "scriptargs", "script"), check.args)).items():
         if not value:
@@ -247,7 +248,7 @@ def _discard_other_kinds(check: CheckDefinition, fields: Fields) -> None:
 
 
 def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
-    """Set the fields of the one kind that counts."""
+    """Fill in the fields of the check type that wins."""
     for key, kind in ABSENT_KINDS.items():
         if fields.text(key):
             raise InvalidRequest(f"Invalid check: {kind} checks are not run here: use TTL, HTTP, TCP, GRPC or Args")
@@ -266,7 +267,7 @@ def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
     node, service = fields.text("aliasnode"), fields.text("aliasservice")
     if node or service:
         if is_run or ttl_s > 0:
-            raise InvalidRequest(_alias_refusal(is_run, interval_s))
+            raise InvalidRequest(_alias_error(is_run, interval_s))
         return replace(check, alias_node=node, alias_service=service)
     if ttl_s > 0:
         return replace(check, ttl_s=ttl_s)
@@ -283,8 +284,8 @@ def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
     raise InvalidRequest(INTERVAL_MISSING if is_run else TTL_MISSING)
 
 
-def _alias_refusal(is_run: bool, interval_s: float) -> str:
-    """Return the refusal of an alias that has another kind, too."""
+def _alias_error(is_run: bool, interval_s: float) -> str:
+    """Return the error message for an alias that also has another type."""
     if not is_run:
         return ALIAS_WITH_TTL
     return ALIAS_WITH_INTERVAL if interval_s > 0 else INTERVAL_MISSING

@@ -1,4 +1,4 @@
-"""A service of a member, and its encoding."""
+"""Service instances and their encoding."""
 
 from dataclasses import dataclass, replace
 from typing import Any, Self
@@ -38,30 +38,30 @@ _FIELD_COUNT = 8
 
 
 class NoSuchService(Exception):
-    """There is no service of that id at that node."""
+    """The node has no service with that ID."""
 
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """A service of one member. Ids are unique within a member, names are shared."""
+    """One instance of a service. IDs are unique within a node; instances of the same service share a name."""
 
     id: str
     name: str
     tags: tuple[str, ...] = ()
     address: str = ""
-    """Empty: the member's address."""
+    """Defaults to the node's address."""
     port: int = 0
-    """0: none."""
+    """0 if the service has no port."""
     meta: tuple[tuple[str, str], ...] = ()
-    """Sorted by key, each once."""
+    """Sorted by key, without duplicates."""
     enable_tag_override: bool = False
     weights: tuple[int, int] = (1, 1)
-    """Passing, warning; each 0 to 65,535."""
+    """The weights while passing and while warning, each from 0 to 65,535."""
     tagged_addresses: tuple[tuple[str, str, int], ...] = ()
-    """The name of a network, with address and port there; sorted by name, each once."""
+    """(network, address, port), sorted by network and without duplicates."""
 
     def encode(self) -> bytes:
-        """Return the value of its fact; the id is in the key."""
+        """Return the value of its fact."""
         where = (self.address, self.port)
         return pack(
             (self.name, self.tags, *where, self.meta, self.enable_tag_override, self.weights, self.tagged_addresses)
@@ -72,7 +72,7 @@ class Service:
         """Decode the value under the key of a service.
 
         Raises:
-            MalformedMessage: any field of another type or beyond its bound.
+            MalformedMessage: a field has the wrong type or exceeds its limit.
         """
         expect_text_id(id, "service id", SERVICE_ID_LENGTH_MAX, SERVICE_ID_SIZE_MAX)
         if (size := 1 + len(id.encode()) + len(data)) > FACT_SIZE_MAX:
@@ -93,10 +93,10 @@ class Service:
         )
 
     def checked(self) -> Self:
-        """Return this service if it is within all bounds.
+        """Return this service if it is within all limits.
 
         Raises:
-            InvalidRequest: one sentence, what is out of bounds.
+            InvalidRequest: a field exceeds its limit.
         """
         for what, values, count_max in (("tags", self.tags, TAGS_MAX), ("entries of meta", self.meta, META_MAX)):
             if len(values) > count_max:

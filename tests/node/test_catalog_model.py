@@ -15,7 +15,7 @@ from shoal.node.events.event import CheckChange, ServiceChange, ServiceChangeKin
 from shoal.node.services import removal_queue
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.changes import pop_changes
-from shoal.node.services.removal_queue import GONE_AT_ONCE
+from shoal.node.services.removal_queue import REMOVALS_PER_ITERATION
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id
 from shoal.protocol.catalog.service import Service, service_key
@@ -90,7 +90,7 @@ class FedNode:
     def settle(self) -> None:
         """Carry out all removals that wait."""
         while self.catalog.removals.backlog:
-            self.catalog.removals.take_turn()
+            self.catalog.removals.start_iteration()
 
 
 def _value(rng: Random, key: bytes, version: int) -> bytes:
@@ -165,7 +165,7 @@ def _check_against_engine(node: FedNode) -> None:
 def test_catalog_shows_what_the_engine_holds(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     """Members come, publish, rename, fail, leave, return, and are reaped or revoked, as is the node itself."""
     rng, versions = Random(seed), count(FIRST + 20)
-    monkeypatch.setattr(removal_queue, "GONE_AT_ONCE", rng.choice((1, 3, 500)))
+    monkeypatch.setattr(removal_queue, "REMOVALS_PER_ITERATION", rng.choice((1, 3, 500)))
     monkeypatch.setattr(store, "FACTS_MAX", rng.choice((5, 50)))
     monkeypatch.setattr(store, "FACTS_TOTAL_SIZE_MAX", rng.choice((300, 2_000, 100_000)))
     monkeypatch.setattr(store, "OLD_MIN_S", rng.choice((0.0, 5.0)))
@@ -177,7 +177,7 @@ def test_catalog_shows_what_the_engine_holds(monkeypatch: pytest.MonkeyPatch, se
         tags_of(node.catalog)
         node.check_reports()
         if rng.random() < 0.3:
-            node.catalog.removals.take_turn()
+            node.catalog.removals.start_iteration()
         if rng.random() < 0.2:
             node.wait(rng.choice((1.0, 10.0, 40.0)))
         if rng.random() < 0.5:
@@ -225,7 +225,7 @@ ENDS: dict[str, Callable[[FedNode], None]] = {
 def test_end_of_a_member_with_many_services_ends_no_node(end: Callable[[FedNode], None]) -> None:
     """A member with more services than one turn removes goes with all of them, and nothing is raised."""
     node = FedNode(Settings.lan(reap_after_s=60.0))
-    node.receive(SUBJECT.record(FIRST), *_offers(SUBJECT, range(GONE_AT_ONCE + 10)))
+    node.receive(SUBJECT.record(FIRST), *_offers(SUBJECT, range(REMOVALS_PER_ITERATION + 10)))
     end(node)
     assert not instances_of(node.catalog, "web")
     node.settle()
@@ -234,7 +234,7 @@ def test_end_of_a_member_with_many_services_ends_no_node(end: Callable[[FedNode]
 
 def test_flood_of_facts_does_not_outrun_their_removal(monkeypatch: pytest.MonkeyPatch) -> None:
     """Facts that displace each other fill the catalog no more than the engine, also while its task gets no turn."""
-    monkeypatch.setattr(removal_queue, "GONE_AT_ONCE", 1)
+    monkeypatch.setattr(removal_queue, "REMOVALS_PER_ITERATION", 1)
     monkeypatch.setattr(store, "FACTS_MAX", 10)
     node = FedNode()
     node.receive(*_offers(PEER, range(200)))
@@ -244,7 +244,7 @@ def test_flood_of_facts_does_not_outrun_their_removal(monkeypatch: pytest.Monkey
 @pytest.mark.parametrize("subject", ["owners", "the node itself"])
 def test_many_owners_that_end_at_once_go_a_portion_a_turn(monkeypatch: pytest.MonkeyPatch, subject: str) -> None:
     """The bound of a turn holds for all owners together, however few services each has."""
-    monkeypatch.setattr(removal_queue, "GONE_AT_ONCE", 20)
+    monkeypatch.setattr(removal_queue, "REMOVALS_PER_ITERATION", 20)
     owners = [author(number) for number in range(10, 30)]
     node = FedNode()
     node.receive(*(one for who in owners for one in (who.record(FIRST), *_offers(who, range(10)))))

@@ -5,7 +5,7 @@ import trio
 from trio.testing import MockClock
 
 from shoal.node.services.catalog import Catalog
-from shoal.node.services.removal_queue import GONE_AT_ONCE, GONE_PER_FACT
+from shoal.node.services.removal_queue import REMOVALS_PER_FACT, REMOVALS_PER_ITERATION
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.swim.effects import Changed, FactDropped, FactMerged
@@ -91,12 +91,12 @@ async def test_entries_of_an_owner_that_goes_are_removed_in_portions(
     engine: Engine, catalog: Catalog, autojump_clock: MockClock, nursery: trio.Nursery
 ) -> None:
     """Thousands of external nodes go a portion a turn; one that is registered again meanwhile stays."""
-    count = 3 * GONE_AT_ONCE
+    count = 3 * REMOVALS_PER_ITERATION
     for number in range(count):
         receive(engine, catalog, external_node(f"x{number}", 1 + number))
     assert len(external_names(catalog)) == count
     receive(engine, catalog, sign_watermark(PEER, count + 1))
-    assert len(external_names(catalog)) == 2 * GONE_AT_ONCE - GONE_PER_FACT
+    assert len(external_names(catalog)) == 2 * REMOVALS_PER_ITERATION - REMOVALS_PER_FACT
     receive(engine, catalog, external_node(f"x{count - 1}", count + 2))
     nursery.start_soon(catalog.run)
     await trio.sleep(1.0)

@@ -1,13 +1,11 @@
-"""The checks that this node runs.
+"""Health checks.
 
-result      CheckResult: status and output of one run
-schedule    Timers: names with the times at which they are due
-runner      CheckRunner: runs checks in their intervals, a bounded number at once
-perform     one run of any kind
-http, tcp, grpc, script, docker   one run of that kind; `exchange` is the HTTP client of two of them, `tls` is under it
-response_head   the status line and headers of a response, parsed as Go does
-proxy       HTTP_PROXY, HTTPS_PROXY and NO_PROXY, for HTTP and gRPC checks
-threshold   how many results in a row change a check
-alias       checks that mirror a service, here or on another node
-ttl         checks whose owner must report in time
+    runner           schedules checks, limits concurrency and applies thresholds
+    result           the status and output of one run
+    http, tcp, grpc, script, docker
+                     one run of each kind
+    alias            checks that mirror another service or node
+    ttl              persists the status that TTL checks report
+
+Network checks are built on `dial`, `tls`, `proxy`, `url`, `http_client`, `response_head` and `throttle`.
 """

@@ -1,8 +1,7 @@
-"""TCP connections to addresses as Go's net.Dial reads them, with Go's error messages.
+"""Opens TCP connections, accepting the same addresses as Go's net.Dial.
 
-An address is `host:port`: an empty host is this machine, a port may be the name of a service, and an IPv6 address has
-brackets. What the system's resolver would read as an address and Go does not (`127.1`, `0x7f.0.0.1`) is an unknown
-name. The messages are those of Go 1.15, as Consul 1.8.7 shows them.
+An address is `host:port`. An empty host means this machine, the port may be a service name, and an IPv6 address needs
+brackets. Forms that only the system's resolver reads as an IP address (`127.1`, `0x7f.0.0.1`) are unknown hosts.
 """
 
 import re
@@ -18,22 +17,22 @@ from shoal.node.services.checks.result import reason_of
 from shoal.protocol.address import PORT_MAX, format_host_port
 
 LOOPBACK: Final = ("127.0.0.1", "::1")
-"""Tried in this order where no host is given."""
+"""Tried in this order if the host is empty."""
 NAME_LENGTH_MAX: Final = 253
-"""Of a domain name, without the dot at its end."""
+"""The length of a domain name without its trailing dot."""
 _ADDRESS: Final = re.compile(r"(?:\[([^\[\]]*)\]|([^:\[\]]*)):([^:\[\]]*)")
 _LABEL: Final = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\Z")
 _QUAD: Final = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9}){3}\Z")
 _SERVICES: Final = {"domain": 53, "ftp": 21, "http": 80, "https": 443, "smtp": 25, "ssh": 22, "telnet": 23}
-"""Known without the system's list of services, which containers lack."""
+"""Service names that work without /etc/services, which containers often lack."""
 
 
 class DialError(Exception):
-    """No connection. The message is Go's, from `dial tcp` on."""
+    """A connection could not be opened. The message is part of the check's output."""
 
 
 async def dial(address: str) -> trio.SocketStream:
-    """Connect, by IPv6 and IPv4 alike.
+    """Connect over IPv4 or IPv6.
 
     Raises:
         DialError: the address is malformed, its name is unknown, or nothing accepts the connection.
@@ -71,15 +70,14 @@ def split_address(text: str) -> tuple[str, str]:
 
 
 def join_address(host: str, port: str) -> str:
-    """Return host and port as one text; a host with a colon or a zone gets brackets."""
+    """Return `host:port`, with brackets around a host that has a colon or a zone."""
     return f"[{host}]:{port}" if ":" in host or "%" in host else f"{host}:{port}"
 
 
 def encode_host(host: str) -> str:
-    """Encode a name in ASCII; one that cannot be encoded stays as it is.
+    """Encode a host name with IDNA, or return it unchanged if that fails.
 
-    Python's own codec maps as Go does here: ß is ss, and symbols are taken. Its time grows with the square of the
-    length, so what is too long for a name is not tried.
+    Python's codec maps characters as Go does. It takes quadratic time, so overlong names are not attempted.
     """
     if host.isascii() or len(host) > NAME_LENGTH_MAX:
         return host

@@ -1,4 +1,4 @@
-"""Checks that run a program in a Docker container: create an exec, start it, then read its exit code."""
+"""Docker checks: create an exec in the container, start it, and read its exit code."""
 
 import os
 from collections.abc import Callable
@@ -12,7 +12,7 @@ import trio
 from shoal.node.process.inherited import close_in_children
 from shoal.node.services.checks.http_client import HttpClient, encode_request
 from shoal.node.services.checks.response_head import HttpError
-from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, reason_of, timed_out
+from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, reason_of, timed_out, timeout_of
 from shoal.protocol.catalog.definition import CheckDefinition
 
 DEFAULT_SOCKET = "/var/run/docker.sock"
@@ -28,13 +28,13 @@ class DockerError(Exception):
 async def check_docker(definition: CheckDefinition) -> CheckResult:
     """Run the check's program once. After a timeout it keeps running, because Docker's API cannot stop an exec."""
     try:
-        with trio.move_on_after(definition.timeout):
+        with trio.move_on_after(timeout_of(definition)):
             return await _run(definition)
     except DockerError as error:
         return critical(str(error))
     except (OSError, HttpError, trio.BrokenResourceError) as error:
         return critical(f"cannot reach Docker: {reason_of(error)}")
-    return timed_out(definition.timeout)
+    return timed_out(timeout_of(definition))
 
 
 async def _run(definition: CheckDefinition) -> CheckResult:
@@ -76,7 +76,7 @@ async def _call(path: str, body: object = None, on_data: Callable[[bytes], None]
 
 
 class _Frames:
-    """Splits the frames in which Docker sends the two outputs of a program."""
+    """Demultiplexes the frames in which Docker sends stdout and stderr."""
 
     def __init__(self, tail: Tail) -> None:
         self._tail = tail

@@ -1,9 +1,9 @@
-"""Whether a gRPC service reports SERVING: one call of grpc.health.v1.Health/Check, on a connection for it alone.
+"""gRPC checks: passing if one call of grpc.health.v1.Health/Check on a new connection returns SERVING.
 
     HealthCheckRequest  { string service = 1; }
     HealthCheckResponse { ServingStatus status = 1; }
 
-Two messages of one field each are encoded and decoded here by hand. The messages of failures are those of Consul 1.8.7.
+These two messages are simple enough to encode without a protobuf library. Error messages follow Consul 1.8.7.
 """
 
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ import trio
 
 from shoal.node.services.checks.dial import DialError, dial, split_address
 from shoal.node.services.checks.proxy import find_proxy
-from shoal.node.services.checks.result import CheckResult, critical, reason_of
+from shoal.node.services.checks.result import CheckResult, critical, reason_of, timeout_of
 from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
 from shoal.node.services.checks.tls import wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
@@ -28,9 +28,9 @@ from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.scheduler import yield_if_busy
 
 SLICE_SIZE: Final = 256
-"""Bytes that h2 reads in one turn: a frame of nine may cost it a millisecond, after many settings."""
+"""Bytes passed to h2 without yielding: after many settings, a single 9-byte frame can cost it a millisecond."""
 EVENTS_MAX: Final = 256
-"""Of one call; an answer has some eight."""
+"""HTTP/2 events per call. A normal response has about eight."""
 
 FRAME_HEAD_SIZE: Final = 9
 """The payload size (3 bytes), type, flags and stream ID (4 bytes) of an HTTP/2 frame."""
@@ -41,7 +41,7 @@ METHOD_PATH: Final = "/grpc.health.v1.Health/Check"
 CONTENT_TYPE: Final = "application/grpc"
 
 PREFIX_SIZE: Final = 5
-"""Before a message: whether it is compressed (1 byte), and its size (4 bytes, big-endian)."""
+"""The prefix of a message: a compression flag (1 byte) and its size (4 bytes, big-endian)."""
 SERVICE_TAG: Final = b"\x0a"
 """Field 1, text."""
 STATUS_TAG: Final = 0x08
@@ -59,7 +59,7 @@ CODES: Final = (
 
 
 class CallFailed(Exception):
-    """The server did not report a status: the name of a gRPC code, and the reason."""
+    """The call failed with a gRPC status code."""
 
     def __init__(self, code: str, reason: str) -> None:
         super().__init__(f"rpc error: code = {code} desc = {reason}")
@@ -70,11 +70,11 @@ class _Unprocessed(CallFailed):
 
 
 async def check_grpc(definition: CheckDefinition) -> CheckResult:
-    """Ask a server for its status, or for that of the service named after a slash."""
+    """Check the health of a server, or of the service named after a slash."""
     target = definition.grpc
     address, _, service = target.partition("/")
     try:
-        with trio.fail_after(definition.timeout):
+        with trio.fail_after(timeout_of(definition)):
             try:
                 status = await _call(definition, address, service)
             except _Unprocessed:  # gRPC clients retry this once, on a new connection
@@ -120,7 +120,7 @@ async def _connect(definition: CheckDefinition, address: str) -> trio.abc.Stream
 
 
 class _Call:
-    """One request and its answer."""
+    """One health call over HTTP/2."""
 
     def __init__(self, scheme: str, authority: str, service: str) -> None:
         self._connection = h2.connection.H2Connection(h2.config.H2Configuration(validate_inbound_headers=False))
@@ -146,10 +146,10 @@ class _Call:
         """The start of a frame whose end has not arrived."""
 
     async def run(self, stream: trio.abc.Stream) -> int:
-        """Send the request and return the status in the answer.
+        """Send the request and return the serving status.
 
         Raises:
-            CallFailed: the server refuses the call, speaks no gRPC, or hangs up.
+            CallFailed: the server rejects the call, does not speak gRPC, or hangs up.
         """
         received, throttle, is_complete = 0, ReadThrottle(), False
         try:
@@ -160,14 +160,14 @@ class _Call:
                 await throttle.wait()
                 received += len(data)
                 if not data or received > RECEIVED_MAX:
-                    raise CallFailed("Unavailable", "transport is closing" if not data else "the answer does not end")
-                is_complete = await self._take(bytes(data))
+                    raise CallFailed("Unavailable", "transport is closing" if not data else "the response does not end")
+                is_complete = await self._feed(bytes(data))
         except (h2.exceptions.ProtocolError, trio.BrokenResourceError):
             raise CallFailed("Unavailable", "connection closed") from None
-        return self._read_answer()
+        return self._read_response()
 
-    async def _take(self, data: bytes) -> bool:
-        """Pass received bytes to h2, a slice a turn; return whether the answer is complete."""
+    async def _feed(self, data: bytes) -> bool:
+        """Pass received bytes to h2 in slices, and return whether the response is complete."""
         for begin in range(0, len(data), SLICE_SIZE):
             await yield_if_busy()
             for frame in self._split_frames(data[begin : begin + SLICE_SIZE]):
@@ -179,7 +179,7 @@ class _Call:
                     if self._handle_event(event):
                         return True
             if self._event_count > EVENTS_MAX:
-                raise CallFailed("Unavailable", "the answer does not end")
+                raise CallFailed("Unavailable", "the response does not end")
         return False
 
     def _split_frames(self, data: bytes) -> Iterator[bytes]:
@@ -203,8 +203,8 @@ class _Call:
             raise _Unprocessed("Unavailable", "the connection is draining")
 
     def _handle_event(self, event: h2.events.Event) -> bool:
-        """Handle an event of HTTP/2; return whether the answer is complete."""
-        if getattr(event, "stream_id", self._id) != self._id:  # of a stream that the server pushes, or of none
+        """Handle an HTTP/2 event, and return whether the response is complete."""
+        if getattr(event, "stream_id", self._id) != self._id:  # a pushed stream or the connection itself
             return False
         match event:
             case h2.events.ResponseReceived(headers=headers) | h2.events.TrailersReceived(headers=headers):
@@ -221,10 +221,10 @@ class _Call:
                 return True
         return False
 
-    def _read_answer(self) -> int:
+    def _read_response(self) -> int:
         status, kind = self._headers.get(":status", ""), self._headers.get("content-type", "")
         if status != "200" or not kind.startswith(CONTENT_TYPE):
-            raise CallFailed("Unknown", f"{status} with the content type {kind!r} is no answer of gRPC")
+            raise CallFailed("Unknown", f"{status} with the content type {kind!r} is not a gRPC response")
         code = self._headers.get("grpc-status", "")
         if code != "0":
             numbers = list(map(str, range(len(CODES))))
@@ -252,7 +252,7 @@ def decode_response(body: bytes) -> int:
     if body[:PREFIX_SIZE] == b"\0" + len(message).to_bytes(PREFIX_SIZE - 1, "big"):
         with suppress(StopIteration, ValueError):
             return _find_status(iter(message))
-    raise CallFailed("Internal", "the answer is no HealthCheckResponse")
+    raise CallFailed("Internal", "the response is not a HealthCheckResponse")
 
 
 def _find_status(message: Iterator[int]) -> int:

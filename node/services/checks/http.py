@@ -13,7 +13,7 @@ from shoal.node.services.checks.dial import DialError, dial, encode_host, join_a
 from shoal.node.services.checks.http_client import HttpClient, encode_request
 from shoal.node.services.checks.proxy import find_proxy
 from shoal.node.services.checks.response_head import HttpError, ResponseHead
-from shoal.node.services.checks.result import CheckResult, Tail, critical, reason_of
+from shoal.node.services.checks.result import CheckResult, Tail, critical, reason_of, timeout_of
 from shoal.node.services.checks.tls import wrap_tls
 from shoal.node.services.checks.url import BadUrl, Url, hide_password
 from shoal.protocol.catalog.check import CheckStatus
@@ -43,7 +43,7 @@ async def check_http(definition: CheckDefinition) -> CheckResult:
         return critical(f"invalid URL {quote(shown)}: {error}")
     reason = TIMED_OUT
     try:
-        with trio.move_on_after(definition.timeout):
+        with trio.move_on_after(timeout_of(definition)):
             await fetch.run()
     except (HttpError, DialError, OSError, ValueError, trio.BrokenResourceError) as error:
         reason = reason_of(error)

@@ -1,4 +1,4 @@
-"""The result of one run of a check, and how much of its output is kept."""
+"""The result of one run of a check, and helpers that build its output."""
 
 import os
 import socket
@@ -8,11 +8,14 @@ import trio
 
 from shoal.protocol.catalog.bounds import KEPT_OUTPUT_SIZE_MAX
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.duration import SECOND, format_duration
 
+NETWORK_TIMEOUT_S = 10.0
+PROGRAM_TIMEOUT_S = 30.0
 REASON_LENGTH_MAX = 500
 _CONNECTING = "Error connecting to"
-"""The beginning of Trio's own message, before the system's."""
+"""The prefix that Trio puts before the operating system's message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +29,11 @@ class CheckResult:
 def critical(output: str) -> CheckResult:
     """Return a critical result."""
     return CheckResult(CheckStatus.CRITICAL, output)
+
+
+def timeout_of(definition: CheckDefinition) -> float:
+    """Return how many seconds one run of a check may take."""
+    return definition.timeout_s or (PROGRAM_TIMEOUT_S if definition.runs_programs else NETWORK_TIMEOUT_S)
 
 
 def timed_out(timeout_s: float, output: str = "") -> CheckResult:
@@ -59,14 +67,14 @@ class Tail:
         return self._kept.decode(errors="replace")
 
     def text(self) -> str:
-        """Return the bytes kept, after a line that says how many there were if some were dropped."""
+        """Return the kept bytes as text, after a note on the total size if some were dropped."""
         if self.size <= self._size_max:
             return self.last()
         return f"Captured {self._size_max} of {self.size} bytes\n...\n{self.last()}"
 
 
 def reason_of(error: BaseException) -> str:
-    """Return the reason of a failed connection, short and in lower case, as programs know it from Go."""
+    """Return a short, lowercase reason for a connection error, as Go would print it."""
     while isinstance(error, BaseExceptionGroup):  # each address of a name refused
         error = error.exceptions[0]
     cause = error.__cause__

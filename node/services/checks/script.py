@@ -1,8 +1,8 @@
-"""Checks that run a program: its exit code is the status, its output the output.
+"""Script checks: the program's exit code determines the status.
 
-It runs in its own process group, which is killed as a whole when its time is up; with a lower priority than the node,
-no input, the node's environment, and no shell unless it is one. Its output is read at a bounded pace and only the end
-is kept, so a program that writes without end costs the node next to nothing: it blocks on its pipe.
+The program runs without a shell or stdin, with the node's environment and a lower priority. It gets its own process
+group, which is killed on timeout. Its output is read at a limited rate and only the end is kept, so a program that
+writes endlessly just blocks on its pipe.
 """
 
 import os
@@ -12,7 +12,7 @@ from contextlib import suppress
 
 import trio
 
-from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, reason_of, timed_out
+from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, reason_of, timed_out, timeout_of
 from shoal.node.services.checks.throttle import ReadThrottle
 from shoal.protocol.catalog.definition import CheckDefinition
 
@@ -21,7 +21,7 @@ NICENESS = 10
 READ_SIZE = 65_536
 """A pipe's capacity on Linux."""
 GRACE_S = 1.0
-"""How long output is read after the program's end, where a child that it started holds the pipe open."""
+"""How long to keep reading after the program exits, if one of its children holds the pipe open."""
 REAP_MAX_S = 5.0
 """How long a killed program may take to exit."""
 
@@ -40,18 +40,20 @@ async def check_script(definition: CheckDefinition) -> CheckResult:
     except (OSError, ValueError) as error:  # ValueError: an argument with a NUL in it
         return critical(f"{definition.args[0]}: {reason_of(error)}")
     try:
-        with suppress(OSError):  # it has ended already, or the system forbids it
+        with suppress(OSError):  # it has already exited, or the system forbids it
             os.setpriority(os.PRIO_PGRP, process.pid, NICENESS)
-        with trio.move_on_after(definition.timeout):
+        with trio.move_on_after(timeout_of(definition)):
             await _finish(process, tail)
         code = process.returncode
     finally:
-        if process.returncode is None:  # so its process id, and its group's, are not used again yet
+        if process.returncode is None:  # its process and group IDs cannot have been reused yet
             await _kill(process)
         if process.stdout is not None:
             with trio.CancelScope(shield=True):
                 await process.stdout.aclose()
-    return timed_out(definition.timeout, tail.text()) if code is None else CheckResult(exit_status(code), tail.text())
+    if code is None:
+        return timed_out(timeout_of(definition), tail.text())
+    return CheckResult(exit_status(code), tail.text())
 
 
 async def _finish(process: trio.Process, tail: Tail) -> None:

@@ -1,9 +1,9 @@
-"""Whether a TCP connection is accepted, and, if the check wants it, TLS agreed on."""
+"""TCP checks: passing if the connection, and optionally a TLS handshake, succeeds."""
 
 import trio
 
 from shoal.node.services.checks.dial import DialError, dial, split_address
-from shoal.node.services.checks.result import CheckResult, critical, reason_of
+from shoal.node.services.checks.result import CheckResult, critical, reason_of, timeout_of
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 
@@ -13,7 +13,7 @@ async def check_tcp(definition: CheckDefinition) -> CheckResult:
     text = definition.tcp
     stream: trio.abc.Stream
     try:
-        with trio.fail_after(definition.timeout):
+        with trio.fail_after(timeout_of(definition)):
             stream = tcp = await dial(text)
             if definition.tcp_use_tls:
                 from shoal.node.services.checks.tls import wrap_tls  # OpenSSL: only TLS pays for it

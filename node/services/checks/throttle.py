@@ -1,24 +1,24 @@
-"""A bounded pace of reading: a service that sends without end must not keep the node busy."""
+"""Limits the read rate, so that a service that sends endless output cannot keep the node busy."""
 
 import trio
 
 READ_SIZE = 16_384
 RECEIVED_MAX = 128 * 1024
-"""Bytes of a response body that are read so that the service need not see a reset; few send as much."""
+"""How much of a response body is read before the connection is closed, which the service may see as a reset."""
 FREE_READS_MAX = 16
-"""Most answers are complete after two."""
+"""Most responses need only two reads."""
 PAUSE_S = 0.02
-"""50 reads a second: 3 MB/s of a pipe at most, and little work whatever the size of each."""
+"""Allows 50 reads per second, or at most 3 MB/s from a pipe."""
 
 
 class ReadThrottle:
-    """Counts the reads of one stream."""
+    """Throttles one stream after its first few reads."""
 
     def __init__(self) -> None:
         self._count = 0
 
     async def wait(self) -> None:
-        """Wait a moment after a read, once there were many."""
+        """Call this after each read."""
         self._count += 1
         if self._count > FREE_READS_MAX:
             await trio.sleep(PAUSE_S)

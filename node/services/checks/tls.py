@@ -1,4 +1,4 @@
-"""TLS from a check to a service."""
+"""TLS client connections for checks."""
 
 import ssl
 from contextlib import suppress
@@ -11,20 +11,19 @@ from shoal.scheduler import ScheduledStream, yield_if_busy
 from shoal.sockets import tls_context
 
 _contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
-"""By whether certificates are verified, and the ALPN protocols: loading the machine's authorities takes some ten ms."""
+"""Cached by verification mode and ALPN protocols, because loading the system's CAs takes tens of milliseconds."""
 
 
 async def wrap_tls(
     tcp: trio.abc.Stream, host: str, definition: CheckDefinition, protocols: tuple[str, ...] = ()
 ) -> trio.SSLStream[ScheduledStream]:
-    """Complete a TLS handshake with a host, offering protocols (ALPN); the connection is closed if it fails.
+    """Perform a TLS handshake that offers `protocols` through ALPN. The connection is closed if it fails.
 
-    The host's certificate has to name it, or the `tls_server_name` of the check. Each step of the handshake takes
-    a turn: the host chooses the keys that it computes with, and may answer many checks at one moment.
+    The certificate must match the check's `tls_server_name`, or else the host. Each step yields to the scheduler,
+    because the server chooses how expensive it is and may respond to many checks at once.
 
     Raises:
-        OSError, trio.BrokenResourceError: the handshake failed, for example as the certificate is not trusted; or no
-            server can have that name.
+        OSError, trio.BrokenResourceError: the handshake failed, or the server name is invalid.
     """
     try:
         key = not definition.tls_skip_verify, protocols
@@ -40,7 +39,7 @@ async def wrap_tls(
 
 
 def _open(tcp: trio.abc.Stream, context: ssl.SSLContext, name: str) -> trio.SSLStream[ScheduledStream]:
-    """Return the stream before its handshake; OSError if no server can have that name."""
+    """Wrap a stream without starting the handshake. Raises OSError if the server name is invalid."""
     encoded = encode_host(name)  # ssl would encode a name of any length, in quadratic time
     if encoded.isascii() and len(encoded.removesuffix(".")) <= NAME_LENGTH_MAX:
         with suppress(ValueError, TypeError):  # an empty or a long label; a NUL

@@ -314,7 +314,7 @@ async def test_external_checks_may_change_at_another_member(owner, tmp_path, mon
     changes = other.take()
     other.fixture.stop()
     owner.receive(*changes)
-    await owner.external.settle()
+    await owner.external.reconcile()
     changes += owner.take()
     assert sightings(owner, before, changes, EXTERNAL) == {(1, PASSING)}
     assert check_ids(owner, EXTERNAL) == {"b"}

@@ -45,4 +45,4 @@ def test_dropped_entries_leave_nothing() -> None:
     held.put(A, KEY, ExternalEntry(5, b"x"))
     held.put(A, KEY, None)
     assert not held
-    assert (held._held, held._nodes, [*held.keys_of(A)]) == ({}, {}, [])
+    assert (held._entries, held._nodes, [*held.keys_of(A)]) == ({}, {}, [])

@@ -7,7 +7,7 @@ import pytest
 
 from shoal.node.services import external_registry
 from shoal.node.services.external_entries import ExternalEntries
-from shoal.node.services.external_registry import REMEMBERED_MS, ExternalRegistry
+from shoal.node.services.external_registry import TOMBSTONE_MS, ExternalRegistry
 from shoal.node.storage.external import ExternalStore
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
@@ -46,7 +46,7 @@ class RegistryHarness:
     async def put_other(self, key: ExternalKey, entry: ExternalEntry | None) -> None:
         """Apply an entry of the other member, and what the registry does about it."""
         self.entries.put(OTHER, key, entry)
-        await self.registry.settle()
+        await self.registry.reconcile()
 
     def own(self, key: ExternalKey) -> ExternalEntry | None:
         """Return the node's own entry, as it is on the disk."""
@@ -98,7 +98,7 @@ async def test_oldest_live_member_takes_over_orphans(harness: RegistryHarness) -
     await harness.put_other(NODE, entry)
     assert harness.own(NODE) is None
     harness.live = (OWN,)
-    await harness.registry.settle()
+    await harness.registry.reconcile()
     assert harness.own(NODE) == entry
 
 
@@ -106,18 +106,18 @@ async def test_member_takes_over_as_much_as_fits(harness: RegistryHarness, monke
     """A member takes over as many entries as fit, though a malicious one may have published any number."""
     monkeypatch.setattr(external_registry, "ENTRIES_MAX", 5)
     monkeypatch.setattr(external_registry, "REMEMBERED_MAX", 3)
-    monkeypatch.setattr(external_registry, "TAKEN_AT_ONCE", 4)
+    monkeypatch.setattr(external_registry, "TAKEOVERS_PER_PASS", 4)
     await harness.registry.save({WEB: b"ours"})
-    standing = [ExternalKey(f"n{number}", Part.NODE) for number in range(10)]
+    registered = [ExternalKey(f"n{number}", Part.NODE) for number in range(10)]
     ended = [ExternalKey(f"o{number}", Part.NODE) for number in range(10)]
-    for key in (*standing, *ended):
-        harness.entries.put(OTHER, key, ExternalEntry(NOW_MS, b"x" if key in standing else b""))
+    for key in (*registered, *ended):
+        harness.entries.put(OTHER, key, ExternalEntry(NOW_MS, b"x" if key in registered else b""))
     harness.live = (OWN,)
-    await harness.registry.settle()
-    assert {*ExternalStore(harness.store).load()} == {WEB, *standing[:4]}
+    await harness.registry.reconcile()
+    assert {*ExternalStore(harness.store).load()} == {WEB, *registered[:4]}
     for _ in range(3):
-        await harness.registry.settle()
-    assert {*ExternalStore(harness.store).load()} == {WEB, *standing[:4], *ended[:3]}
+        await harness.registry.reconcile()
+    assert {*ExternalStore(harness.store).load()} == {WEB, *registered[:4], *ended[:3]}
 
 
 async def test_younger_or_left_member_takes_nothing_over(harness: RegistryHarness) -> None:
@@ -125,7 +125,7 @@ async def test_younger_or_left_member_takes_nothing_over(harness: RegistryHarnes
     await harness.put_other(NODE, ExternalEntry(NOW_MS, b"theirs"))
     for live in ((OWN, MemberId(bytes(16))), ()):
         harness.live = live
-        await harness.registry.settle()
+        await harness.registry.reconcile()
         assert harness.own(NODE) is None
 
 
@@ -133,12 +133,12 @@ async def test_deregistration_is_remembered_for_thirty_days(harness: RegistryHar
     """A deregistration is kept for thirty days, as a member that was away meanwhile brings its entry back."""
     await harness.registry.save({NODE: b"x"})
     await harness.registry.save({NODE: b""})
-    harness.now_ms += REMEMBERED_MS - 1
-    await harness.registry.settle()
+    harness.now_ms += TOMBSTONE_MS - 1
+    await harness.registry.reconcile()
     await harness.put_other(NODE, ExternalEntry(NOW_MS, b"x"))
     assert harness.entries.body(NODE) == b""
     harness.now_ms += 10
-    await harness.registry.settle()
+    await harness.registry.reconcile()
     assert harness.own(NODE) is None
 
 

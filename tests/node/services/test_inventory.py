@@ -2,7 +2,7 @@
 
 import pytest
 
-from shoal.node.services.inventory import HeldCheck, Inventory
+from shoal.node.services.inventory import Inventory, LocalCheck
 from shoal.node.storage.services import Edit
 from shoal.protocol.catalog.check import maintenance_check
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -19,8 +19,8 @@ def inventory() -> Inventory:
     inventory = Inventory()
     inventory.put_service(WEB)
     for definition in (TTL, TCP):
-        inventory.put_check(HeldCheck(definition.begin(), definition, None))
-    inventory.put_check(HeldCheck(maintenance_check("web1", "r"), None, None))
+        inventory.put_check(LocalCheck(definition.begin(), definition, None))
+    inventory.put_check(LocalCheck(maintenance_check("web1", "r"), None, None))
     inventory.put_token_ids({("services", "web1"): "t", ("checks", "up"): "t", ("checks", "port"): "t"})
     return inventory
 

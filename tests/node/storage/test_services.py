@@ -267,7 +267,7 @@ async def test_new_ttl_statuses_are_written_together(tmp_path: Path) -> None:
     with Store.open(tmp_path) as store:
         registry = await open_services(Config(data_dir=tmp_path), store, Random(1))
         for number in range(1_000):
-            registry.hold_check(Check(str(number), "n", CRITICAL), ttl(str(number)))
+            registry.add_check(Check(str(number), "n", CRITICAL), ttl(str(number)))
         executed: list[str] = []
         store._connection.set_trace_callback(executed.append)
         async with trio.open_nursery() as owners:

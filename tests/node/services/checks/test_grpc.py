@@ -98,12 +98,12 @@ async def serving(serve: Callable[[trio.SocketStream], object]) -> AsyncIterator
         (
             Server([(":status", "404"), ("content-type", "text/html")]),
             CheckStatus.CRITICAL,
-            "rpc error: code = Unknown desc = 404 with the content type 'text/html' is no answer of gRPC",
+            "rpc error: code = Unknown desc = 404 with the content type 'text/html' is not a gRPC response",
         ),
         (
             Server(HEAD, b"\1\0\0\0\2\x08\1", OK),
             CheckStatus.CRITICAL,
-            "rpc error: code = Internal desc = the answer is no HealthCheckResponse",
+            "rpc error: code = Internal desc = the response is not a HealthCheckResponse",
         ),
     ],
     ids=lambda value: value[:40] if isinstance(value, str) else "",
