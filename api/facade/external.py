@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from shoal.api.facade.catalog import Coordinate
 from shoal.api.facade.errors import MemberNamed
 from shoal.node.node import Node
-from shoal.node.services.external_registry import REMEMBERED_MAX
+from shoal.node.services.external_registry import TOMBSTONES_MAX
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, external_id
 from shoal.protocol.catalog.service import NoSuchService, Service, name_service
@@ -62,14 +62,14 @@ class ExternalNodes:
             MemberNamed: a member has that name.
         """
         self._reject_member(node)
-        standing = self._entries.standing(node)
+        standing = self._entries.registered_keys(node)
         if service_id:
             removed = [key for key in standing if self._is_of_service(key, service_id)]
         elif check_id:
             removed = [key for key in standing if (key.part, key.id) == (Part.CHECK, check_id)]
         else:
             removed = standing
-        removed = sorted(removed, key=lambda key: list(Part).index(key.part))[:REMEMBERED_MAX]
+        removed = sorted(removed, key=lambda key: list(Part).index(key.part))[:TOMBSTONES_MAX]
         await self._node.external.save(dict.fromkeys(removed, b""))
         return bool(removed)
 

@@ -126,7 +126,7 @@ class ExternalEntries:
         found = [self._manifests.get((key, owner)) for owner in islice(self.holders(key), MANIFESTS_MAX)]
         return () if None in found else tuple(filter(None, found))
 
-    def standing(self, node: str) -> list[ExternalKey]:
+    def registered_keys(self, node: str) -> list[ExternalKey]:
         """Return the keys of everything that is registered for a node, including the node itself."""
         return [key for key in self._nodes.get(fold_name(node), ()) if self.body(key)]
 

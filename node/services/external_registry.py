@@ -29,7 +29,7 @@ from shoal.scheduler import yield_if_busy
 
 ENTRIES_MAX = 1_000
 """Per node. Together with tombstones, services and checks, this stays below the limit on a node's facts."""
-REMEMBERED_MAX = 1_000
+TOMBSTONES_MAX = 1_000
 """Beyond this, the oldest tombstones are dropped."""
 SIZE_MAX = 384 * 1_024
 """Bytes of entries, in addition to `inventory.PUBLISHED_SIZE_MAX`."""
@@ -129,7 +129,7 @@ class ExternalRegistry:
         """Return the oldest tombstones that an edit pushes over the limit."""
         held = {key: entry for key, entry in self._own.items() if not entry.body and key not in edit}
         added = sum(entry is not None and not entry.body for entry in edit.values())
-        count = max(0, len(held) + added - REMEMBERED_MAX)
+        count = max(0, len(held) + added - TOMBSTONES_MAX)
         return dict.fromkeys(sorted(held, key=lambda key: held[key].written_at)[:count])
 
     def _publish_entry(self, key: ExternalKey, entry: ExternalEntry | None) -> None:
@@ -212,7 +212,7 @@ class _Usage:
         """Add one more entry if it fits; return whether it does."""
         if not entry.body:
             self._tombstones += 1
-            return self._tombstones <= REMEMBERED_MAX
+            return self._tombstones <= TOMBSTONES_MAX
         size = _size(key, entry)
         if self.count >= ENTRIES_MAX or self.size + size > SIZE_MAX:
             return False

@@ -22,7 +22,7 @@ REMEMBERED = 10
 
 async def test_deregistration_is_bounded_and_signed_in_turns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A member may publish thousands of checks of one node: that node goes first, whatever is left of them."""
-    monkeypatch.setattr(external, "REMEMBERED_MAX", REMEMBERED)
+    monkeypatch.setattr(external, "TOMBSTONES_MAX", REMEMBERED)
     bodies = {ExternalKey("x", Part.CHECK, f"c{n}"): Check(f"c{n}", "c").encode() for n in range(20 * REMEMBERED)}
     bodies[ExternalKey("x", Part.NODE)] = ExternalNode("x", "host").encode()
     async with bring_up(Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")) as node:

@@ -36,7 +36,7 @@ def test_put_returns_whether_the_shown_entry_changed() -> None:
     assert not held.put(C, KEY, ExternalEntry(5, b"x"))
     assert {*held.holders(KEY)} == {A, C}
     assert held.put(B, KEY, ExternalEntry(6, b""))
-    assert (held.has_node("DB1"), held.standing("db1")) == (False, [])
+    assert (held.has_node("DB1"), held.registered_keys("db1")) == (False, [])
 
 
 def test_dropped_entries_leave_nothing() -> None:

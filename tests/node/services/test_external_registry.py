@@ -105,7 +105,7 @@ async def test_oldest_live_member_takes_over_orphans(harness: RegistryHarness) -
 async def test_member_takes_over_as_much_as_fits(harness: RegistryHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """A member takes over as many entries as fit, though a malicious one may have published any number."""
     monkeypatch.setattr(external_registry, "ENTRIES_MAX", 5)
-    monkeypatch.setattr(external_registry, "REMEMBERED_MAX", 3)
+    monkeypatch.setattr(external_registry, "TOMBSTONES_MAX", 3)
     monkeypatch.setattr(external_registry, "TAKEOVERS_PER_PASS", 4)
     await harness.registry.save({WEB: b"ours"})
     registered = [ExternalKey(f"n{number}", Part.NODE) for number in range(10)]
@@ -145,7 +145,7 @@ async def test_deregistration_is_remembered_for_thirty_days(harness: RegistryHar
 async def test_registry_is_bounded(harness: RegistryHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """A node refuses entries beyond its limit, and drops its oldest deregistrations beyond theirs."""
     monkeypatch.setattr(external_registry, "ENTRIES_MAX", 2)
-    monkeypatch.setattr(external_registry, "REMEMBERED_MAX", 2)
+    monkeypatch.setattr(external_registry, "TOMBSTONES_MAX", 2)
     keys = [ExternalKey(f"n{number}", Part.NODE) for number in range(4)]
     await harness.registry.save(dict.fromkeys(keys[:2], b"x"))
     with pytest.raises(InvalidRequest, match="at most 2 in"):
