@@ -1,4 +1,4 @@
-"""The query parameters that all routes of catalog and health have."""
+"""The query parameters that the catalog and health routes share."""
 
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -14,40 +14,38 @@ from shoal.api.http.request import Query, parse_index
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 
-NEAR_ONESELF: Final = "_agent"
+NEAR_SELF: Final = "_agent"
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """Which part of the catalog is listed, in which order, and from which index on."""
+    """What a request selects, how it is sorted, and how long it may block."""
 
     query: Query
     datacenter: str
     index: int = 0
-    """0: answer now; else once the answer's index is above it."""
+    """Block until the result's index exceeds this; 0 does not block."""
     wait_s: float = WAIT_DEFAULT_S
     near: str = ""
-    """A node's name, or `_agent`; empty: by name."""
+    """The node to sort by distance from, or `_agent`. If empty, the order is by name."""
     node_meta: tuple[tuple[str, str], ...] = ()
     filter_text: str = ""
     keep: Filter = field(default=keep_all, compare=False)
     is_pretty: bool = False
 
     def wants(self, node: CatalogNode) -> bool:
-        """Return whether a node is in the data centre and has all the wanted metadata."""
+        """Return whether a node is in the datacenter and has all the requested metadata."""
         if node.datacenter != self.datacenter or not self.node_meta:
             return node.datacenter == self.datacenter
         return set(self.node_meta) <= node_meta(node).items()
 
 
 def read_options(catalog: CatalogView, schema: Schema | None, query: Query) -> Options:
-    """Read the options from a query.
-
-    Without a schema the route has no filter, and ignores one.
+    """Read all options. Without a schema, `filter` is ignored.
 
     Raises:
-        InvalidRequest: a malformed index or wait, or contradictory consistency.
-        Problem: 500, an unknown data centre, or a bad filter.
+        InvalidRequest: for a malformed index or wait, or conflicting consistency modes.
+        Problem: 500 for an unknown datacenter or a bad filter.
     """
     options = read_block_options(catalog, query)
     filter_text = "" if schema is None else query.first("filter") or ""
@@ -61,11 +59,11 @@ def read_options(catalog: CatalogView, schema: Schema | None, query: Query) -> O
 
 
 def read_block_options(catalog: CatalogView, query: Query) -> Options:
-    """Read the options of every list that can wait, also one without selection and order.
+    """Read only the options that every blocking query has.
 
     Raises:
-        InvalidRequest: a malformed index or wait, or contradictory consistency.
-        Problem: 500, an unknown data centre.
+        InvalidRequest: for a malformed index or wait, or conflicting consistency modes.
+        Problem: 500 for an unknown datacenter.
     """
     index, wait_s = _read_index(query), read_wait_s(query)
     if query.first("stale") is not None and query.first("consistent") is not None:
@@ -75,16 +73,12 @@ def read_block_options(catalog: CatalogView, query: Query) -> Options:
 
 
 def read_datacenter(catalog: CatalogView, query: Query) -> str:
-    """Return the wanted data centre, by default this node's own.
-
-    Raises:
-        Problem: 500, no node is in it.
-    """
+    """Return the requested datacenter, validated by `check_datacenter`."""
     return check_datacenter(catalog, named_datacenter(query))
 
 
 def named_datacenter(query: Query) -> str:
-    """Return the datacenter that a query names, in either spelling; empty: none."""
+    """Return the datacenter that a query names, as `dc` or `datacenter`, or an empty string."""
     return query.first("dc") or query.first("datacenter") or ""
 
 
@@ -92,7 +86,7 @@ def check_datacenter(catalog: CatalogView, name: str) -> str:
     """Return the name of a datacenter, or this node's own for an empty name.
 
     Raises:
-        Problem: 500, no node is in it.
+        Problem: 500 if no node is in it.
     """
     wanted = name or catalog.datacenter
     if wanted != catalog.datacenter and wanted not in catalog.datacenters():
@@ -108,10 +102,10 @@ def _read_index(query: Query) -> int:
 
 
 def read_wait_s(query: Query) -> float:
-    """Return for how many seconds an answer may wait for a change.
+    """Return how many seconds the request may block.
 
     Raises:
-        InvalidRequest: it is not a duration.
+        InvalidRequest: if `wait` is not a duration.
     """
     try:
         return bound_wait_s(parse_duration(query.first("wait") or "0") / SECOND)

@@ -23,7 +23,7 @@ from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.http.auth import Access
 from shoal.api.http.not_found import Absence
-from shoal.api.http.pipeline import GET, PUT, HttpApp, RequestCounter
+from shoal.api.http.pipeline import GET, PUT, HttpApp, RequestCounter, Route
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response, is_native
 
@@ -60,7 +60,7 @@ def add_consul_routes(app: HttpApp, view: Facade, access: Access, counter: Reque
     health, local_health = HealthRoutes(view, access), LocalHealthRoutes(view, access)
     coordinates, status = CoordinateRoutes(view, access), StatusRoutes(view, access)
     blocking = Lister(view, access).handler
-    routes = (
+    routes: tuple[Route, ...] = (
         ("/", ("GET", "HEAD", "OPTIONS", "PUT", "POST", "DELETE"), agent.root),
         ("/v1/agent/self", GET, agent.self),
         ("/v1/agent/host", GET, HostRoutes(view, access).show),

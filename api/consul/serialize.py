@@ -152,7 +152,7 @@ def coordinate_shape(coordinate: Coordinate) -> ConsulCoordinate:
     return {"Vec": vector, "Error": error, "Adjustment": adjustment, "Height": height}
 
 
-def place_shape(node: CatalogNode, coordinate: Coordinate) -> ConsulPlace:
+def node_coordinate_shape(node: CatalogNode, coordinate: Coordinate) -> ConsulPlace:
     """Serialize a node's coordinate for the coordinate routes."""
     return {"Node": node.name, "Segment": "", "Coord": coordinate_shape(coordinate)}
 

@@ -1,1 +1,1 @@
-"""Metrics in the formats of Prometheus, Nomad and Consul."""
+"""Metrics in Prometheus format (`prometheus`) and as Consul and Nomad report them (`telemetry`, `runtime`)."""

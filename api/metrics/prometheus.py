@@ -1,4 +1,4 @@
-"""Prometheus' text format of the node's metrics and the HTTP API's own."""
+"""The metrics of the node, the HTTP API and the process, in Prometheus text format or OpenMetrics."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -17,7 +17,7 @@ from shoal.api.http.responses import Response
 
 VARY: Final = (("Vary", "Accept"),)
 
-_OF_PROCESS = (ProcessCollector(registry=None), PlatformCollector(registry=None))
+_PROCESS_COLLECTORS = (ProcessCollector(registry=None), PlatformCollector(registry=None))
 
 Family = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
 
@@ -52,10 +52,10 @@ def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
 
 
 def exposition_answer(view: Facade, counter: RequestCounter, *, is_open: bool = False) -> Response:
-    """Return the answer with all metrics as they are now; `is_open`: in the format of OpenMetrics."""
+    """Return the current metrics; with `is_open`, as OpenMetrics."""
     registry = CollectorRegistry()
     registry.register(_NodeCollector((*view.metrics(), *http_metrics(counter))))
-    for collector in _OF_PROCESS:
+    for collector in _PROCESS_COLLECTORS:
         registry.register(collector)
     if is_open:
         text = openmetrics.generate_latest(registry)  # type: ignore[no-untyped-call]
@@ -75,7 +75,7 @@ class _NodeCollector(Collector):
         self._metrics = metrics
 
     def describe(self) -> Iterator[Family]:
-        """Return nothing: the registry exists for one answer."""
+        """Return nothing, so that registering does not collect."""
         return iter(())
 
     def collect(self) -> Iterator[Family]:
@@ -85,29 +85,22 @@ class _NodeCollector(Collector):
 
 def _family(metric: Metric) -> Family:
     names = sorted({name for sample in metric.samples for name in sample.labels})
-    family: Family
-    if metric.kind == "counter":
-        family = CounterMetricFamily(metric.name, metric.help, labels=names)
-    elif metric.kind == "gauge":
-        family = GaugeMetricFamily(metric.name, metric.help, labels=names)
-    else:
-        family = HistogramMetricFamily(metric.name, metric.help, labels=names)
+    if metric.kind != "histogram":
+        family = (CounterMetricFamily if metric.kind == "counter" else GaugeMetricFamily)(
+            metric.name, metric.help, labels=names
+        )
+        for sample in metric.samples:
+            if isinstance(sample, Sample):
+                family.add_metric([sample.labels.get(name, "") for name in names], sample.value)
+        return family
+    histograms = HistogramMetricFamily(metric.name, metric.help, labels=names)
     for sample in metric.samples:
-        values = [sample.labels.get(name, "") for name in names]
         if isinstance(sample, Histogram):
-            _add_histogram(family, values, sample)
-        elif not isinstance(family, HistogramMetricFamily):
-            family.add_metric(values, sample.value)
-    return family
-
-
-def _add_histogram(family: Family, values: list[str], histogram: Histogram) -> None:
-    if not isinstance(family, HistogramMetricFamily):
-        return
-    buckets = [(_bound(bound), float(count)) for bound, count in histogram.buckets]
-    if not buckets or buckets[-1][0] != "+Inf":
-        buckets.append(("+Inf", float(histogram.count)))
-    family.add_metric(values, buckets=buckets, sum_value=histogram.sum)
+            buckets = [(_bound(bound), float(count)) for bound, count in sample.buckets]
+            if not buckets or buckets[-1][0] != "+Inf":
+                buckets.append(("+Inf", float(sample.count)))
+            histograms.add_metric([sample.labels.get(name, "") for name in names], buckets, sample.sum)
+    return histograms
 
 
 def _bound(bound: float) -> str:

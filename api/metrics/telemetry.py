@@ -1,4 +1,4 @@
-"""Metrics as Nomad and Consul answer them: in the JSON of go-metrics' in-memory sink, or in Prometheus' text."""
+"""The metrics routes of Consul and Nomad: the JSON of go-metrics' in-memory sink, or Prometheus text."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -60,7 +60,7 @@ class Telemetry:
     def __init__(
         self, view: Facade, counter: RequestCounter, more: Callable[[], tuple[Metric, ...]] = lambda: ()
     ) -> None:
-        """`more` measures what is of the dialect alone, and only in its JSON."""
+        """`more` adds the dialect's own metrics, to the JSON format only."""
         self._text = RecentAnswer(partial(metrics_version, view), lambda: exposition_answer(view, counter))
 
         def measure(is_pretty: bool) -> Response:
@@ -72,7 +72,7 @@ class Telemetry:
         self._pretty = RecentAnswer(partial(metrics_version, view), lambda: measure(True))
 
     def response(self, format: str | None, is_pretty: bool) -> Response:
-        """Return every measurement."""
+        """Return all metrics in the requested format."""
         if format == PROMETHEUS:
             return self._text.response()
         return (self._pretty if is_pretty else self._plain).response()
@@ -81,8 +81,8 @@ class Telemetry:
 def metrics_answer(metrics: tuple[Metric, ...], now: float, uptime_s: float) -> GoMetrics:
     """Return all metrics in JSON; `now` is wall time.
 
-    A Nomad counts per interval of ten seconds; here Count and Sum are since the start and Rate is their mean per
-    second. Of a histogram Min and Max are the bounds of its outermost used buckets.
+    Nomad counts per ten-second interval. Here Count and Sum are totals since the start, and Rate is the mean per
+    second. For a histogram, Min and Max are the bounds of the outermost non-empty buckets.
     """
     gauges: list[GoGauge] = []
     counters: list[GoSample] = []

@@ -1,7 +1,6 @@
 """The routes of Nomad's agent API.
 
-Order of checks, as in Nomad: method, right, arguments; only the replacement of the servers checks its arguments first.
-Errors are plain text.
+As in Nomad, the token is checked before the arguments, except when the servers are replaced. Errors are plain text.
 """
 
 from collections.abc import Sequence
@@ -27,16 +26,26 @@ from shoal.api.nomad.member import alive_addresses, leader_address, local_answer
 from shoal.api.nomad.region import check_region
 from shoal.api.nomad.stats import stats_answer
 from shoal.api.openapi.operation import operation
-from shoal.api.openapi.parameters import ADDRESS, FORMAT, HALF, NODE, NOMAD_READ, OF_REGION, PRETTY, PRUNE, REGION
+from shoal.api.openapi.parameters import (
+    ADDRESS,
+    FORMAT,
+    HEALTH_TYPE,
+    NODE,
+    NOMAD_READ,
+    OF_REGION,
+    PRETTY,
+    PRUNE,
+    REGION,
+)
 from shoal.protocol.error import InvalidRequest
 from shoal.scheduler import Steps
 
 ADDRESS_COUNT_MAX: Final = 64
-"""A cluster is joined through a few; each costs a connection at once."""
+"""Addresses per request. All are dialed at the same time."""
 
 
 class AgentRoutes:
-    """Handlers over one node."""
+    """/v1/agent, /v1/status, /v1/regions and /v1/metrics."""
 
     def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
         self._view = view
@@ -105,7 +114,7 @@ class AgentRoutes:
         report = await join(request, self._view, addresses)
         answer: NomadJoin = {
             "num_joined": report.answered,
-            "error": "" if report.answered else _joined_errors(report.errors),
+            "error": "" if report.answered else _format_errors(report.errors),
         }
         if report.own:
             answer["num_self"] = len(report.own)
@@ -132,7 +141,7 @@ class AgentRoutes:
             await self._view.cluster.force_leave(node, is_prune)
         return empty_answer()
 
-    @operation(None, HALF, *NOMAD_READ, answer=NomadHealth, also=(500,))
+    @operation(None, HEALTH_TYPE, *NOMAD_READ, answer=NomadHealth, also=(500,))
     def health(self, request: Request) -> Response:
         """Report the node's liveness as `client` and its readiness as `server`."""
         query = request.query()
@@ -181,11 +190,7 @@ class AgentRoutes:
         return self._telemetry.response(query.first("format"), query.is_pretty)
 
     def _read_query(self, request: Request) -> Query:
-        """Return the parameters, if the request is for a region of a member.
-
-        Raises:
-            Problem: 500, no member is in that region.
-        """
+        """Return the query after `check_region` has accepted it."""
         query = request.query()
         check_region(self._view, query)
         return query
@@ -204,7 +209,7 @@ def _addresses(request: Request, missing: str) -> Sequence[str]:
     return addresses
 
 
-def _joined_errors(errors: tuple[str, ...]) -> str:
+def _format_errors(errors: tuple[str, ...]) -> str:
     if len(errors) <= 1:
         return errors[0] if errors else "no address answered"
     return f"{len(errors)} errors occurred: " + "; ".join(f"* {error}" for error in errors)

@@ -1,4 +1,4 @@
-"""The region of a request: a Nomad forwards it to another region's servers, and refuses an unknown one."""
+"""The `region` parameter. Nomad forwards a request to that region's servers; here any node serves every region."""
 
 from typing import Final
 
@@ -10,10 +10,10 @@ NO_PATH: Final = "No path to region"
 
 
 def check_region(view: Facade, query: Query) -> None:
-    """Refuse a request for a region that no member is in; requests for all others are answered here.
+    """Validate the requested region.
 
     Raises:
-        Problem: 500.
+        Problem: 500 if no member is in it.
     """
     wanted = query.first("region")
     if wanted and wanted != view.members.local().region and wanted not in view.members.overview().leaders:

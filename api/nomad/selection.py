@@ -1,6 +1,6 @@
-"""Which of a service's registrations are answered: by a filter, a page, and a choice by key.
+"""Select among a service's registrations with `filter`, `per_page` and `choose`.
 
-In this order, as in Nomad: the page counts what the filter keeps, and the choice is made on the page.
+They apply in this order, as in Nomad: a page counts only filtered entries, and `choose` picks from the page.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,8 +21,8 @@ from shoal.scheduler import Steps, gather, sort
 PER_PAGE_MAX: Final = (1 << 31) - 1
 """Go's int32."""
 PAGE_BAD: Final = "Expect a number for `per_page` query string parameter"
-PAGE_UNREAD: Final = "failed to read result page"
-FILTER_UNREAD: Final = "failed to create result paginator: failed to read filter expression"
+PAGE_ERROR: Final = "failed to read result page"
+FILTER_ERROR: Final = "failed to create result paginator: failed to read filter expression"
 CHOICE_BAD: Final = "failed to choose services: Parameter for choose must be in form '<number>|<key>'"
 
 REGISTRATION: Final = schema_of(NomadRegistration)
@@ -34,11 +34,11 @@ class Selection:
 
     keep: Callable[[NomadRegistration], bool] = keep_all
     per_page: int = 0
-    """0: all."""
+    """0 disables pagination."""
     first_token: str = ""
     """The page begins at the first registration whose token is not below this."""
     choice: tuple[int, str] | None = None
-    """How many at most, and the key that they are chosen by."""
+    """How many to choose, and the key for rendezvous hashing."""
 
     @classmethod
     def read(cls, query: Query) -> "Selection":
@@ -53,10 +53,9 @@ class Selection:
         return cls(keep, per_page, query.first("next_token") or "", choice)
 
     def of(self, registrations: Sequence[NomadRegistration]) -> Steps[tuple[list[NomadRegistration], str]]:
-        """Return the selected registrations, and the token at which the next page begins, empty after the last.
+        """Return the selected registrations, and the next page's token, which is empty on the last page.
 
-        They are sorted by token; chosen ones by their hash with the key, so that a key chooses the same ones every
-        time.
+        They are sorted by token, or with `choose` by hash, so that a key always chooses the same ones.
 
         Raises:
             InvalidRequest: the filter's regular expression takes too long.
@@ -65,7 +64,7 @@ class Selection:
         try:
             kept = yield from gather(rows, lambda row: _token(row) >= self.first_token and self.keep(row))
         except SlowRegexp as slow:
-            raise InvalidRequest(f"{PAGE_UNREAD}: {slow}") from None
+            raise InvalidRequest(f"{PAGE_ERROR}: {slow}") from None
         next_token = ""
         if self.per_page and len(kept) > self.per_page:
             next_token = _token(kept[self.per_page])
@@ -88,21 +87,17 @@ def _hash(row: NomadRegistration, key: str) -> str:
 
 
 def _read_filter(text: str) -> Callable[[NomadRegistration], bool]:
-    """Return a compiled filter. A Nomad checks it in two steps: whether it is valid, then whether its fields exist.
-
-    Raises:
-        InvalidRequest: one of them failed.
-    """
+    """Compile a filter. Nomad has different messages for bad syntax and for an unknown field."""
     if not text:
         return keep_all
     try:
         expression = read_expression(text)
     except BadFilter as error:
-        raise InvalidRequest(f"{FILTER_UNREAD}: {error}") from None
+        raise InvalidRequest(f"{FILTER_ERROR}: {error}") from None
     try:
         return bind_filter(expression, REGISTRATION)
     except BadFilter as error:
-        raise InvalidRequest(f"{PAGE_UNREAD}: {error}") from None
+        raise InvalidRequest(f"{PAGE_ERROR}: {error}") from None
 
 
 def _read_per_page(text: str) -> int:

@@ -1,7 +1,7 @@
-"""Nomad's service discovery, read side: the services of the whole cluster, in the one namespace that there is.
+"""Nomad's service discovery: blocking queries on the services of the whole cluster, all in the default namespace.
 
-Prometheus reads it with nomad_sd. There are no jobs and no allocations here, so these fields are empty. With `?index=`
-an answer waits for a change, for `?wait=` at most. Unlike in Consul's dialect names are compared with case.
+Prometheus reads these routes with nomad_sd. The job and allocation fields are empty. Unlike in the Consul dialect,
+service names are case-sensitive.
 
 Nomad's registrations have no health status, so clients send traffic to every one that is listed. Instances of failed
 nodes and instances in maintenance are therefore left out. A failing check does not remove an instance, as in Nomad.
@@ -53,12 +53,12 @@ Built = tuple[Any, str]
 
 
 class ServiceRoutes:
-    """Handlers over one node."""
+    """/v1/services and /v1/service."""
 
     def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
-        self._kept: AnswerCache[Response] = AnswerCache()
+        self._cache: AnswerCache[Response] = AnswerCache()
         self._backoff = Backoff()
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadServicesList)
@@ -68,13 +68,13 @@ class ServiceRoutes:
 
         def build() -> Steps[Built]:
             tags = yield from self._tags_in(query)
-            if not (tags and _is_here(query)):
+            if not (tags and _is_default_namespace(query)):
                 return [], ""
             named = yield from tags.in_order()
-            shapes = (JsonObject.of(NomadTaggedService, ServiceName=name, Tags=JsonList(held)) for name, held in named)
+            shapes = (JsonObject.of(NomadTaggedService, ServiceName=name, Tags=JsonList(tags)) for name, tags in named)
             return JsonList([JsonObject.of(NomadServices, Namespace=NAMESPACE, Services=JsonList(shapes))]), ""
 
-        return self._answer(request, NAMES_WATCHES, build())
+        return self._respond(request, NAMES_WATCHES, build())
 
     @operation(Scope.SERVICE_READ, *SELECTION, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadRegistrations)
     def show(self, request: Request, name: str) -> Steps[Response]:
@@ -83,11 +83,11 @@ class ServiceRoutes:
         selection = Selection.read(query)
 
         def build() -> Steps[Built]:
-            rows = (yield from self._registrations(name, query)) if _is_here(query) else ()
+            rows = (yield from self._registrations(name, query)) if _is_default_namespace(query) else ()
             selected, next_token = yield from selection.of(rows)
             return JsonList(selected), next_token
 
-        return self._answer(request, (TopicWatch("service", name),), build())
+        return self._respond(request, (TopicWatch("service", name),), build())
 
     @operation(Scope.SERVICE_READ, REGION, status=400)
     def reject_unnamed(self, request: Request) -> Response:
@@ -96,28 +96,28 @@ class ServiceRoutes:
         raise InvalidRequest("missing service name")
 
     def _tags_in(self, query: Query) -> Steps[TagsByService]:
-        """Return the tags of each service in the wanted region."""
-        catalog, elsewhere = self._view.catalog, (yield from self._ids_elsewhere(query))
+        """Return the tags of each service in the requested region."""
+        catalog, excluded = self._view.catalog, (yield from self._ids_in_other_regions(query))
         offers = (
-            () if node.member_id in elsewhere else available(catalog, node, catalog.services_of(node))
+            () if node.member_id in excluded else available(catalog, node, catalog.services_of(node))
             for node in catalog.nodes()
         )
         return (yield from TagsByService.of(offers))
 
     def _registrations(self, name: str, query: Query) -> Steps[Sequence[NomadRegistration]]:
-        """Return the instances of exactly this name in the wanted region."""
-        elsewhere = yield from self._ids_elsewhere(query)
+        """Return the instances of exactly this name in the requested region."""
+        excluded = yield from self._ids_in_other_regions(query)
         rows = []
         for node, services in self._view.catalog.instances(name):
             for service in available(self._view.catalog, node, services):
-                if service.value.name == name and node.member_id not in elsewhere:
+                if service.value.name == name and node.member_id not in excluded:
                     rows.append(registration(node, service))
                 yield
             yield
         return rows
 
-    def _ids_elsewhere(self, query: Query) -> Steps[Set[str]]:
-        """Return the ids of the members in other regions than the wanted one; external nodes are in every region."""
+    def _ids_in_other_regions(self, query: Query) -> Steps[Set[str]]:
+        """Return the IDs of the members outside the requested region. External nodes are in every region."""
         region = query.text("region")
         if not region or self._view.members.overview().leaders.keys() == {region}:
             return frozenset()
@@ -132,15 +132,15 @@ class ServiceRoutes:
         check_region(self._view, query)
         return query
 
-    def _answer(self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built]) -> Steps[Response]:
-        """Return the answer that was built for the same request since the last change, or build it."""
+    def _respond(self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built]) -> Steps[Response]:
+        """Block if requested, then return the cached response or build a new one."""
         query, catalog = request.query(), self._view.catalog
         wait_s = parse_duration(query.first("wait") or "0") / SECOND
         wait_s = min(wait_s, WAIT_MAX_S) if wait_s > 0 else WAIT_MAX_S
         index = parse_index(query.first("index") or "0")
         require_change(request, catalog, watches, index, wait_s)
         key, version = (watches, request.raw_query), (index_of(catalog, watches), self._view.generation)
-        response = self._kept.find(key, version)
+        response = self._cache.find(key, version)
         if response is None:
             steps = _write(build, query.is_pretty)
             body, next_token = yield from build_with_backoff(
@@ -153,7 +153,7 @@ class ServiceRoutes:
                 *(((NEXT_TOKEN_HEADER, next_token),) if next_token else ()),
             ]
             response = Response(body, extra=headers)
-            self._kept.keep(key, version, response, len(response.body) + len(request.raw_query))
+            self._cache.keep(key, version, response, len(response.body) + len(request.raw_query))
         return response
 
 
@@ -168,12 +168,12 @@ def available(
     """Return those of a node's services that may receive traffic."""
     if node.is_failed or not services:
         return ()
-    withheld = {listed.check.service_id for listed in catalog.checks_of(node) if listed.check.may_be_maintenance}
-    return () if "" in withheld else [service for service in services if service.value.id not in withheld]
+    withtags = {listed.check.service_id for listed in catalog.checks_of(node) if listed.check.may_be_maintenance}
+    return () if "" in withtags else [service for service in services if service.value.id not in withtags]
 
 
 def registration(node: CatalogNode, instance: Indexed[Service]) -> NomadRegistration:
-    """Return an instance; its id is unique in the cluster, which the service's own need not be."""
+    """Serialize an instance. The ID includes the node's, because service IDs are unique only per node."""
     service = instance.value
     return {
         "ID": f"_shoal-{node.member_id}-{service.id}",
@@ -191,5 +191,5 @@ def registration(node: CatalogNode, instance: Indexed[Service]) -> NomadRegistra
     }
 
 
-def _is_here(query: Query) -> bool:
+def _is_default_namespace(query: Query) -> bool:
     return (query.first("namespace") or NAMESPACE) in (NAMESPACE, NAMESPACE_ANY)

@@ -1,4 +1,4 @@
-"""The OpenAPI document of one listener, made from its routes and their handlers."""
+"""Generate a listener's OpenAPI document from its routes."""
 
 import inspect
 import re
@@ -23,7 +23,7 @@ GROUPS: Final = (
     ("shoal.api.consul.", "Consul, without effect", "Stubs for Consul features that Shoal does not have."),
     ("shoal.api.", "Pages", "The dashboard and this API reference."),
 )
-"""Modules of handlers by prefix, the first that fits; the group, and what it is."""
+"""A module prefix, a tag and the tag's description. A handler gets the tag of the first prefix that matches."""
 
 _PARAMETER: Final = re.compile(r"<(?:\w+:)?(\w+)>")
 _UNLISTED: Final = frozenset({"HEAD", "OPTIONS"})
@@ -48,18 +48,18 @@ class Route(NamedTuple):
 
 
 def read_routes(app: HttpApp) -> Iterator[Route]:
-    """Return all routes of an app with their methods but HEAD and OPTIONS, by path.
+    """Yield an app's routes in path order, one per method except HEAD and OPTIONS.
 
     Raises:
         LookupError: a handler is not documented.
     """
     for rule in sorted(app.url_map.iter_rules(), key=lambda rule: rule.rule):
         handler = app.view_functions[rule.endpoint]
-        stated = getattr(handler, ATTRIBUTE, None)
-        if not isinstance(stated, Operation):
+        declared = getattr(handler, ATTRIBUTE, None)
+        if not isinstance(declared, Operation):
             raise LookupError(f"{rule.rule} has no @operation")
         for method in sorted((rule.methods or set()) - _UNLISTED):
-            yield Route(rule.rule, method, handler, stated)
+            yield Route(rule.rule, method, handler, declared)
 
 
 def build_document(app: HttpApp, title: str, version: str) -> dict[str, Any]:
@@ -67,11 +67,11 @@ def build_document(app: HttpApp, title: str, version: str) -> dict[str, Any]:
     routes = list(read_routes(app))
     types = [RefusalAnswer, *(type_ for route in routes for type_ in _types(route.operation))]
     schemas, components = build_schemas(types)
-    refusal, *rest = schemas
+    error, *rest = schemas
     remaining = iter(rest)
     paths: dict[str, dict[str, Any]] = {}
     for route in routes:
-        found = _Schemas(refusal, body=next(remaining), answer=next(remaining))
+        found = _Schemas(error, body=next(remaining), answer=next(remaining))
         paths.setdefault(_PARAMETER.sub(r"{\1}", route.path), {})[route.method.lower()] = _describe(route, found)
     used = {operation["tags"][0] for path in paths.values() for operation in path.values()}
     return {
@@ -87,7 +87,7 @@ def build_document(app: HttpApp, title: str, version: str) -> dict[str, Any]:
 class _Schemas(NamedTuple):
     """The schemas of one operation."""
 
-    refusal: Schema
+    error: Schema
     body: Schema
     answer: Schema
 
@@ -124,19 +124,19 @@ def _describe(route: Route, schemas: _Schemas) -> dict[str, Any]:
 def _responses(route: Route, schemas: _Schemas) -> dict[str, Any]:
     operation = route.operation
     native = is_native(route.path)
-    refusal = {JSON_TYPE: {"schema": schemas.refusal}} if native else {TEXT_TYPE: {"schema": {"type": "string"}}}
-    answered: dict[str, Any] = {"description": "Always rejected." if operation.status >= 400 else "Success."}
+    error = {JSON_TYPE: {"schema": schemas.error}} if native else {TEXT_TYPE: {"schema": {"type": "string"}}}
+    success: dict[str, Any] = {"description": "Always rejected." if operation.status >= 400 else "Success."}
     if operation.answer is not None:
-        answered["content"] = {operation.content_type: {"schema": schemas.answer}}
+        success["content"] = {operation.content_type: {"schema": schemas.answer}}
     elif operation.status >= 400:
-        answered["content"] = refusal
-    either = answered | {"content": refusal | answered.get("content", {})}  # one status stands for both
-    others = {str(status): either if status >= 400 else answered for status in operation.also}
-    return {str(operation.status): answered, **others, "default": {"description": "Error.", "content": refusal}}
+        success["content"] = error
+    either = success | {"content": error | success.get("content", {})}  # the status may also mean an error
+    others = {str(status): either if status >= 400 else success for status in operation.also}
+    return {str(operation.status): success, **others, "default": {"description": "Error.", "content": error}}
 
 
 def _security(scope: Scope | None) -> list[dict[str, list[str]]]:
-    """Return the right that is required; an empty one beside it: only under access control lists."""
+    """Return the security requirements. An empty alternative means that the scope is needed only with `--acl`."""
     if scope is None:
         return []
     required = {"token": [scope.value]}
@@ -159,7 +159,7 @@ def _module(handler: Callable[..., Any]) -> str:
 
 
 def _read_docstring(handler: Callable[..., Any]) -> tuple[str, str]:
-    """Return the first paragraph of a docstring, and what follows it but for the errors."""
+    """Return the first paragraph of a docstring, and the rest up to "Raises:"."""
     text = inspect.cleandoc(handler.__doc__ or "").partition("Raises:")[0].strip()
     summary, _, description = text.partition("\n\n")
     return " ".join(summary.split()), " ".join(description.split())

@@ -1,4 +1,4 @@
-"""What the documentation needs to know of a handler beside its docstring, set where the handler is defined."""
+"""The `operation` decorator, with which a handler declares what the API reference cannot read from its docstring."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -10,17 +10,17 @@ from shoal.api.http.responses import JSON_TYPE
 Handler = TypeVar("Handler", bound=Callable[..., Any])
 
 ATTRIBUTE: Final = "operation"
-"""Of a handler; `functools.wraps` passes it on."""
+"""The handler attribute that holds the `Operation`. `functools.wraps` copies it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """One parameter of a query."""
+    """A query parameter."""
 
     name: str
     description: str
     type: Any = str
-    """A list: it can be repeated."""
+    """A list type means that it can be repeated."""
     is_required: bool = False
 
 
@@ -29,17 +29,17 @@ class Operation:
     """One method of a route."""
 
     scope: Scope | None = None
-    """The right that it requires; None: none."""
+    """The required scope, if any."""
     query: tuple[Parameter, ...] = ()
     body: Any = None
-    """The type that the body is read as; None: the body is ignored."""
+    """The request body's type; None if the body is ignored."""
     is_body_optional: bool = False
     answer: Any = None
-    """The type that the answer is written from; None: it is empty."""
+    """The response's type; None if it is empty."""
     status: int = 200
-    """Of the answer if all is well; of the refusal where there is nothing else."""
+    """The status on success, or the error status of a route that always fails."""
     also: tuple[int, ...] = ()
-    """Further statuses with an answer of the same type."""
+    """Other statuses whose response has the same type."""
     content_type: str = JSON_TYPE
 
 
@@ -53,11 +53,11 @@ def operation(
     also: tuple[int, ...] = (),
     content_type: str = JSON_TYPE,
 ) -> Callable[[Handler], Handler]:
-    """Return a decorator that documents a handler; the tests compare what it states with what the handler does."""
-    stated = Operation(scope, query, body, is_body_optional, answer, status, also, content_type)
+    """Return a decorator that documents a handler. A test compares the declaration with what the handler does."""
+    declared = Operation(scope, query, body, is_body_optional, answer, status, also, content_type)
 
     def document(handler: Handler) -> Handler:
-        setattr(handler, ATTRIBUTE, stated)
+        setattr(handler, ATTRIBUTE, declared)
         return handler
 
     return document

@@ -1,4 +1,4 @@
-"""The parameters of queries. Those of one name and different meanings are named after what they concern."""
+"""The query parameters, as the API reference describes them."""
 
 from typing import Annotated, Final
 
@@ -14,7 +14,7 @@ WAIT: Final = Parameter("wait", "Maximum time to block, such as `30s` or `5m`.")
 FORMAT: Final = Parameter("format", "Set to `prometheus` for Prometheus text format instead of JSON.")
 PASSING: Final = Parameter("passing", "Return only instances whose service and node checks all pass.", bool)
 
-# --- our own routes and the Peers API
+# --- the native routes and the Peers API
 
 STATUS: Final = Parameter("status", "Filter by status. Repeat to match any of several.", list[str])
 NAME: Final = Parameter("name", "Filter by name, with `*` and `?` wildcards. Repeat to match any.", list[str])
@@ -33,7 +33,7 @@ OF_REGION: Final = Parameter("region", "Filter by region, which must have a memb
 ADDRESS: Final = Parameter("address", "Gossip address (host:port). Repeatable.", list[str], is_required=True)
 NODE: Final = Parameter("node", "The member's name, `name.region` or ID.", is_required=True)
 PRUNE: Final = Parameter("prune", "Remove the member from the list immediately.", bool)
-HALF: Final = Parameter("type", "Run only the `client` or the `server` check.", list[str])
+HEALTH_TYPE: Final = Parameter("type", "Run only the `client` or the `server` check.", list[str])
 ONE_NAMESPACE: Final = Parameter("namespace", "Must be `default` or `*`; Shoal has no other namespaces.")
 EXPRESSION: Final = Parameter("filter", "Filter expression, such as `ServiceName == web`.")
 PER_PAGE: Final = Parameter("per_page", "Page size. `X-Nomad-NextToken` identifies the next page.", Index)
@@ -69,10 +69,10 @@ SOURCE: Final = Parameter("source", "Name of the source service.", is_required=T
 DESTINATION: Final = Parameter("destination", "Name of the destination service.", is_required=True)
 SOURCE_KIND: Final = Parameter("source-type", "Must be `consul`.")
 BLOCKING: Final = (INDEX, WAIT, STALE, CONSISTENT, DC, PRETTY)
-"""Of every list that can wait."""
+"""The parameters of every blocking query."""
 CHOICE: Final = (*BLOCKING, NEAR, NODE_META)
 LISTING: Final = (*CHOICE, EXPRESSION)
-"""Of every list that can be filtered."""
+"""The parameters of a blocking query that can be sorted and filtered."""
 
 PATH_PARAMETERS: Final = {
     "node": "A member's name, `name.region` or ID.",
@@ -82,4 +82,4 @@ PATH_PARAMETERS: Final = {
     "address": "A member's gossip address (host:port).",
     "state": "`passing`, `warning`, `critical` or `any`.",
 }
-"""Parameters in paths whose name does not say enough."""
+"""Descriptions for the path parameters that need one."""

@@ -1,4 +1,4 @@
-"""The routes of the documentation; it is made when somebody first asks for it, and needs no right."""
+"""/openapi.json and /docs. They need no token, and are generated on first use."""
 
 from functools import cached_property
 from importlib.resources import files

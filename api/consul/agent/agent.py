@@ -1,4 +1,4 @@
-"""The routes of the agent itself: self, members, join, force-leave, leave, metrics, reload."""
+"""The agent's general routes: its configuration, members, metrics and log, and joining and leaving."""
 
 import logging
 from typing import Final
@@ -38,14 +38,14 @@ from shoal.protocol.escape import escape
 from shoal.scheduler import Steps
 
 REASON_LENGTH_MAX: Final = 300
-"""Characters of the reasons why a join failed."""
+"""Characters of the error that a failed join reports."""
 
-SELVES_MAX: Final = 64
-"""Answers of /v1/agent/self that are kept: by address of this machine, plain and pretty."""
+SELF_CACHE_MAX: Final = 64
+"""Cached responses of /v1/agent/self, which differ by the local address that received the request."""
 
 ROOT: Final = Response(b"Consul Agent", 200, TEXT_TYPE)
 
-LEAVE_REFUSED: Final = (
+LEAVE_DENIED: Final = (
     "Permission denied: what ends the agent takes a token with admin, without access control lists too; "
     "that of admin.token in its data directory is one, and consul sends what is in CONSUL_HTTP_TOKEN"
 )
@@ -62,7 +62,7 @@ class AgentRoutes(Handlers):
 
     def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
         super().__init__(view, access)
-        self._selves: dict[tuple[Address | None, bool], RecentAnswer] = {}
+        self._self_cache: dict[tuple[Address | None, bool], RecentAnswer] = {}
         self._lan = ReadyJson(lambda: view.generation, lambda: JsonList(members_answer(view)))
         self._wan = ReadyJson(lambda: view.generation, lambda: JsonList(members_answer(view, is_wan=True)))
         self._telemetry = Telemetry(view, counter, runtime_metrics)
@@ -78,11 +78,11 @@ class AgentRoutes(Handlers):
         """Show the node's configuration, network coordinate, member record and statistics."""
         self._access.require(Scope.AGENT_READ, request)
         key = (_own_address(request), is_pretty(request.query()))
-        recent = self._selves.get(key)
+        recent = self._self_cache.get(key)
         if recent is None:
-            if len(self._selves) >= SELVES_MAX:
-                self._selves.clear()
-            recent = self._selves[key] = self._recent_self(*key)
+            if len(self._self_cache) >= SELF_CACHE_MAX:
+                self._self_cache.clear()
+            recent = self._self_cache[key] = self._recent_self(*key)
         return recent.response()
 
     def _recent_self(self, own_address: Address | None, pretty: bool) -> RecentAnswer:
@@ -90,12 +90,12 @@ class AgentRoutes(Handlers):
 
         def build() -> Response:
             local = view.members.local()
-            place = catalog.node(local.name)
-            node_id = "" if place is None or place.member_id != local.id else place.id
+            node = catalog.node(local.name)
+            node_id = "" if node is None or node.member_id != local.id else node.id
             answer: ConsulSelf = {
                 "Config": config_answer(view.config_view(), node_id, view.version, own_address),
                 "DebugConfig": debug_config_answer(view.config_view(), own_address),
-                "Coord": coordinate_shape(place.coordinate) if place and place.coordinate else None,
+                "Coord": coordinate_shape(node.coordinate) if node and node.coordinate else None,
                 "Member": local_answer(view, node_id),
                 "Stats": stats_answer(view),
                 "Meta": {**local.tags, OWN_VERSION_KEY: view.version},
@@ -152,10 +152,10 @@ class AgentRoutes(Handlers):
         """Leave the cluster and exit after responding. Like the native route, this always needs an admin token."""
         try:
             token_id = self._access.require(Scope.ADMIN, request)
-        except Problem as refusal:
-            if self._access.enforces or str(refusal) != CONSUL_WORDING.missing.message:
+        except Problem as error:
+            if self._access.enforces or str(error) != CONSUL_WORDING.missing.message:
                 raise
-            raise Problem(refusal.status, refusal.code, LEAVE_REFUSED) from None
+            raise Problem(error.status, error.code, LEAVE_DENIED) from None
         by = describe_caller(request, token_id)
         with request.waiting_for_nodes():
             await self._view.cluster.leave(False, by)
@@ -189,8 +189,8 @@ class AgentRoutes(Handlers):
         try:
             with trio.CancelScope(shield=True):
                 await self._view.reload()
-        except InvalidRequest as refusal:
-            raise failed(str(refusal)) from None
+        except InvalidRequest as error:
+            raise failed(str(error)) from None
         return empty_answer()
 
     @operation(Scope.AGENT_WRITE, status=404, also=(401,))
@@ -209,9 +209,9 @@ def _accepts_prometheus(request: Request) -> bool:
 
 
 def _is_pruned(request: Request, query: Query) -> bool:
-    """Return whether `prune` is given: without a value, or with any but a false one. `prune=` is not given.
+    """Return whether to prune: yes for a bare `prune` and for any value that is neither false nor empty.
 
-    A Consul prunes then too, and with `prune=false`: an empty variable of a script should cost no member its place.
+    Consul prunes in those two cases too, but an unset variable in a script should not remove a member.
     """
     text = query.first("prune")
     if not text:

@@ -1,4 +1,4 @@
-"""The checks that this node owns: listed, registered, deregistered, and the reports of TTL checks."""
+"""List, register and deregister this node's checks, and update its TTL checks."""
 
 import trio
 

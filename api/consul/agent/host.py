@@ -1,7 +1,7 @@
-"""The machine of the agent, as /v1/agent/host has it: memory, processors, system and disk.
+"""/v1/agent/host: the machine's memory, processors, operating system and disk.
 
-Read from /proc, /etc/os-release and the root's file system; what a system does not have is zero or empty. A Consul
-requires operator:read, which does not exist here: it is agent:read, the right to the agent's own metrics.
+The values come from /proc, /etc/os-release and the root file system, and are zero or empty where those are missing.
+Consul requires operator:read for this route. Shoal has no such scope and requires agent:read, as for the metrics.
 """
 
 import os
@@ -22,7 +22,7 @@ from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 
 READ_SIZE_MAX: Final = 1 << 20
-"""Of one file: /proc/cpuinfo has 1.5 kB for each processor."""
+"""Bytes read from one file. /proc/cpuinfo has 1.5 kB per processor."""
 CPU_COUNT_MAX: Final = 512
 """More processors than fit into `READ_SIZE_MAX`."""
 KIB: Final = 1_024
@@ -59,7 +59,7 @@ MEMORY_KEYS: Final = {
     "vmallocchunk": "VmallocChunk",
     "hugepagesize": "Hugepagesize",
 }
-"""Our keys and those of /proc/meminfo, which counts them in KiB."""
+"""The line of /proc/meminfo, in KiB, for each key of the response."""
 
 FAMILIES: Final = {"debian": "debian", "ubuntu": "debian", "raspbian": "debian", "linuxmint": "debian",
                    "fedora": "fedora", "rhel": "rhel", "centos": "rhel", "rocky": "rhel", "almalinux": "rhel",
@@ -77,7 +77,7 @@ class HostRoutes(Handlers):
 
 
 def read_host() -> ConsulHost:
-    """Read all parts once."""
+    """Collect the information. This blocks on file reads."""
     return {
         "Memory": _memory(_read_pairs("/proc/meminfo")),
         "CPU": [_cpu(number, pairs) for number, pairs in enumerate(_cpu_blocks())],
@@ -135,7 +135,7 @@ def _host() -> dict[str, Any]:
         "kernelArch": system.machine,
         "virtualizationSystem": "",
         "virtualizationRole": "",
-        "hostid": _read("/proc/sys/kernel/random/boot_id").strip(),  # /etc/machine-id is a secret of the machine
+        "hostid": _read("/proc/sys/kernel/random/boot_id").strip(),  # /etc/machine-id is confidential
     }
 
 
@@ -190,7 +190,7 @@ def _pairs(text: str, mark: str) -> Iterator[tuple[str, str]]:
 
 
 def _read(path: str) -> str:
-    """Return the beginning of a file; empty where it cannot be read."""
+    """Return the beginning of a file, or an empty string if it cannot be read."""
     try:
         with Path(path).open("rb") as file:
             return file.read(READ_SIZE_MAX).decode(errors="replace")
@@ -199,7 +199,7 @@ def _read(path: str) -> str:
 
 
 def _number(text: str) -> int:
-    """Return the whole number that a text begins with, as in `16 kB`; 0 where there is none."""
+    """Parse the leading integer of a value such as `16 kB`, or return 0."""
     first = text.partition(" ")[0]
     return int(first) if first.isascii() and first.isdigit() else 0
 

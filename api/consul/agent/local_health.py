@@ -1,7 +1,7 @@
-"""The health of this agent's services, as one word and one status code for load balancers and scripts.
+"""The health of this node's services as one word and an HTTP status, for load balancers and scripts.
 
-The health of a service is the worst among its checks and the node's: `maintenance`, then critical, warning, passing.
-Without a check it is passing. Of several services with one name the worst counts.
+A service's health is the worst status among its own checks and the node's, in the order of `Severity`. A service
+without checks is passing. A lookup by name reports the worst of the matching services.
 """
 
 from collections.abc import Collection, Iterable
@@ -28,15 +28,15 @@ from shoal.scheduler import Steps
 
 REASON_HEADER: Final = "X-Consul-Reason"
 PLAIN_TYPE: Final = "text/plain"
-"""Without a charset, as a Consul has it here."""
-SERVICE_ID_ABSENT: Final = "Bad request: Missing serviceID"
-SERVICE_NAME_ABSENT: Final = "Bad request: Missing service Name"
+"""Consul omits the charset on these routes."""
+SERVICE_ID_MISSING: Final = "Bad request: Missing serviceID"
+SERVICE_NAME_MISSING: Final = "Bad request: Missing service Name"
 REASON_LENGTH_MAX: Final = 256
-"""Of the id or name that a header quotes."""
+"""Characters of an ID or name that the reason header quotes."""
 
 
 class Severity(IntEnum):
-    """The health of a service; the worse, the larger."""
+    """The health of a service. Larger is worse."""
 
     PASSING = 0
     WARNING = 1
@@ -45,7 +45,7 @@ class Severity(IntEnum):
 
     @property
     def text(self) -> str:
-        """As Consul writes it."""
+        """Consul's word for it."""
         return self.name.lower()
 
 
@@ -56,7 +56,7 @@ STATUSES: Final = {
     Severity.MAINTENANCE: HTTPStatus.SERVICE_UNAVAILABLE,
 }
 
-_VERDICTS: Final = {
+_SEVERITIES: Final = {
     CheckStatus.PASSING: Severity.PASSING,
     CheckStatus.WARNING: Severity.WARNING,
     CheckStatus.CRITICAL: Severity.CRITICAL,
@@ -64,9 +64,9 @@ _VERDICTS: Final = {
 
 
 def aggregate(checks: Iterable[Check]) -> Severity:
-    """Return the worst of some checks; of none: passing."""
+    """Return the worst severity among the checks; passing if there are none."""
     return max(
-        (Severity.MAINTENANCE if check.is_maintenance else _VERDICTS[check.status] for check in checks),
+        (Severity.MAINTENANCE if check.is_maintenance else _SEVERITIES[check.status] for check in checks),
         default=Severity.PASSING,
     )
 
@@ -79,17 +79,17 @@ class LocalHealthRoutes(Handlers):
         """Show a local service and its health. Returns 404 if no service has this exact ID."""
         self._access.require(Scope.SERVICE_READ, request)
         if not path_parameter(service_id, request):
-            raise failed(SERVICE_ID_ABSENT)
+            raise failed(SERVICE_ID_MISSING)
         service = self._view.services.service(service_id)
         if service is None:
-            reason = f"ServiceId {_cut(service_id)} not found"
+            reason = f"ServiceId {_truncate(service_id)} not found"
             unknown = ConsulLocalHealth(AggregatedStatus=Severity.CRITICAL.text, Service=None, Checks=None)
-            # as text too it is JSON here, and plain below, as in Consul
-            return _answer(request, HTTPStatus.NOT_FOUND, reason, reason if _wants_text(request) else unknown)
+            # Consul sends JSON even if text was requested, but only on this route
+            return _respond(request, HTTPStatus.NOT_FOUND, reason, reason if _wants_text(request) else unknown)
         health = _Health(self._view.catalog.local_checks().values())
-        verdict = health.verdict(service)
-        return _answer(
-            request, STATUSES[verdict], verdict.text, None if _wants_text(request) else health.shape(service)
+        severity = health.severity(service)
+        return _respond(
+            request, STATUSES[severity], severity.text, None if _wants_text(request) else health.shape(service)
         )
 
     @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=LocalHealthList, also=(404, 429, 503))
@@ -97,50 +97,50 @@ class LocalHealthRoutes(Handlers):
         """List the local services with this name and their health. The HTTP status reflects the least healthy one."""
         self._access.require(Scope.SERVICE_READ, request)
         if not path_parameter(name, request):
-            raise failed(SERVICE_NAME_ABSENT)
+            raise failed(SERVICE_NAME_MISSING)
         services = self._view.services.services()
         named = [services[id] for id in sorted(services) if services[id].name == name]
         if not named:
-            reason = f"ServiceName {_cut(name)} Not Found"
-            return (yield from _answer(request, HTTPStatus.NOT_FOUND, reason, None if _wants_text(request) else []))
+            reason = f"ServiceName {_truncate(name)} Not Found"
+            return (yield from _respond(request, HTTPStatus.NOT_FOUND, reason, None if _wants_text(request) else []))
         health = _Health(self._view.catalog.local_checks().values())
-        worst = max(map(health.verdict, named))
+        worst = max(map(health.severity, named))
         yield from limit_repeats([health.checks] * len(named))
         shapes = None if _wants_text(request) else JsonList(map(health.shape, named))
-        return (yield from _answer(request, STATUSES[worst], worst.text, shapes))
+        return (yield from _respond(request, STATUSES[worst], worst.text, shapes))
 
 
 class _Health:
-    """The checks of this node at one moment, read once for all its services."""
+    """A snapshot of this node's checks, grouped once for all its services."""
 
     def __init__(self, checks: Collection[ListedCheck]) -> None:
-        self._places = {listed.check.id: place for place, listed in enumerate(checks)}
+        self._order = {listed.check.id: position for position, listed in enumerate(checks)}
         self.checks = NodeChecks(checks)
         self._of_node = aggregate(listed.check for listed in self.checks.of_node)
 
-    def verdict(self, service: Service) -> Severity:
+    def severity(self, service: Service) -> Severity:
         """Return the worst of a service's own checks and the node's."""
         return max(self._of_node, aggregate(listed.check for listed in self.checks.of_service(service)))
 
     def shape(self, service: Service) -> JsonObject:
-        """Return a service with its verdict and its checks, in the order of their registration."""
+        """Return a service with its severity and its checks, in registration order."""
         checks = self.checks.of_service(service) + self.checks.of_node
-        checks.sort(key=lambda listed: self._places[listed.check.id])
+        checks.sort(key=lambda listed: self._order[listed.check.id])
         return JsonObject.of(
             ConsulLocalHealth,
-            AggregatedStatus=self.verdict(service).text,
+            AggregatedStatus=self.severity(service).text,
             Service=service_shape(service),
             Checks=JsonList(map(local_check_shape, checks)),
         )
 
 
 def _wants_text(request: Request) -> bool:
-    """Return whether only the word is wanted: the Accept header counts before `format`."""
+    """Return whether the client wants just the status word."""
     return request.headers().get("Accept", "").startswith(PLAIN_TYPE) or request.query().first("format") == "text"
 
 
-def _answer(request: Request, status: HTTPStatus, reason: str, value: Any) -> Steps[Response]:
-    """Answer with a value as JSON, or with None the reason as text."""
+def _respond(request: Request, status: HTTPStatus, reason: str, value: Any) -> Steps[Response]:
+    """Send `value` as JSON, or the reason as text if `value` is None."""
     if value is None:
         body, content_type = reason.encode(), PLAIN_TYPE
     else:
@@ -149,5 +149,5 @@ def _answer(request: Request, status: HTTPStatus, reason: str, value: Any) -> St
     return Response(body, status, content_type, ((REASON_HEADER, header),))
 
 
-def _cut(text: str) -> str:
+def _truncate(text: str) -> str:
     return escape(text[:REASON_LENGTH_MAX])

@@ -1,4 +1,4 @@
-"""Maintenance of the node and of its services. Order of checks: method, arguments, right, existence."""
+"""Maintenance mode for the node and its services. As in Consul, the arguments are validated before the token."""
 
 import trio
 

@@ -1,4 +1,4 @@
-"""The services that this node owns: listed, shown, registered, deregistered."""
+"""List, show, register and deregister this node's services."""
 
 from functools import partial
 from typing import Final
@@ -68,15 +68,15 @@ class ServiceRoutes(Handlers):
         catalog = self._view.catalog
         shape = hashed_service_shape(service, catalog.datacenter)
         if shape["ContentHash"] == known:
-            watches = (TopicWatch("service", service.name),)  # its checks too, which leave the hash as it is
+            watches = (TopicWatch("service", service.name),)  # also fires for checks, which are not hashed
             require_change(request, catalog, watches, index_of(catalog, watches), wait_s)
         headers = (("X-Consul-ContentHash", shape["ContentHash"]),)
         return Response(encode_json(shape, is_pretty(query)), extra=headers)
 
     def _unknown(self, service_id: str) -> Problem:
         index = str(index_of(self._view.catalog, (TopicWatch("services"),)))
-        sentence = f"unknown service ID: {escape(service_id[:QUOTED_LENGTH_MAX])}"
-        return Problem(404, "NOT_FOUND", sentence, {"X-Consul-Index": index})
+        message = f"unknown service ID: {escape(service_id[:QUOTED_LENGTH_MAX])}"
+        return Problem(404, "NOT_FOUND", message, {"X-Consul-Index": index})
 
     @operation(Scope.SERVICE_WRITE, REPLACE_CHECKS, body=ConsulServiceBody)
     async def register(self, request: Request) -> Response:

@@ -1,1 +1,5 @@
-"""The catalog, health and coordinate routes of Consul's dialect."""
+"""The catalog, health, coordinate and status routes, which cover the whole cluster.
+
+A handler in `catalog`, `health` or `coordinate` validates a request and describes its result. `listing` does the
+waiting and caching, and `directory` selects the entries. `external` has the writes.
+"""

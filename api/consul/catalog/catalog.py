@@ -1,7 +1,4 @@
-"""The read routes of the catalog: data centres, nodes and services. All but the first can wait for a change.
-
-`external` has the write routes.
-"""
+"""The catalog's reads: datacenters, nodes and services. All but the first are blocking queries."""
 
 from typing import Final
 
@@ -35,7 +32,7 @@ from shoal.protocol.catalog.service import Service
 from shoal.scheduler import Steps
 
 NO_NODE: Final[ConsulNodeServiceList] = {"Node": None, "Services": None}
-"""What a Consul answers for a node that it does not know, or does not show."""
+"""Consul's response for a node that is unknown or hidden from the token."""
 
 
 class CatalogRoutes(Handlers):
@@ -61,7 +58,6 @@ class CatalogRoutes(Handlers):
     def services(self, request: Request) -> Plan:
         """List the names of the services, each with the tags of all its instances."""
         options = read_options(self._view.catalog, INSTANCE, request.query())
-        # the nodes of a service matter only where nodes are selected
         watches = (TopicWatch("services"), *selection_watches(options))
 
         def keep(node: CatalogNode, service: Indexed[Service]) -> bool:

@@ -1,18 +1,18 @@
-"""The routes of the nodes' coordinates, from which `consul rtt` estimates round trips.
+"""Network coordinates, from which `consul rtt` estimates round-trip times.
 
-All data centres share one coordinate space, so each lists its nodes with their coordinates in that.
+Unlike in Consul, all datacenters share one coordinate space.
 """
 
 from collections.abc import Iterable
 from typing import Final
 
-from shoal.api.consul.answers import ConsulDatacenterPlaces, DatacenterPlaces, Places
+from shoal.api.consul.answers import ConsulDatacenterPlaces, Coordinates, DatacenterCoordinates
 from shoal.api.consul.catalog.directory import Directory, node_watches
 from shoal.api.consul.catalog.listing import COORDINATES, Listing, NotFound, Plan
 from shoal.api.consul.handlers import Handlers, is_pretty
 from shoal.api.consul.query_options import read_block_options
 from shoal.api.consul.request import path_parameter
-from shoal.api.consul.serialize import place_shape
+from shoal.api.consul.serialize import node_coordinate_shape
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
@@ -24,13 +24,13 @@ from shoal.api.openapi.parameters import BLOCKING, PRETTY, SEGMENT
 from shoal.scheduler import Steps, gather
 
 AREA: Final = "wan"
-"""Consul's name of the pool that joins data centres."""
+"""Consul's name for the gossip pool that connects datacenters."""
 
 
 class CoordinateRoutes(Handlers):
     """The reads under /v1/coordinate."""
 
-    @operation(Scope.NODE_READ, PRETTY, answer=DatacenterPlaces)
+    @operation(Scope.NODE_READ, PRETTY, answer=DatacenterCoordinates)
     def datacenters(self, request: Request) -> Steps[Response]:
         """List the datacenters and their nodes' coordinates, starting with this node's datacenter."""
         is_shown = self._access.shows(Scope.NODE_READ, request)
@@ -42,38 +42,42 @@ class CoordinateRoutes(Handlers):
                 nodes.setdefault(node.datacenter, []).append(node)
             yield
         shapes = (
-            JsonObject.of(ConsulDatacenterPlaces, Datacenter=name, AreaID=AREA, Coordinates=_places(held))
+            JsonObject.of(ConsulDatacenterPlaces, Datacenter=name, AreaID=AREA, Coordinates=_coordinates(held))
             for name, held in nodes.items()
         )
         return (yield from write_response(JsonList(shapes), is_pretty(request.query())))
 
-    @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Places)
+    @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Coordinates)
     def nodes(self, request: Request) -> Plan:
         """List the nodes' coordinates by name."""
         options = read_block_options(self._view.catalog, request.query())
-        is_elsewhere = bool(options.query.first("segment"))
+        is_other_segment = bool(options.query.first("segment"))
 
         def build(directory: Directory) -> Steps[JsonList]:
-            nodes = [] if is_elsewhere else (yield from directory.nodes())
-            return _places((yield from gather(nodes, lambda node: node.coordinate)))
+            nodes = [] if is_other_segment else (yield from directory.nodes())
+            return _coordinates((yield from gather(nodes, lambda node: node.coordinate)))
 
-        watches, key = (COORDINATES, TopicWatch("nodes")), ("places", is_elsewhere)
+        watches, key = (COORDINATES, TopicWatch("nodes")), ("coordinates", is_other_segment)
         return Listing(Scope.NODE_READ, watches, key, build, [], shows_coordinates=True), options
 
-    @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Places)
+    @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Coordinates)
     def node(self, request: Request, name: str) -> Plan:
         """Return a node's network coordinate, as a list of one entry."""
         options = read_block_options(self._view.catalog, request.query())
         path_parameter(name, request)
-        is_elsewhere = bool(options.query.first("segment"))
+        is_other_segment = bool(options.query.first("segment"))
 
-        def build(directory: Directory) -> Places | NotFound:
-            node = None if is_elsewhere else directory.node(name)
-            return NotFound() if node is None or node.coordinate is None else [place_shape(node, node.coordinate)]
+        def build(directory: Directory) -> Coordinates | NotFound:
+            node = None if is_other_segment else directory.node(name)
+            return (
+                NotFound()
+                if node is None or node.coordinate is None
+                else [node_coordinate_shape(node, node.coordinate)]
+            )
 
-        watches, key = (COORDINATES, *node_watches(self._view.catalog, name)), ("place", name, is_elsewhere)
+        watches, key = (COORDINATES, *node_watches(self._view.catalog, name)), ("coordinate", name, is_other_segment)
         return Listing(Scope.NODE_READ, watches, key, build, NotFound(), shows_coordinates=True), options
 
 
-def _places(nodes: Iterable[CatalogNode]) -> JsonList:
-    return JsonList(place_shape(node, node.coordinate) for node in nodes if node.coordinate is not None)
+def _coordinates(nodes: Iterable[CatalogNode]) -> JsonList:
+    return JsonList(node_coordinate_shape(node, node.coordinate) for node in nodes if node.coordinate is not None)

@@ -1,7 +1,7 @@
-"""What the routes of the catalog list: one data centre of it, under a request's options.
+"""Select and order the catalog's entries according to a request's options.
 
-Every server of a Consul offers the service `consul`, without a check. Here every member does, and nobody registers it:
-it is made in this file, at the port of the gossip.
+Every Consul server offers a service named `consul`, without checks. In Shoal every member does. It is never registered:
+this module synthesizes it, with the member's gossip port.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -9,7 +9,7 @@ from itertools import chain
 from operator import itemgetter
 from typing import TypeVar
 
-from shoal.api.consul.query_options import NEAR_ONESELF, Options
+from shoal.api.consul.query_options import NEAR_SELF, Options
 from shoal.api.facade.catalog import CatalogNode, CatalogView, Offer, TopicWatch
 from shoal.api.facade.distance import distance_from
 from shoal.api.facade.service_health import Instance, TagsByService, limit_repeats, read_instances
@@ -22,16 +22,16 @@ Listed = TypeVar("Listed")
 
 
 class Directory:
-    """The catalog under one request's options."""
+    """One datacenter of the catalog, as one request sees it."""
 
     def __init__(self, catalog: CatalogView, options: Options, local_name: str) -> None:
-        """`local_name` stands for `_agent`."""
+        """`local_name` is the node that `near=_agent` means."""
         self._catalog = catalog
         self._options = options
         self._local_name = local_name
 
     def nodes(self) -> Steps[list[CatalogNode]]:
-        """Return the nodes, sorted by distance if the request wants that."""
+        """Return the nodes, sorted by distance if requested."""
         nodes = yield from gather(self._catalog.nodes(), self._options.wants)
         return (yield from self._ordered(nodes, lambda node: node))
 
@@ -52,7 +52,7 @@ class Directory:
         return tags
 
     def instances(self, name: str, *, with_checks: bool) -> Steps[list[Instance]]:
-        """Return a service's instances that have all the wanted tags, in any case, sorted by distance if wanted."""
+        """Return a service's instances that have all the requested tags, ignoring case."""
         checks_of = self.checks_of if with_checks else lambda _: ()
         instances = yield from read_instances(self._offers(name), checks_of)
         if wanted := {tag.lower() for tag in self._options.query.every("tag")}:
@@ -61,12 +61,12 @@ class Directory:
         return (yield from self._ordered(instances, lambda one: one.node))
 
     def node(self, name: str) -> CatalogNode | None:
-        """Find a node by name, in any case, whatever its metadata."""
+        """Find a node by name, ignoring case and the `node-meta` option."""
         node = self._catalog.node(name)
         return node if node is not None and node.datacenter == self._options.datacenter else None
 
     def services_of(self, node: CatalogNode) -> list[Indexed[Service]]:
-        """Return a node's services, `consul` among them."""
+        """Return a node's services, including `consul`."""
         services = self._catalog.services_of(node)
         return [*services] if node.is_external else [own_service(node), *services]
 
@@ -75,7 +75,7 @@ class Directory:
         return self._catalog.checks_of(node)
 
     def service_checks(self, name: str) -> Steps[list[ListedCheck]]:
-        """Return all checks of a service, its name in any case."""
+        """Return all checks of a service, ignoring the case of its name."""
         lower = name.lower()
         nodes = (node for node, _ in self._catalog.instances(name))
         return self._checks(nodes, lambda check: check.service_name.lower() == lower)
@@ -85,16 +85,16 @@ class Directory:
         return self._checks(self._catalog.nodes(), keep)
 
     def _checks(self, nodes: Iterator[CatalogNode], keep: Callable[[ListedCheck], bool]) -> Steps[list[ListedCheck]]:
-        """Read each node and its checks in one step: serfHealth is made of both."""
-        held: list[tuple[CatalogNode, list[ListedCheck]]] = []
+        """Read each node and its checks in the same step, because serfHealth derives from the node's status."""
+        found: list[tuple[CatalogNode, list[ListedCheck]]] = []
         for node in nodes:
             if self._options.wants(node) and (kept := list(filter(keep, self.checks_of(node)))):
-                held.append((node, kept))
+                found.append((node, kept))
             yield
-        return list(chain.from_iterable(kept for _, kept in (yield from self._ordered(held, itemgetter(0)))))
+        return list(chain.from_iterable(kept for _, kept in (yield from self._ordered(found, itemgetter(0)))))
 
     def _offers(self, name: str) -> Iterator[Offer]:
-        """Yield each node of a service; one that is not wanted has no instances."""
+        """Yield the nodes of a service. Unselected ones come without instances, so that each still ends a step."""
         wants = self._options.wants
         if name.lower() == OWN_SERVICE:
             for node in self._catalog.nodes():
@@ -103,31 +103,31 @@ class Directory:
             yield node, services if wants(node) else ()
 
     def _ordered(self, items: list[Listed], node_of: Callable[[Listed], CatalogNode]) -> Steps[list[Listed]]:
-        """Sort by distance where that is wanted and known; nodes without a coordinate come last, in their order."""
+        """Sort by distance if `near` names a node with a coordinate. Nodes without one come last."""
         near = self._options.near
-        measure = distance_from(self._catalog, self._local_name if near == NEAR_ONESELF else near) if near else None
+        measure = distance_from(self._catalog, self._local_name if near == NEAR_SELF else near) if near else None
         return items if measure is None else (yield from sort(items, lambda item: measure(node_of(item))))
 
 
 def own_service(node: CatalogNode) -> Indexed[Service]:
-    """Return the service `consul` of a node."""
+    """Return a member's `consul` service."""
     service = Service(OWN_SERVICE, OWN_SERVICE, port=node.address.port)
     return Indexed(service, node.create_index, node.create_index)
 
 
 def service_watches(name: str) -> tuple[TopicWatch, ...]:
-    """Return what an answer about a service shows; of `consul`, which nobody registers, the nodes."""
+    """Return the watches for a service. The `consul` service changes with the list of nodes."""
     own = (TopicWatch("nodes"),) if name.lower() == OWN_SERVICE else ()
     return (*own, TopicWatch("service", name))
 
 
 def selection_watches(options: Options) -> tuple[TopicWatch, ...]:
-    """Return what selects the nodes of a list: the nodes themselves, where the options select by them."""
+    """Return a watch on the nodes if the options select by a node's fields."""
     return (TopicWatch("nodes"),) if options.node_meta or options.filter_text else ()
 
 
 def node_watches(catalog: CatalogView, name: str) -> tuple[TopicWatch, ...]:
-    """Return what an answer about a node shows: that node, under the name it was found by too, or else any node."""
+    """Return the watches for a node, under its own name and the requested one; on all nodes if it is unknown."""
     node = catalog.node(name)
     if node is None:
         return TopicWatch("node", name), TopicWatch("nodes")

@@ -1,4 +1,4 @@
-"""The write routes of the catalog: external nodes, which run no agent, with their services, checks and coordinates.
+"""The catalog's writes, for external nodes: machines without an agent, and their services, checks and coordinates.
 
 A member signs the services and checks that it offers, so they can only be registered at its own agent.
 
@@ -74,7 +74,7 @@ class ExternalRoutes(Handlers):
         named_services = {check.service_id for check in checks} - {"", service.id or service.name if service else ""}
         if named_services or not replace_node:
             require_sync(request, self._view.catalog)
-        if self._is_elsewhere(node.name, datacenter):
+        if self._is_in_other_datacenter(node.name, datacenter):
             raise InvalidRequest(NAME_TAKEN.format(quote(node.name)))
         try:
             await self._view.external.register(node, service, checks, replace_node=replace_node)
@@ -96,7 +96,7 @@ class ExternalRoutes(Handlers):
             node, datacenter = _read_node(fields), self._read_datacenter(request, fields)
             service_id, check_id = fields.name("serviceid"), fields.name("checkid")
         require_sync(request, self._view.catalog)
-        if self._is_elsewhere(node, datacenter):
+        if self._is_in_other_datacenter(node, datacenter):
             return json_response(request, True)
         try:
             await self._view.external.deregister(node, service_id=service_id, check_id=check_id)
@@ -104,7 +104,7 @@ class ExternalRoutes(Handlers):
             if service_id or check_id or not self._has_failed(node):
                 raise InvalidRequest(DEREGISTER_ELSEWHERE) from None
             self._access.require(Scope.AGENT_WRITE, request)
-            await self._view.force_leave(node, False)
+            await self._view.cluster.force_leave(node, False)
         return json_response(request, True)
 
     @operation(Scope.SERVICE_WRITE, DC, body=ConsulPlaceBody)
@@ -119,7 +119,7 @@ class ExternalRoutes(Handlers):
             datacenter, node = self._read_datacenter(request, fields), _read_node(fields)
             coordinate = _read_coordinate(fields.part("coord"))
         require_sync(request, self._view.catalog)
-        if not self._is_elsewhere(node, datacenter):
+        if not self._is_in_other_datacenter(node, datacenter):
             await self._view.external.place(node, coordinate)
         return Response(b"", 200, HTML_TYPE)
 
@@ -128,12 +128,12 @@ class ExternalRoutes(Handlers):
         return member is not None and member.status is Status.FAILED
 
     def _read_datacenter(self, request: Request, fields: Fields) -> str:
-        """Return the datacenter that the body or else the query names; empty: neither does."""
+        """Return the datacenter named in the body or else in the query, or an empty string."""
         in_query = named_datacenter(request.query())
         named = fields.text("datacenter") or in_query
         return named and check_datacenter(self._view.catalog, named)
 
-    def _is_elsewhere(self, node: str, datacenter: str) -> bool:
+    def _is_in_other_datacenter(self, node: str, datacenter: str) -> bool:
         """Return whether a request names one datacenter and the node of that name is in another."""
         found = self._view.catalog.node(node) if datacenter else None
         return found is not None and found.datacenter != datacenter
@@ -150,8 +150,8 @@ def _read_external_node(fields: Fields, datacenter: str) -> tuple[ExternalNode, 
     """Read the node in the body of /v1/catalog/register, and whether it replaces a registered one.
 
     Raises:
-        InvalidRequest: a field of another type.
-        Problem: 500, what a Consul's servers refuse.
+        InvalidRequest: if a field has the wrong type.
+        Problem: 500 for a node that a Consul server would reject.
     """
     name, uuid = _read_node(fields), fields.text("id")
     reject_dot_segments(name)

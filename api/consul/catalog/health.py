@@ -1,4 +1,4 @@
-"""The health routes: checks, and services with their checks. All can wait for a change."""
+"""The health routes: checks, and service instances with their checks. All are blocking queries."""
 
 from typing import Final
 
@@ -74,23 +74,23 @@ class HealthRoutes(Handlers):
         is_passing = _read_passing(options.query)
         path_parameter(name, request, SERVICE_NAME_MISSING)
 
-        is_elsewhere = bool(options.query.first("peer"))  # services of another cluster: none is peered with here
+        is_peered = bool(options.query.first("peer"))  # Shoal has no peered clusters, so the result is empty
 
         def build(directory: Directory) -> Steps[JsonList]:
-            instances = [] if is_elsewhere else (yield from directory.instances(name, with_checks=True))
+            instances = [] if is_peered else (yield from directory.instances(name, with_checks=True))
             if is_passing:
                 instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
             return JsonList(map(entry_shape, instances), options.keep)
 
-        key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_elsewhere)
-        # every node offers `consul`, so any node's checks may show beside it
+        key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_peered)
+        # every node offers `consul`, so it depends on every node's checks
         watches = (*service_watches(name), *((TopicWatch("checks"),) if name.lower() == OWN_SERVICE else ()))
         return Listing(Scope.SERVICE_READ, watches, key, build, [], may_be_cached=True, shows_checks=True), options
 
 
 def _read_passing(query: Query) -> bool:
     text = query.first("passing")
-    if not text:  # given without a value it is true
+    if not text:  # a bare `passing` means true
         return text is not None
     try:
         return parse_bool(text)

@@ -1,4 +1,4 @@
-"""The leader and the peers of a Consul: the oldest alive member of a data centre stands for a leader."""
+"""The status routes. Shoal has no leader, so the oldest alive member of a datacenter stands in for one."""
 
 from shoal.api.consul.answers import Texts
 from shoal.api.consul.handlers import Handlers, json_response
