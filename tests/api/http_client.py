@@ -59,14 +59,13 @@ class HttpResponse:
         return json.loads(self.body)
 
 
-def make_app(view: Any, allowed_hosts: frozenset[str] = frozenset(), acl: bool = False) -> QuartTrio:
-    """Build the app over a fake node; mypy checks here that the fake is a Facade."""
-    node: Facade = view
-    return build_http_app(node, HttpSettings(allowed_hosts, acl))
+def make_app(view: Facade, allowed_hosts: frozenset[str] = frozenset(), acl: bool = False) -> QuartTrio:
+    """Build the app of the main listener."""
+    return build_http_app(view, HttpSettings(allowed_hosts, acl))
 
 
 async def fetch(
-    view: Any,
+    view: Facade,
     method: str,
     target: str,
     headers: dict[str, str] | None = None,
@@ -77,14 +76,13 @@ async def fetch(
     return await fetch_app(make_app(view, acl=acl), method, target, headers, body)
 
 
-def make_consul_app(view: Any, acl: bool = False) -> QuartTrio:
-    """Build the app of Consul's dialect over a fake node."""
-    node: Facade = view
-    return build_consul_app(node, HttpSettings(acl=acl))
+def make_consul_app(view: Facade, acl: bool = False) -> QuartTrio:
+    """Build the app of Consul's dialect."""
+    return build_consul_app(view, HttpSettings(acl=acl))
 
 
 async def fetch_consul(
-    view: Any,
+    view: Facade,
     method: str,
     target: str,
     body: object = None,
@@ -111,7 +109,7 @@ async def fetch_app(
         "http_version": "1.1",
         "method": method,
         "scheme": "http",
-        "path": unquote_as_hypercorn(path),
+        "path": unquote(path),
         "raw_path": path.encode(),
         "query_string": query.encode(),
         "root_path": "",
@@ -140,11 +138,6 @@ async def fetch_app(
         {name.decode().lower(): value.decode() for name, value in start["headers"]},
         b"".join(message["body"] for message in sent[1:]),
     )
-
-
-def unquote_as_hypercorn(path: str) -> str:
-    """Decode a path as the server does before the app sees it."""
-    return unquote(path)
 
 
 @asynccontextmanager

@@ -14,6 +14,7 @@ import shutil
 import sqlite3
 import tempfile
 from collections.abc import Coroutine, Mapping
+from contextvars import ContextVar
 from functools import cache
 from hashlib import blake2b
 from ipaddress import ip_address
@@ -26,6 +27,7 @@ import trio
 from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.node import startup
+from shoal.node.cluster import invitation
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
 from shoal.node.storage.database import Batch
@@ -245,6 +247,7 @@ class MemoryNode(Facade):
         node.caller._call = self._answer_dial  # type: ignore[method-assign]
         del node.driver._handlers[Dial]
         self._end_leaves_at_once()
+        self._skip_http_lookups()
         super().__init__(node)
         for number in range(2, member_count + 1):
             self.add_member(number)
@@ -395,6 +398,19 @@ class MemoryNode(Facade):
             self.add_member(number)
         return Attempt(peer=id, met=id, was_live=was_live)
 
+    def _skip_http_lookups(self) -> None:
+        """Keep a failed invitation from trying its address over HTTP, which would open a socket."""
+        find_peer = self.node.inviter._find_peer
+
+        async def find_peer_in_memory(search: Any) -> None:
+            token = _IN_MEMORY.set(True)
+            try:
+                await find_peer(search)
+            finally:
+                _IN_MEMORY.reset(token)
+
+        self.node.inviter._find_peer = find_peer_in_memory  # type: ignore[method-assign]
+
     def _end_leaves_at_once(self) -> None:
         """Skip the five seconds for which a leave waits for acknowledgments."""
         engine, begin = self.node.engine, self.node.engine.leave
@@ -414,3 +430,11 @@ async def _resolve(text: str, default_port: int) -> list[Address]:
         return [Address(str(ip_address(host)), port)]
     except ValueError as error:
         raise InvalidRequest(f"{text} cannot be resolved: {error}") from None
+
+
+async def _look_up_over_http(addresses: Any, look_up: Any = invitation._look_up_over_http) -> Address | None:
+    return None if _IN_MEMORY.get() else await look_up(addresses)
+
+
+_IN_MEMORY = ContextVar("in_memory", default=False)
+invitation._look_up_over_http = _look_up_over_http

@@ -1,4 +1,4 @@
-"""Every route with a GET: those that the fast path answers, and the others, each with its reason."""
+"""Every route with a GET, and a node on which each of them finds something."""
 
 from collections.abc import Callable
 
@@ -7,14 +7,12 @@ from quart_trio import QuartTrio
 from shoal.api.facade.tokens import Scope
 from shoal.api.ui.bundle import load_bundle
 from shoal.protocol.catalog.service import Service
-from tests.api.fake_catalog import place, remote_service
-from tests.api.fake_peers import peer_id
-from tests.api.fake_view import FakeView
 from tests.api.http_client import make_app, make_consul_app
+from tests.api.memory_node import MemoryNode, member_id, place, remote_service
 from tests.api.test_access import APPS as ACCESS
 from tests.api.test_access import ARGUMENTS, concrete
 
-APPS: dict[str, Callable[[FakeView, bool], QuartTrio]] = {
+APPS: dict[str, Callable[[MemoryNode, bool], QuartTrio]] = {
     "http": lambda view, acl: make_app(view, acl=acl),
     "consul": make_consul_app,
 }
@@ -22,7 +20,7 @@ APPS: dict[str, Callable[[FakeView, bool], QuartTrio]] = {
 STREAM = "goes on until the client or the server ends it"
 FILES = "reads files, in a thread"
 CHANGE = "changes something, as clients of Consul 0.7 ask for it"
-REFUSAL = "refuses every request, with the sentence of Quart's route"
+REFUSAL = "refuses every request"
 
 SLOW: dict[str, dict[str, str]] = {
     "http": {
@@ -52,7 +50,7 @@ SLOW: dict[str, dict[str, str]] = {
         "/v1/acl/<rest:rest>": REFUSAL,
     },
 }
-"""Routes that only Quart answers, by app and rule, with the reason."""
+"""GET routes that are not plain reads, by app and rule, with the reason."""
 
 GIVEN: dict[str, str] = {
     "/ui/<path:name>": f"{load_bundle().version}/main.js",
@@ -64,7 +62,7 @@ GIVEN: dict[str, str] = {
     "/v1/coordinate/node/<rest:name>": "n1",
     "/v1/health/node/<rest:name>": "n2",
     "/v1/health/state/<rest:state>": "any",
-    "/v1/peers/<path:peer_id>": peer_id(2),
+    "/v1/peers/<path:peer_id>": member_id(2),
     "/v1/session/info/<rest:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
 }
 """Values of a rule's parameter; elsewhere it is `web`, a service of n1 and n2."""
@@ -84,11 +82,10 @@ def scope_of(name: str, rule: str) -> Scope | None:
     return ACCESS[name][1][rule]["GET"]
 
 
-async def make_view() -> FakeView:
+async def make_view(**config: object) -> MemoryNode:
     """Return a node with a service that n2 has too, and with coordinates."""
-    view = FakeView()
+    view = MemoryNode(**config)
     await view.services.register_service(Service("web", "web", ("v1",)), [], replace_checks=False, token_id="")
-    view.catalog.add_remote("n2", remote_service("web", tags=("v1", "v2")))
-    view.catalog.coordinates["n2"] = place(0.001)
-    view.calls.clear()
+    view.add_remote("n2", remote_service("web", tags=("v1", "v2")))
+    view.set_coordinate(2, place(0.001))
     return view

@@ -2,18 +2,19 @@
 
 import re
 from collections.abc import Callable
+from unittest.mock import AsyncMock
 
 import pytest
 from quart_trio import QuartTrio
 from werkzeug.datastructures import Headers
 
+from shoal.api.facade.facade import ReloadReport
 from shoal.api.facade.tokens import TOKEN_LENGTH_MAX, Scope
 from shoal.api.http.auth import bearer_token, consul_header_token, consul_token, nomad_token
 from shoal.protocol.error import InvalidRequest
-from tests.api.fake_catalog import remote_service
-from tests.api.fake_tokens import ADMIN_TOKEN, WEAK_TOKEN, token_of, token_without
-from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, HttpResponse, fetch, fetch_app, fetch_consul, make_app, make_consul_app
+from tests.api.memory_node import ADMIN_TOKEN, WEAK_TOKEN, MemoryNode, remote_service, token_of, token_without
+from tests.api.observe import count_calls, snapshot
 from tests.effort import long_cases
 
 METHODS = ("GET", "POST", "PUT", "DELETE", "PATCH")
@@ -174,7 +175,7 @@ BEHIND = {"/v1/peers/self": {"GET", "PUT"}}
 """Methods that a more general rule serves for a path."""
 
 
-APPS: dict[str, tuple[Callable[[FakeView, bool], QuartTrio], dict[str, dict[str, Scope | None]]]] = {
+APPS: dict[str, tuple[Callable[[MemoryNode, bool], QuartTrio], dict[str, dict[str, Scope | None]]]] = {
     "http": (lambda view, acl: make_app(view, acl=acl), ROUTES),
     "consul": (make_consul_app, CONSUL_ROUTES),
 }
@@ -185,7 +186,7 @@ CASES = [(name, rule) for name, (_, routes) in APPS.items() for rule in routes]
 ALWAYS_ENFORCED = {Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_WRITE}
 
 ARGUMENTS = {
-    "/v1/agent/servers": "?address=127.0.0.1",
+    "/v1/agent/servers": "?address=127.0.0.1:4648",
     "/v1/agent/force-leave": "?node=n2",
     "/v1/agent/maintenance": "?enable=true",
     "/v1/agent/service/maintenance/<rest:service_id>": "?enable=true",
@@ -202,6 +203,13 @@ CONSUL_FAILURES = (
     *("session lookup: index error", "query lookup: index error", "invalid config entry kind"),
 )
 """Sentences of Consul's dialect with 500 or 401 that are no refusals of the right."""
+
+
+def _node() -> MemoryNode:
+    """Return a node that can reload. It is alone, so that a key rotation waits for nobody."""
+    view = MemoryNode(1)
+    view._reload = AsyncMock(return_value=ReloadReport())
+    return view
 
 
 def concrete(rule: str, segment: str) -> str:
@@ -231,7 +239,7 @@ def test_access_table_is_complete(name: str) -> None:
     """The table has every route and method of an app, and no other."""
     build, routes = APPS[name]
     found: dict[str, set[str]] = {}
-    for rule in build(FakeView(), False).url_map.iter_rules():
+    for rule in build(_node(), False).url_map.iter_rules():
         found.setdefault(rule.rule, set()).update((rule.methods or set()) - {"HEAD", "OPTIONS"})
     assert found == {rule: set(methods) for rule, methods in routes.items()}
 
@@ -241,7 +249,7 @@ def test_access_table_is_complete(name: str) -> None:
 async def test_access_method_is_checked_before_the_right(name: str, rule: str, acl: bool) -> None:
     """A wrong method is 405 whatever the token, with the allowed methods."""
     build, routes = APPS[name]
-    app = build(FakeView(), acl)
+    app = build(_node(), acl)
     for method in set(METHODS) - set(routes[rule]) - BEHIND.get(rule, set()):
         answer = await _ask(app, method, rule, {})
         assert answer.status == 405
@@ -256,8 +264,8 @@ async def test_access_asks_for_the_scope_of_the_table(name: str, rule: str, acl:
     """A route that requires a right accepts that scope and admin, and refuses all other tokens and none."""
     build, routes = APPS[name]
     for method, scope in routes[rule].items():
-        view = FakeView()
-        app = build(view, acl)
+        view = _node()
+        app, before, lookups = build(view, acl), snapshot(view), count_calls(view.node.tokens, "find")
         is_asked = scope is not None and (acl or scope in ALWAYS_ENFORCED)
         refused = {"missing": "", "unknown": UNKNOWN, "none": WEAK_TOKEN}
         if scope is not None:
@@ -267,10 +275,10 @@ async def test_access_asks_for_the_scope_of_the_table(name: str, rule: str, acl:
             answer = await _ask(app, method, rule, _bearer(token) if token else {})
             if is_asked:
                 _check_refusal(name, rule, method, case, answer)
-                assert view.calls == [], case
+                assert snapshot(view) == before, case
             else:
                 assert _is_allowed(answer), (method, case)
-        assert is_asked or view.tokens.asked == [], "a token is not looked at where none is asked for"
+        assert is_asked or lookups == [], "a token is not looked at where none is asked for"
         for token in (ADMIN_TOKEN, *([token_of(scope)] if scope else [])):
             assert _is_allowed(await _ask(app, method, rule, _bearer(token))), (method, token)
 
@@ -300,7 +308,7 @@ def _check_refusal(name: str, rule: str, method: str, case: str, answer: HttpRes
 
 async def test_access_names_the_missing_right_to_a_consul_client() -> None:
     """The refusal of Consul's dialect has the words that its clients search for, and then the missing right."""
-    app = make_consul_app(FakeView(), acl=True)
+    app = make_consul_app(_node(), acl=True)
     for headers in ({}, _bearer(WEAK_TOKEN)):
         answer = await fetch_app(app, "PUT", "/v1/agent/service/deregister/web", headers=headers)
         assert (answer.status, answer.text) == (403, "Permission denied: Missing service:write")
@@ -308,7 +316,7 @@ async def test_access_names_the_missing_right_to_a_consul_client() -> None:
 
 async def test_access_servers_arguments_come_before_the_right() -> None:
     """Nomad's replacement of servers checks its arguments before the right; all other routes check the right first."""
-    view = FakeView()
+    view = _node()
     answer = await fetch(view, "PUT", "/v1/agent/servers", acl=True)
     assert (answer.status, answer.text) == (400, "missing server address")
     answer = await fetch(view, "PUT", "/v1/agent/force-leave", acl=True)
@@ -322,7 +330,7 @@ async def test_access_servers_arguments_come_before_the_right() -> None:
 async def test_access_right_is_checked_before_existence(known: str, token: str, status: int) -> None:
     """A client that may not read members gets the same refusal whether there is one of that name or not."""
     headers = _bearer(token) if token else {}
-    answer = await fetch(FakeView(), "GET", f"/v1/cluster/explain/{known}", headers, acl=True)
+    answer = await fetch(MemoryNode(), "GET", f"/v1/cluster/explain/{known}", headers, acl=True)
     assert answer.status == status
     assert known not in answer.text
 
@@ -330,11 +338,12 @@ async def test_access_right_is_checked_before_existence(known: str, token: str, 
 @pytest.mark.parametrize("token", ["x" * (TOKEN_LENGTH_MAX + 1), "t\u00f6ken"])
 async def test_access_impossible_token_is_unknown(token: str) -> None:
     """A token that is too long, or not ASCII, is unknown without a lookup."""
-    view = FakeView()
+    view = _node()
+    lookups = count_calls(view.node.tokens, "find")
     answer = await fetch(view, "POST", "/v1/cluster/leave", _bearer(token))
     assert (answer.status, answer.json["code"]) == (401, "UNAUTHORIZED")
-    assert view.calls == []
-    assert view.tokens.asked == []
+    assert not view.is_leaving
+    assert lookups == []
 
 
 async def test_access_refusal_does_not_repeat_the_token() -> None:
@@ -342,23 +351,23 @@ async def test_access_refusal_does_not_repeat_the_token() -> None:
     for acl in (False, True):
         for target in ("/v1/cluster/keys", "/v1/agent/self", "/v1/cluster/members"):
             for token in (UNKNOWN, WEAK_TOKEN):
-                answer = await fetch(FakeView(), "GET", target, _bearer(token), acl=acl)
+                answer = await fetch(_node(), "GET", target, _bearer(token), acl=acl)
                 assert token not in answer.text + str(answer.headers)
 
 
 async def test_access_no_token_from_query() -> None:
     """A token in the query is ignored in the native routes, as queries end up in logs."""
-    answer = await fetch(FakeView(), "POST", f"/v1/cluster/leave?token={ADMIN_TOKEN}")
+    answer = await fetch(_node(), "POST", f"/v1/cluster/leave?token={ADMIN_TOKEN}")
     assert answer.status == 401
-    answer = await fetch(FakeView(), "GET", f"/v1/agent/self?token={ADMIN_TOKEN}", acl=True)
+    answer = await fetch(_node(), "GET", f"/v1/agent/self?token={ADMIN_TOKEN}", acl=True)
     assert answer.status == 403
 
 
 async def test_access_nomad_header_opens_admin_route() -> None:
     """X-Nomad-Token is accepted for the routes of an admin too."""
-    answer = await fetch(FakeView(), "GET", "/v1/cluster/keys", {"X-Nomad-Token": f" {ADMIN_TOKEN} "})
+    answer = await fetch(_node(), "GET", "/v1/cluster/keys", {"X-Nomad-Token": f" {ADMIN_TOKEN} "})
     assert answer.status == 200
-    assert (await fetch(FakeView(), "GET", "/v1/cluster/keys", ADMIN)).status == 200
+    assert (await fetch(_node(), "GET", "/v1/cluster/keys", ADMIN)).status == 200
 
 
 async def test_access_consul_reads_its_own_places() -> None:
@@ -368,21 +377,22 @@ async def test_access_consul_reads_its_own_places() -> None:
         ("/v1/agent/self", {"X-Consul-Token": ADMIN_TOKEN}),
         ("/v1/agent/self", ADMIN),
     ):
-        assert (await fetch_consul(FakeView(), "GET", target, headers=headers, acl=True)).status == 200
+        assert (await fetch_consul(_node(), "GET", target, headers=headers, acl=True)).status == 200
     headers = {"X-Nomad-Token": ADMIN_TOKEN}
-    assert (await fetch_consul(FakeView(), "GET", "/v1/agent/self", headers=headers, acl=True)).status == 403
+    assert (await fetch_consul(_node(), "GET", "/v1/agent/self", headers=headers, acl=True)).status == 403
 
 
 @pytest.mark.parametrize("rule", NATIVE_ROUTES)
 async def test_access_consul_query_opens_no_native_route(rule: str) -> None:
     """On Consul's listener `?token=` counts for Consul's own routes only: elsewhere it is ignored."""
     for method, scope in NATIVE_ROUTES[rule].items():
-        view = FakeView()
+        view = _node()
+        before, lookups = snapshot(view), count_calls(view.node.tokens, "find")
         target = concrete(rule, "nobody") + f"?token={ADMIN_TOKEN}"
         asked_as = "HEAD" if "events" in rule else method
         answer = await fetch_app(make_consul_app(view, acl=True), asked_as, target)
-        assert view.tokens.asked == [], "nor is it looked up"
-        assert view.calls == []
+        assert lookups == [], "nor is it looked up"
+        assert snapshot(view) == before
         if scope is not OPEN:
             assert answer.status == 401
         answer = await fetch_app(make_consul_app(view, acl=True), asked_as, target, {"X-Consul-Token": ADMIN_TOKEN})
@@ -392,28 +402,28 @@ async def test_access_consul_query_opens_no_native_route(rule: str) -> None:
 async def test_access_consul_anonymous_is_no_token() -> None:
     """Consul's token `anonymous` counts as no token, not as an unknown one."""
     for headers in ({}, {"X-Consul-Token": "anonymous"}):
-        answer = await fetch_app(make_consul_app(FakeView(), acl=True), "GET", "/v1/catalog/nodes", headers)
+        answer = await fetch_app(make_consul_app(_node(), acl=True), "GET", "/v1/catalog/nodes", headers)
         assert (answer.status, answer.json) == (200, [])
-    answer = await fetch_app(make_consul_app(FakeView(), acl=True), "GET", "/v1/agent/self?token=anonymous")
+    answer = await fetch_app(make_consul_app(_node(), acl=True), "GET", "/v1/agent/self?token=anonymous")
     assert (answer.status, answer.text) == (403, "Permission denied")
 
 
 async def test_access_consul_leave_requires_admin() -> None:
     """Leaving through Consul's dialect requires an admin's token, also without access control lists."""
-    view = FakeView()
+    view = _node()
     answer = await fetch_consul(view, "PUT", "/v1/agent/leave")
-    assert (answer.status, view.calls) == (403, [])
+    assert (answer.status, view.is_leaving) == (403, False)
     assert answer.text.startswith("Permission denied: ")
     assert "CONSUL_HTTP_TOKEN" in answer.text, "the answer names the variable of Consul's command line"
     answer = await fetch_consul(view, "PUT", f"/v1/agent/leave?token={ADMIN_TOKEN}")
-    assert (answer.status, view.calls) == (200, [("leave", False)])
+    assert (answer.status, view.is_leaving) == (200, True)
 
 
 @pytest.mark.parametrize("token", ["", WEAK_TOKEN])
 async def test_access_consul_filtered_list_has_its_index(token: str) -> None:
     """A list that is answered as empty without the right has an index, and clients can wait for it."""
-    view = FakeView()
-    view.catalog.add_remote("n2", remote_service("db"))
+    view = MemoryNode()
+    view.add_remote("n2", remote_service("db"))
     headers = _bearer(token) if token else {}
     answer = await fetch_consul(view, "GET", "/v1/catalog/service/db", headers=headers, acl=True)
     assert (answer.status, answer.json) == (200, [])

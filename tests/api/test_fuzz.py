@@ -5,8 +5,8 @@ import json
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.api.fake_view import FakeView
 from tests.api.http_client import ADMIN, HttpResponse, fetch
+from tests.api.memory_node import MemoryNode
 from tests.api.test_access import ROUTES, concrete
 from tests.effort import examples
 
@@ -81,7 +81,7 @@ async def test_fuzz_known_routes(
 ) -> None:
     """No method, query, header or body causes an internal error on a known route."""
     path = concrete(rule, segment)
-    _check(await fetch(FakeView(), method, f"{path}?{query}", {**headers, **(ADMIN if is_admin else {})}, body))
+    _check(await fetch(MemoryNode(), method, f"{path}?{query}", {**headers, **(ADMIN if is_admin else {})}, body))
 
 
 @settings(max_examples=examples(50), deadline=None)
@@ -89,13 +89,13 @@ async def test_fuzz_known_routes(
 async def test_fuzz_any_path(path: str, method: str, query: str) -> None:
     """No path causes an internal error."""
     target = path.encode("utf-8", "replace").decode().replace("?", "")
-    _check(await fetch(FakeView(), method, f"/{target}?{query}"))
+    _check(await fetch(MemoryNode(), method, f"/{target}?{query}"))
 
 
 @settings(max_examples=examples(50), deadline=None)
 @given(index=st.text("x-+.%&\x00\u00e9", min_size=1, max_size=8))
 async def test_fuzz_event_index(index: str) -> None:
     """No malformed index opens or breaks the stream of events."""
-    answer = await fetch(FakeView(), "GET", "/v1/cluster/events", {"Last-Event-ID": index.replace("\x00", "?")})
+    answer = await fetch(MemoryNode(), "GET", "/v1/cluster/events", {"Last-Event-ID": index.replace("\x00", "?")})
     _check(answer)
     assert answer.status == 400

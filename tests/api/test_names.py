@@ -5,8 +5,8 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch_app, make_app, make_consul_app
+from tests.api.memory_node import MemoryNode
 from tests.effort import long_except
 
 NAMES = [
@@ -17,7 +17,7 @@ NAMES = [
 
 
 async def assert_round_trip(name: str, written: str) -> None:
-    view = FakeView()
+    view = MemoryNode()
     consul, nomad = make_consul_app(view), make_app(view)
 
     async def request(app, method, path, body=None):
@@ -54,7 +54,7 @@ async def test_name_with_unescaped_slashes_is_shown_and_deregistered(name: str) 
 
 
 async def test_name_that_no_url_can_end_with_is_rejected() -> None:
-    app = make_consul_app(FakeView())
+    app = make_consul_app(MemoryNode())
     for name in (".", ".."):
         for route, body in (
             ("agent/service", {"Name": name, "ID": "a"}),

@@ -5,21 +5,20 @@ from typing import Any
 import pytest
 
 from shoal.protocol.status import Status
-from tests.api.fake_catalog import remote_service
-from tests.api.fake_view import FakeView
 from tests.api.http_client import fetch, fetch_consul
+from tests.api.memory_node import MemoryNode, remote_service
 
 N1, N2, N3 = (f"127.0.0.1:{port}" for port in (4647, 4648, 4649))
 
 
-def _two_places() -> FakeView:
+def _two_places() -> MemoryNode:
     """Return a view of n1 here, and of n2 and n3 in region and data centre `eu`; each but n1 has services."""
-    view = FakeView()
+    view = MemoryNode()
     view.change_member(2, region="eu", datacenter="eu")
     view.change_member(3, region="eu", datacenter="eu")
-    view.catalog.add_remote("n2", remote_service("db", tags=("v1",)))
-    view.catalog.add_remote("n3", remote_service("db", tags=("v2",)))
-    view.catalog.add_remote("n3", remote_service("web"))
+    view.add_remote("n2", remote_service("db", tags=("v1",)))
+    view.add_remote("n3", remote_service("db", tags=("v2",)))
+    view.add_remote("n3", remote_service("web"))
     return view
 
 

@@ -13,9 +13,9 @@ import trio
 
 from shoal import Config, open_node
 from shoal.api.facade.tokens import Scope
-from tests.api.fake_tokens import token_of
-from tests.api.fake_view import FakeView
+from shoal.protocol.status import Status
 from tests.api.http_client import RawClient, make_app, serving
+from tests.api.memory_node import MemoryNode, token_of
 from tests.end_to_end.agent_process import AgentProcess
 
 pytestmark = pytest.mark.end_to_end
@@ -91,7 +91,7 @@ async def test_joins_of_silent_addresses_leave_the_node_streams(tmp_path: Path) 
 
 async def test_stream_of_events_ends_with_its_token() -> None:
     """A stream of events ends as soon as the token that opened it is revoked."""
-    view = FakeView()
+    view = MemoryNode()
     secret = token_of(Scope.NODE_READ)
     async with serving(make_app(view, acl=True)) as address:
         client = await RawClient.connect(address)
@@ -101,8 +101,8 @@ async def test_stream_of_events_ends_with_its_token() -> None:
         with trio.fail_after(DONE_WITHIN_S):
             assert b"200" in await client.read_until(b"\r\n\r\n")
             await client.read_until(b"\n\n")
-            view.tokens._rights.pop(secret)
-            view.add_event("member-failed")
+            view.forget_token(secret)
+            view.set_status(2, Status.FAILED)
             received = b""
             with trio.move_on_after(SOON_S):
                 received = await client.read_until(b"member-failed")

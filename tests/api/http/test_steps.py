@@ -15,6 +15,7 @@ import pytest
 import trio
 from hypothesis import given
 from hypothesis import strategies as st
+from shoal.node.agent.view import AgentView
 from trio.testing import MockClock
 
 from shoal import Config, open_node, scheduler
@@ -23,7 +24,6 @@ from shoal.api.facade import service_health
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
 from shoal.api.native import service
 from shoal.benchmarks.http.server import ANY_PORT, fill
-from shoal.node.agent.view import AgentView
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import Part
 from shoal.protocol.catalog.service import Service, service_key

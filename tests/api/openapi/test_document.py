@@ -2,10 +2,12 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, get_args, get_type_hints
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
 
+from shoal.api.facade.facade import ReloadReport
 from shoal.api.http.request import Query
 from shoal.api.http.responses import JSON_TYPE
 from shoal.api.openapi.document import build_document, read_routes
@@ -13,15 +15,14 @@ from shoal.api.openapi.operation import Operation
 from shoal.api.openapi.schema import build_schemas
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.fields import Fields
-from tests.api.fake_peers import peer_id
-from tests.api.fake_tokens import ADMIN_TOKEN
-from tests.api.fake_view import FakeView
+from shoal.protocol.status import Status
 from tests.api.http_client import ADMIN, HttpResponse, fetch, fetch_app
+from tests.api.memory_node import ADMIN_TOKEN, WEAK_TOKEN, MemoryNode, id_of, member_id
 from tests.api.openapi.http_page import PAGE, render
 from tests.api.read_routes import GIVEN, make_view, target_of
 from tests.api.test_access import APPS
 
-ROUTES = {name: {(one.path, one.method): one for one in read_routes(build(FakeView(), False))}
+ROUTES = {name: {(one.path, one.method): one for one in read_routes(build(MemoryNode(), False))}
           for name, (build, _) in APPS.items()}  # fmt: skip
 ENDLESS = ("/v1/agent/monitor", "/v1/event/stream")
 """Streams that only the client ends: their own tests read them."""
@@ -31,16 +32,15 @@ EVERYWHERE = frozenset({"datacenter", "token"})
 """Parameters of every route of Consul's dialect: the other spelling of `dc`, and the token."""
 NEEDED = {
     "/v1/kv/<rest:key>": "keys",
-    "/v1/agent/servers": "address=127.0.0.1",
-    "/v1/agent/join": "address=127.0.0.1",
+    "/v1/agent/servers": "address=127.0.0.1:4648",
+    "/v1/agent/join": "address=127.0.0.1:4648",
     "/v1/cluster/keys": "force=true",
 }
 """Queries with which a handler reads all of its parameters."""
 PATHS = GIVEN | {
-    "/v1/cluster/keys/<key_id>/use": "0000000a",
-    "/v1/cluster/keys/<key_id>/retire": "0000000b",
-    "/v1/cluster/tokens/<token_id>": "00000000000000bb",
-    "/v1/peers/<path:peer_id>": peer_id(2),
+    "/v1/agent/join/<rest:address>": "127.0.0.1:4648",
+    "/v1/cluster/tokens/<token_id>": id_of(WEAK_TOKEN),
+    "/v1/peers/<path:peer_id>": member_id(2),
     "/v1/kv/<rest:key>": "",
     "/v1/query/<rest:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
     "/v1/connect/intentions/<rest_of_intentions:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
@@ -50,12 +50,12 @@ CHECK = {"Name": "web", "Notes": "", "Status": "passing", "Interval": "10s", "GR
 DOCKER_CHECK = {"Name": "web", "Interval": "10s", "Script": "true", "Shell": "/bin/sh", "DockerContainerID": "web"}
 EXTERNAL = {"Node": "printer", "Address": "10.0.0.9"}
 BODIES: dict[tuple[str, str], Any] = {
-    ("/v1/cluster/keys", "POST"): {"statement": "AAAA"},
-    ("/v1/cluster/revocations", "POST"): {"id": peer_id(2), "revoked": True},
+    ("/v1/cluster/keys", "POST"): {},
+    ("/v1/cluster/revocations", "POST"): {"id": member_id(2), "revoked": True},
     ("/v1/cluster/tokens", "POST"): {"name": "x", "scopes": ["node:read"]},
-    ("/v1/cluster/force-leave", "POST"): {"node": "n2"},
+    ("/v1/cluster/force-leave", "POST"): {"node": "n3"},
     ("/v1/cluster/maintenance", "PUT"): {"enabled": True, "reason": "disk"},
-    ("/v1/peers", "POST"): {"address": "127.0.0.1:4649"},
+    ("/v1/peers", "POST"): {"address": "127.0.0.1:4655"},
     ("/v1/agent/service/register", "PUT"): {"Name": "web", "Checks": [CHECK, DOCKER_CHECK], "Weights": {"Passing": 1},
                                             "Connect": {},
                                             "TaggedAddresses": {"lan": {"Address": "10.0.0.1", "Port": 80}}},
@@ -99,16 +99,22 @@ class Recorder:
         return decode(data, **how)
 
 
-async def ask(name: str, path: str, method: str, body: object = None) -> HttpResponse:
+async def ask(name: str, path: str, method: str, body: object = None, recorder: Recorder | None = None) -> HttpResponse:
     """Ask a route so that it finds something, as an admin."""
     target = target_of(path, NEEDED.get(path, "") if method != "GET" or path.startswith("/v1/kv") else "")
     if path in PATHS:
         target = target.replace(target_of(path).partition("?")[0], f"{path.partition('<')[0]}{PATHS[path]}", 1)
-        target += path.partition(">")[2] if path.endswith(("/use", "/retire")) else ""
     body = body or BODIES.get((path, method), {} if method in ("PUT", "POST") else None)
-    view = await make_view()
+    view = await make_view(enable_script_checks=True)
+    view.set_status(3, Status.FAILED)
     await view.services.register_check(CheckDefinition("web", "web", ttl_s=10.0), token_id="")
+    view._reload = AsyncMock(return_value=ReloadReport())
+    if path.startswith("/v1/cluster/keys/"):
+        view = MemoryNode(1)  # alone, so that no other member has to confirm a key
+        target = target.replace("web", (await view.keys.add(None)).id)
     app = APPS[name][0](view, False)
+    if recorder is not None:
+        recorder.types.clear()  # the node decoded JSON when it started
     sent = b"" if body is None else msgspec.json.encode(body)
     return await fetch_app(app, "HEAD" if path.endswith("/events") else method, target, ADMIN, sent)
 
@@ -131,11 +137,11 @@ async def test_documentation_has_what_a_handler_reads(
 ) -> None:
     """A handler reads exactly the parameters, the type and the fields of a body that are documented."""
     recorder = Recorder(monkeypatch)
-    answer = await ask(name, path, method)
+    answer = await ask(name, path, method, recorder=recorder)
     stated = _operation(name, path, method)
     documented = {parameter.name for parameter in stated.query}
     if path == "/v1/agent/check/register":
-        assert (await ask(name, path, method, DOCKER_CHECK)).status == 200
+        assert (await ask(name, path, method, DOCKER_CHECK, recorder)).status == 200
     assert recorder.parameters - EVERYWHERE <= documented, answer.text
     assert documented - recorder.parameters <= {"stale", "consistent", "recurse", "pretty", "force"}, answer.text
     if stated.body is None or stated.body is str:
@@ -186,7 +192,7 @@ def test_fields_keep_their_order_and_sentences() -> None:
 @pytest.mark.parametrize("path", ["/openapi.json", "/docs"])
 async def test_documentation_is_open(path: str) -> None:
     """Both pages are shown to everybody, also under access control lists."""
-    answer = await fetch(FakeView(), "GET", path, acl=True)
+    answer = await fetch(MemoryNode(), "GET", path, acl=True)
     assert answer.status == 200
     assert "/v1/cluster/members" in answer.text
     assert ADMIN_TOKEN not in answer.text
@@ -195,7 +201,7 @@ async def test_documentation_is_open(path: str) -> None:
 def test_operations_have_names_of_their_kind() -> None:
     """No two operations of a document have one name, and each has a sentence."""
     for build, _ in APPS.values():
-        paths = build_document(build(FakeView(), False), "Shoal", "1")["paths"]
+        paths = build_document(build(MemoryNode(), False), "Shoal", "1")["paths"]
         operations = [operation for path in paths.values() for operation in path.values()]
         names = [operation["operationId"] for operation in operations]
         assert len(set(names)) == len(names)
@@ -209,7 +215,7 @@ def test_page_of_routes_is_current() -> None:
 
 def test_undocumented_route_is_named() -> None:
     """A route without documentation is an error that names it."""
-    app = APPS["http"][0](FakeView(), False)
+    app = APPS["http"][0](MemoryNode(), False)
     app.add_url_rule("/v1/new", "new", lambda: "", methods=("GET",))
     with pytest.raises(LookupError, match="/v1/new"):
         list(read_routes(app))

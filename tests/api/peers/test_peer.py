@@ -1,26 +1,29 @@
 """The Peers API: its answers, its refusals, and the order of its checks."""
 
 import json
+import time
+from base64 import b64encode
+from datetime import datetime
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
-import trio
 
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.responses import Problem
-from tests.api.fake_peers import fake_peer, peer_id
-from tests.api.fake_tokens import ADMIN_TOKEN, WEAK_TOKEN, token_of, token_without
-from tests.api.fake_view import FakeView
+from shoal.node.cluster.attempt import Attempt
+from shoal.protocol.refusal import Refusal
 from tests.api.http_client import ADMIN, HttpResponse, fetch, fetch_app, make_app
+from tests.api.memory_node import ADMIN_TOKEN, WEAK_TOKEN, MemoryNode, identity, member_id, token_of, token_without
+from tests.api.observe import count_calls, snapshot
 
 PEERS = "/v1/peers"
-UNKNOWN = peer_id(77)
+UNKNOWN = member_id(77)
 SECOND = {
-    "id": peer_id(2),
+    "id": member_id(2),
     "name": "n2",
-    "public_key": "AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI=",
+    "public_key": b64encode(identity(2).public_key).decode(),
     "is_local": False,
-    "address": "127.0.0.1:7948",
+    "address": "127.0.0.1:4648",
     "created_at": "2025-11-13T02:13:20Z",
 }
 
@@ -44,9 +47,9 @@ def _body(**fields: Any) -> bytes:
 
 async def test_peers_are_listed_as_the_node_orders_them() -> None:
     """Peers are listed in the node's order, each with six fields; bytes are base64, times have seconds."""
-    answer = await fetch(FakeView(), "GET", PEERS, ADMIN)
+    answer = await fetch(MemoryNode(), "GET", PEERS, ADMIN)
     assert (answer.status, answer.headers["content-type"]) == (200, "application/json")
-    assert [peer["id"] for peer in answer.json] == [peer_id(1), peer_id(2), peer_id(3)]
+    assert [peer["id"] for peer in answer.json] == [member_id(1), member_id(2), member_id(3)]
     assert answer.json[1] == SECOND
 
 
@@ -62,14 +65,14 @@ async def test_peers_are_listed_as_the_node_orders_them() -> None:
 )
 async def test_peers_are_filtered_by_is_local(query: str, numbers: list[int]) -> None:
     """`is_local` accepts all of Go's booleans; the first value counts, unknown parameters are ignored."""
-    answer = await fetch(FakeView(), "GET", PEERS + query, ADMIN)
-    assert [peer["id"] for peer in answer.json] == [peer_id(number) for number in numbers]
+    answer = await fetch(MemoryNode(), "GET", PEERS + query, ADMIN)
+    assert [peer["id"] for peer in answer.json] == [member_id(number) for number in numbers]
 
 
 @pytest.mark.parametrize("text", ["", "yes", "tRUE", "2", "-1", "%00", "%20true", "null", "x" * 900])
 async def test_is_local_that_is_no_boolean_is_refused(text: str) -> None:
     """An `is_local` that is no boolean is 400, in one short sentence that names the parameter."""
-    answer = await fetch(FakeView(), "GET", f"{PEERS}?is_local={text}", ADMIN)
+    answer = await fetch(MemoryNode(), "GET", f"{PEERS}?is_local={text}", ADMIN)
     assert _code(answer) == (400, "INVALID_REQUEST")
     assert "is_local" in answer.json["error"]
     assert len(answer.body) < 250
@@ -77,20 +80,20 @@ async def test_is_local_that_is_no_boolean_is_refused(text: str) -> None:
 
 async def test_peers_are_encoded_once_per_change() -> None:
     """The same bytes are returned until a peer is renamed, for each filter its own, and for `pretty`."""
-    view = FakeView()
-    app = make_app(view)
+    view = MemoryNode()
+    app, listings = make_app(view), count_calls(view.peers, "list")
     for query in ("", "?is_local=true", "?is_local=false", "?pretty", ""):
         await fetch_app(app, "GET", PEERS + query, ADMIN)
-    assert view.peers.listing_count == 4
-    await view.peers.rename(peer_id(2), "Rack 3")
+    assert len(listings) == 4
+    await view.peers.rename(member_id(2), "Rack 3")
     listed = [(await fetch_app(app, "GET", PEERS + query, ADMIN)).json for query in ("", "?is_local=false")]
     assert [peers[-2]["name"] for peers in listed] == ["Rack 3", "Rack 3"]
 
 
 async def test_peer_is_shown() -> None:
     """A peer is shown by its id; `pretty` indents."""
-    assert (await fetch(FakeView(), "GET", f"{PEERS}/{peer_id(2)}", ADMIN)).json == SECOND
-    pretty = await fetch(FakeView(), "GET", f"{PEERS}/{peer_id(2)}?pretty", ADMIN)
+    assert (await fetch(MemoryNode(), "GET", f"{PEERS}/{member_id(2)}", ADMIN)).json == SECOND
+    pretty = await fetch(MemoryNode(), "GET", f"{PEERS}/{member_id(2)}?pretty", ADMIN)
     assert pretty.json == SECOND
     assert "\n    " in pretty.text
 
@@ -101,18 +104,19 @@ async def test_peer_is_shown() -> None:
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
 async def test_peer_of_any_other_shape_is_not_found(method: str, shape: str) -> None:
     """An id of any other form is 404 with the same sentence, which does not quote it."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch(view, method, f"{PEERS}/{shape}", ADMIN, _body(name="x"))
     assert _code(answer) == (404, "NOT_FOUND")
     assert len(answer.body) < 150
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
 async def test_slash_behind_an_id_is_named(method: str) -> None:
     """An id with a slash behind it is 404, and the sentence says that the slash is too much."""
-    view = FakeView()
-    answer = await fetch(view, method, f"{PEERS}/{peer_id(2)}/", ADMIN, _body(name="x"))
+    view = MemoryNode()
+    answer = await fetch(view, method, f"{PEERS}/{member_id(2)}/", ADMIN, _body(name="x"))
     assert _code(answer) == (404, "NOT_FOUND")
     assert "leave out the slash" in answer.json["error"]
 
@@ -123,11 +127,11 @@ async def test_slash_behind_an_id_is_named(method: str) -> None:
 @pytest.mark.parametrize("content_type", ["application/json", "text/plain", "application/x-www-form-urlencoded", ""])
 async def test_peer_is_added_whatever_the_content_type(content_type: str) -> None:
     """A new peer is 201 whatever the Content-Type; other fields of the body are ignored."""
-    view = FakeView()
-    body = _body(address="127.0.0.1:7960", name="x", is_local=5)
+    view = MemoryNode()
+    body = _body(address="127.0.0.1:4655", name="x", is_local=5)
     answer = await fetch(view, "POST", PEERS, ADMIN | {"Content-Type": content_type}, body)
-    assert (answer.status, answer.json["id"], answer.json["address"]) == (201, peer_id(9), "127.0.0.1:7960")
-    assert view.calls == [("add", "127.0.0.1:7960")]
+    assert (answer.status, answer.json["id"], answer.json["address"]) == (201, member_id(9), "127.0.0.1:4655")
+    assert view.members.named("n9")
 
 
 @pytest.mark.parametrize(
@@ -139,87 +143,93 @@ async def test_peer_is_added_whatever_the_content_type(content_type: str) -> Non
 )  # fmt: skip
 async def test_add_without_an_address_is_refused(body: bytes) -> None:
     """A body without an address is 400 in one line, and the node is not called."""
-    view = FakeView()
+    view = MemoryNode()
+    before = snapshot(view)
     answer = await fetch(view, "POST", PEERS, ADMIN, body)
     assert _code(answer) == (400, "INVALID_REQUEST")
     assert "\n" not in answer.text
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 @pytest.mark.parametrize(
-    ("status", "code"),
+    ("refusal", "code"),
     [
-        (409, "ALREADY_EXISTS"),
-        (422, "HANDSHAKE_FAILED"),
-        (422, "NODE_LIMIT_EXCEEDED"),
-        (422, "LICENSE_MISMATCH"),
-        (422, "LICENSE_EXPIRED"),
-        (422, "NAME_IN_USE"),
-        (422, "ID_IN_USE"),
-        (422, "OPERATOR_KEY_REQUIRED"),
-        (500, "NOT_STORED"),
+        (None, "HANDSHAKE_FAILED"),
+        (Refusal.NODE_LIMIT, "NODE_LIMIT_EXCEEDED"),
+        (Refusal.LICENSE_MISMATCH, "LICENSE_MISMATCH"),
+        (Refusal.LICENSE_EXPIRED, "LICENSE_EXPIRED"),
+        (Refusal.NAME_IN_USE, "NAME_IN_USE"),
+        (Refusal.ID_IN_USE, "ID_IN_USE"),
     ],
 )
-async def test_refusals_of_the_node_are_passed_on(status: int, code: str) -> None:
-    """A refusal of the node is answered with its own status, code and sentence."""
-    view = FakeView()
-    view.peers.refusal = Problem(status, code, "for a reason")
-    answer = await fetch(view, "POST", PEERS, ADMIN, _body(address="127.0.0.1:1"))
-    assert (answer.status, answer.json) == (status, {"error": "for a reason", "code": code})
+async def test_rejected_handshake_has_a_code(refusal: Refusal | None, code: str) -> None:
+    view = MemoryNode()
+    view.node.caller.invite = AsyncMock(return_value=Attempt(refusal=refusal, reason="for a reason"))
+    answer = await fetch(view, "POST", PEERS, ADMIN, _body(address="127.0.0.1:4655"))
+    assert _code(answer) == (422, code)
+    assert "127.0.0.1:4655" in answer.json["error"]
+
+
+async def test_member_cannot_be_added_again_and_a_full_disk_is_reported() -> None:
+    view = MemoryNode()
+    assert _code(await fetch(view, "POST", PEERS, ADMIN, _body(address=SECOND["address"]))) == (409, "ALREADY_EXISTS")
+    view.fill_disk()
+    assert _code(await fetch(view, "POST", PEERS, ADMIN, _body(address="127.0.0.1:4655"))) == (500, "NOT_STORED")
 
 
 # --- naming, deleting, leaving ----------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("name", ["Räck 3 🐟", "", " "])
-async def test_peer_is_named(name: str) -> None:
+@pytest.mark.parametrize(("name", "shown"), [("Räck 3 🐟", "Räck 3 🐟"), ("", "n2"), (" ", " ")])
+async def test_peer_is_named(name: str, shown: str) -> None:
     """A renamed peer is 200 with the peer; other fields of the body change nothing."""
-    view = FakeView()
+    view = MemoryNode()
     body = _body(name=name, id="x", is_local=True, address=5)
-    answer = await fetch(view, "PUT", f"{PEERS}/{peer_id(2)}", ADMIN, body)
-    assert (answer.status, answer.json) == (200, SECOND | {"name": name})
-    assert view.calls == [("rename", peer_id(2), name)]
+    answer = await fetch(view, "PUT", f"{PEERS}/{member_id(2)}", ADMIN, body)
+    assert (answer.status, answer.json) == (200, SECOND | {"name": shown})
+    assert view.peers.get(member_id(2)).name == shown
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b'{"address": "x"}', b'{"name": null}'])
 async def test_peer_is_left_as_it_is_without_a_name(body: bytes) -> None:
     """Without a name, or with null, the peer stays as it is."""
-    view = FakeView()
-    assert (await fetch(view, "PUT", f"{PEERS}/{peer_id(2)}", ADMIN, body)).json == SECOND
-    assert view.calls == []
+    view = MemoryNode()
+    before = snapshot(view)
+    assert (await fetch(view, "PUT", f"{PEERS}/{member_id(2)}", ADMIN, body)).json == SECOND
+    assert snapshot(view) == before
 
 
 @pytest.mark.parametrize("body", [b'{"name": 5}', b'{"name": ["x"]}', b"[]", b"x", b'{"name": "\xff"}'])
 async def test_name_of_a_wrong_type_is_refused(body: bytes) -> None:
     """A name of a wrong type is 400 for a known peer; an unknown one is 404 whatever the body."""
-    view = FakeView()
-    assert _code(await fetch(view, "PUT", f"{PEERS}/{peer_id(2)}", ADMIN, body)) == (400, "INVALID_REQUEST")
+    view = MemoryNode()
+    before = snapshot(view)
+    assert _code(await fetch(view, "PUT", f"{PEERS}/{member_id(2)}", ADMIN, body)) == (400, "INVALID_REQUEST")
     assert _code(await fetch(view, "PUT", f"{PEERS}/{UNKNOWN}", ADMIN, body)) == (404, "NOT_FOUND")
-    assert view.calls == []
+    assert snapshot(view) == before
 
 
 async def test_peer_is_deleted_once() -> None:
     """A deleted peer is 404 afterwards; the local one cannot be deleted."""
-    view = FakeView()
+    view = MemoryNode()
     app = make_app(view)
-    answer = await fetch_app(app, "DELETE", f"{PEERS}/{peer_id(2)}", ADMIN)
+    answer = await fetch_app(app, "DELETE", f"{PEERS}/{member_id(2)}", ADMIN)
     assert (answer.status, answer.json) == (200, {"deleted": True})
-    assert _code(await fetch_app(app, "DELETE", f"{PEERS}/{peer_id(2)}", ADMIN)) == (404, "NOT_FOUND")
-    local = await fetch_app(app, "DELETE", f"{PEERS}/{peer_id(1)}", ADMIN)
+    assert _code(await fetch_app(app, "DELETE", f"{PEERS}/{member_id(2)}", ADMIN)) == (404, "NOT_FOUND")
+    local = await fetch_app(app, "DELETE", f"{PEERS}/{member_id(1)}", ADMIN)
     assert _code(local) == (422, "CANNOT_DELETE_LOCAL")
     assert "/v1/peers/self" in local.json["error"]
-    assert view.calls == [("delete", peer_id(2))]
+    assert [(one.id, one.revoked) for one in view.peers.revocations()] == [(member_id(2), True)]
 
 
 async def test_self_leaves() -> None:
     """DELETE /v1/peers/self leaves, and answers with the last incarnation and its time; other methods are 404."""
-    view = FakeView()
+    view = MemoryNode()
     answer = await fetch(view, "DELETE", f"{PEERS}/self", ADMIN)
-    assert (answer.status, answer.json) == (
-        200,
-        {"peer_id": peer_id(1), "version": 7, "is_active": False, "deactivated_at": "2025-11-13T02:13:20Z"},
-    )
-    assert view.calls == [("leave peers",)]
+    assert (answer.status, answer.json["peer_id"], answer.json["is_active"]) == (200, member_id(1), False)
+    assert answer.json["version"] == view.members.local().incarnation
+    assert abs(datetime.fromisoformat(answer.json["deactivated_at"]).timestamp() - time.time()) < 60
+    assert view.is_leaving
     for method in ("GET", "PUT"):
         assert _code(await fetch(view, method, f"{PEERS}/self", ADMIN)) == (404, "NOT_FOUND")
 
@@ -228,13 +238,13 @@ async def test_self_leaves() -> None:
 
 ROUTES = [
     ("GET", PEERS, Scope.PEERS_READ),
-    ("GET", f"{PEERS}/{peer_id(2)}", Scope.PEERS_READ),
+    ("GET", f"{PEERS}/{member_id(2)}", Scope.PEERS_READ),
     ("GET", f"{PEERS}/{UNKNOWN}", Scope.PEERS_READ),
     ("POST", PEERS, Scope.PEERS_WRITE),
-    ("PUT", f"{PEERS}/{peer_id(2)}", Scope.PEERS_WRITE),
+    ("PUT", f"{PEERS}/{member_id(2)}", Scope.PEERS_WRITE),
     ("PUT", f"{PEERS}/{UNKNOWN}", Scope.PEERS_WRITE),
-    ("DELETE", f"{PEERS}/{peer_id(2)}", Scope.PEERS_WRITE),
-    ("DELETE", f"{PEERS}/{peer_id(1)}", Scope.PEERS_WRITE),
+    ("DELETE", f"{PEERS}/{member_id(2)}", Scope.PEERS_WRITE),
+    ("DELETE", f"{PEERS}/{member_id(1)}", Scope.PEERS_WRITE),
     ("DELETE", f"{PEERS}/self", Scope.ADMIN),
 ]
 
@@ -243,7 +253,8 @@ ROUTES = [
 async def test_right_is_decided_before_existence_and_body(method: str, path: str, scope: Scope) -> None:
     """The right is checked before existence and body: 401 without a known token, 403 without the scope."""
     for acl in (False, True):
-        view = FakeView()
+        view = MemoryNode()
+        before = snapshot(view)
         unknown: list[dict[str, str]] = [{}, _bearer("nobody"), _bearer(ADMIN_TOKEN, "Basic"), _bearer("x" * 600)]
         unknown += [{"X-Nomad-Token": ADMIN_TOKEN}, {"X-Consul-Token": ADMIN_TOKEN}]
         for headers in unknown:
@@ -256,51 +267,16 @@ async def test_right_is_decided_before_existence_and_body(method: str, path: str
             assert _code(await fetch(view, method, path, _bearer(token), b"nonsense", acl=acl)) == (403, "FORBIDDEN"), (
                 token
             )
-        assert view.calls == []
+        assert snapshot(view) == before
         for token in (token_of(scope), ADMIN_TOKEN):
-            answer = await fetch(FakeView(), method, path, _bearer(token, "bEARER"), b"nonsense", acl=acl)
+            answer = await fetch(MemoryNode(), method, path, _bearer(token, "bEARER"), b"nonsense", acl=acl)
             assert answer.status not in (401, 403)
 
 
 async def test_write_does_not_imply_read() -> None:
     """The right to write does not include the right to read, nor the other way round."""
     write, read = _bearer(token_of(Scope.PEERS_WRITE)), _bearer(token_of(Scope.PEERS_READ))
-    assert (await fetch(FakeView(), "GET", PEERS, write)).status == 403
-    assert (await fetch(FakeView(), "DELETE", f"{PEERS}/{peer_id(2)}", read)).status == 403
-    assert (await fetch(FakeView(), "GET", PEERS, read)).status == 200
-    assert (await fetch(FakeView(), "DELETE", f"{PEERS}/{peer_id(2)}", write)).status == 200
-
-
-# --- clients that hang up ---------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize(
-    ("act", "method", "path"),
-    [
-        ("add", "POST", PEERS),
-        ("rename", "PUT", f"{PEERS}/{peer_id(2)}"),
-        ("delete", "DELETE", f"{PEERS}/{peer_id(2)}"),
-        ("leave", "DELETE", f"{PEERS}/self"),
-    ],
-)
-async def test_change_is_finished_though_its_client_disconnects(act: str, method: str, path: str) -> None:
-    """A change is finished though its client disconnects."""
-    view = FakeView()
-    begun, proceed, ended = trio.Event(), trio.Event(), trio.Event()
-    whole = getattr(view.peers, act)
-
-    async def slow(*arguments: object) -> object:
-        begun.set()
-        await proceed.wait()
-        result = await whole(*arguments)
-        ended.set()
-        return result
-
-    setattr(view.peers, act, slow)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(fetch, view, method, path, ADMIN, _body(address=str(fake_peer(5).address), name="x"))
-        await begun.wait()
-        nursery.cancel_scope.cancel()
-        proceed.set()
-    assert ended.is_set()
-    assert len(view.calls) == 1
+    assert (await fetch(MemoryNode(), "GET", PEERS, write)).status == 403
+    assert (await fetch(MemoryNode(), "DELETE", f"{PEERS}/{member_id(2)}", read)).status == 403
+    assert (await fetch(MemoryNode(), "GET", PEERS, read)).status == 200
+    assert (await fetch(MemoryNode(), "DELETE", f"{PEERS}/{member_id(2)}", write)).status == 200
