@@ -172,7 +172,7 @@ class Completeness:
 
     @property
     def has_node_manifest(self) -> bool:
-        """Whether the manifest of the node's own checks is held."""
+        """Whether the manifest of the node's own checks is known."""
         return NODE_SCOPE in self._manifests
 
     def pending_status(self, scope: str) -> CheckStatus:

@@ -75,7 +75,7 @@ class Tail:
 
 def reason_of(error: BaseException) -> str:
     """Return a short, lowercase reason for a connection error, as Go would print it."""
-    while isinstance(error, BaseExceptionGroup):  # each address of a name refused
+    while isinstance(error, BaseExceptionGroup):  # every address of the name failed
         error = error.exceptions[0]
     cause = error.__cause__
     if isinstance(error, OSError) and error.errno is None and cause is not None:
