@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
 
-from shoal.api.facade import events, status
+from shoal.api.facade import status
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.cluster import ClusterOperations
 from shoal.api.facade.external import ExternalNodes
@@ -115,24 +115,3 @@ class Facade:
         if self._reload is None:
             raise InvalidRequest("this node was started without a configuration that it could read again")
         return await self._reload()
-
-    # --- events ---------------------------------------------------------------------------------
-
-    @property
-    def event_index(self) -> int:
-        """The index of the newest event."""
-        return self._node.event_log.index
-
-    def events_since(self, index: int, limit: int) -> events.EventBatch:
-        """Return the oldest events above an index."""
-        batch = self._node.event_log.since(index, limit)
-        return events.EventBatch(tuple(map(events.read_event, batch.entries)), batch.gap)
-
-    def history(self, since: float) -> events.History:
-        """Return the retained events since a time."""
-        log = self._node.event_log
-        return events.History(map(events.read_event, log.after(since)), log.whole_since())
-
-    async def wait_for_event(self, index: int) -> None:
-        """Wait for an event above an index."""
-        await self._node.event_log.wait_above(index)

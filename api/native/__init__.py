@@ -1,8 +1,6 @@
-"""Our own routes, on every listener: what no dialect has.
+"""Shoal's native API, served on every listener.
 
-`cluster` shows the node and its members and changes its tags, `event` streams changes, `key` rotates the keyring,
-`revocation` revokes and reinstates members, `license` shows and renews the license, `token` manages tokens, `sign_in`
-exchanges codes for them, `service` lists the services of the cluster, `probe` answers supervisors. `routes` adds all of
-them to an app. `answers` has the types of the answers, which `shoal.client` returns: nothing else is imported for them.
-Errors are JSON: {"error": sentence, "code": CODE}.
+Start with the table in `routes`. Each group of routes has its own module: `cluster`, `event`, `key`, `revocation`,
+`license`, `token`, `sign_in`, `service` and `probe`. `answers` declares the response types. `shoal.client` imports it,
+so it must stay light. Errors are JSON: {"error": MESSAGE, "code": CODE}.
 """

@@ -1,6 +1,6 @@
-"""The JSON of our own routes: answers are made as these types, and the documentation is made of them.
+"""The JSON response types of the native API. The handlers, the client and the OpenAPI document all use them.
 
-Times are RFC 3339 in UTC (`Moment`), durations are in seconds (`_s`). Fields with unix seconds remain until 1.0.
+Times are RFC 3339 in UTC (`Moment`), and durations are in seconds (`_s`). Fields in Unix seconds remain until 1.0.
 """
 
 from collections.abc import Mapping, Sequence

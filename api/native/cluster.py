@@ -1,4 +1,4 @@
-"""The node, its members with all that is known of them, its tags and its leave."""
+"""Routes for the member list and for this node: identity, tags, maintenance, leave and reload."""
 
 from typing import Final
 
@@ -10,8 +10,7 @@ from shoal.api.facade.explain import ExplainedChange, Explanation
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
-from shoal.api.http.encoding import JsonList, JsonObject, encode_json, format_moment
-from shoal.api.http.pipeline import GET_HEAD, POST, PUT, HttpApp
+from shoal.api.http.encoding import JsonList, JsonObject, format_moment
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import (
@@ -25,6 +24,7 @@ from shoal.api.native.answers import (
     ReloadAnswer,
     TagsAnswer,
 )
+from shoal.api.native.handlers import Handlers
 from shoal.api.native.member import MemberTexts
 from shoal.api.native.member_filter import read_filter
 from shoal.api.openapi.operation import operation
@@ -33,28 +33,8 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from shoal.scheduler import Steps
 
-MAINTENANCE_PATH: Final = "/v1/cluster/maintenance"
-EXPLAIN_RULE: Final = "/v1/cluster/explain/<path:node>"
 NODE_TEXT_MAX: Final = 160
-"""A name of 64 letters with its suffix, a dot and a region of 64; ids are shorter."""
-
-
-def add_cluster_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add the routes directly under /v1/cluster."""
-    cluster = ClusterRoutes(view, access)
-    routes = (
-        ("/v1/cluster/identity", GET_HEAD, cluster.identity),
-        ("/v1/cluster/members", GET_HEAD, cluster.members),
-        (EXPLAIN_RULE, GET_HEAD, cluster.explain),
-        ("/v1/cluster/tags", GET_HEAD, cluster.own_tags),
-        (MAINTENANCE_PATH, GET_HEAD, cluster.maintenance),
-        (MAINTENANCE_PATH, PUT, cluster.set_maintenance),
-        ("/v1/cluster/force-leave", POST, cluster.force_leave),
-        ("/v1/cluster/leave", POST, cluster.leave),
-        ("/v1/cluster/reload", POST, cluster.reload),
-        ("/v1/cluster/tags", PUT, cluster.tags),
-    )
-    app.add_routes(routes)
+"""Long enough for a 64-character name with its suffix, a dot and a 64-character region."""
 
 
 class TagChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -81,12 +61,11 @@ class MaintenanceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     """Shown as the notes of the check that maintenance adds."""
 
 
-class ClusterRoutes:
-    """Handlers over one node."""
+class ClusterRoutes(Handlers):
+    """The handlers directly under /v1/cluster."""
 
     def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+        super().__init__(view, access)
         self._members = MemberTexts(view)
 
     @operation(None, PRETTY, answer=IdentityAnswer)
@@ -101,7 +80,7 @@ class ClusterRoutes:
             "version": self._view.version,
             "address": str(local.address),
         }
-        return Response(encode_json(answer, request.query().is_pretty))
+        return json_response(request, answer)
 
     @operation(Scope.NODE_READ, STATUS, NAME, MEMBER_TAG, PRETTY, answer=MembersAnswer)
     def members(self, request: Request) -> Steps[Response]:
@@ -112,7 +91,7 @@ class ClusterRoutes:
         fields: dict[str, object] = {
             "cluster_id": view.cluster_id,
             "local_id": view.members.local().id,
-            "index": view.event_index,
+            "index": view.events.index,
             "generation": view.generation,
             "is_leaving": view.is_leaving,
             "awareness": view.awareness,
@@ -126,13 +105,13 @@ class ClusterRoutes:
     def own_tags(self, request: Request) -> Response:
         """Show this node's tags, both those from its configuration and those set at run time."""
         self._access.require(Scope.NODE_READ, request)
-        return Response(encode_json({"tags": dict(self._view.members.local().tags)}, request.query().is_pretty))
+        return json_response(request, {"tags": dict(self._view.members.local().tags)})
 
     @operation(Scope.NODE_READ, PRETTY, answer=ExplanationAnswer)
     def explain(self, request: Request, node: str) -> Response:
         """Explain the status of a member, given its name, name.region or ID."""
         self._access.require(Scope.NODE_READ, request)
-        return Response(encode_json(log_answer(self._find(node)), request.query().is_pretty))
+        return json_response(request, log_answer(self._find(node)))
 
     def _find(self, node: str) -> Explanation:
         log = self._view.members.explain(node) if len(node) <= NODE_TEXT_MAX else None
@@ -158,7 +137,7 @@ class ClusterRoutes:
     def maintenance(self, request: Request) -> Response:
         """Show whether this node is in maintenance."""
         self._access.require(Scope.NODE_READ, request)
-        return Response(encode_json(self._maintenance(), request.query().is_pretty))
+        return json_response(request, self._maintenance())
 
     @operation(Scope.ADMIN, PRETTY, body=MaintenanceChange, answer=MaintenanceAnswer)
     async def set_maintenance(self, request: Request) -> Response:

@@ -1,4 +1,4 @@
-"""Rotation of the cluster keys: add, use, retire. Answers have the ids, never the bytes of a key."""
+"""Routes that list, add, use and retire cluster keys. Responses contain key IDs, never the keys."""
 
 import binascii
 from base64 import b64decode
@@ -6,31 +6,16 @@ from base64 import b64decode
 import msgspec
 import trio
 
-from shoal.api.facade import Facade
 from shoal.api.facade.keys import KeyView
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
 from shoal.api.http.body import json_response, read_body
-from shoal.api.http.encoding import encode_json
-from shoal.api.http.pipeline import GET_HEAD, POST, HttpApp
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input
 from shoal.api.native.answers import KeyAnswer, KeyChangeAnswer, KeysAnswer, RetiredKeyAnswer
+from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import FORCE, PRETTY
 from shoal.protocol.error import InvalidRequest
-
-
-def add_key_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add the routes under /v1/cluster/keys."""
-    keys = KeyRoutes(view, access)
-    routes = (
-        ("/v1/cluster/keys", GET_HEAD, keys.list),
-        ("/v1/cluster/keys", POST, keys.add),
-        ("/v1/cluster/keys/<key_id>/use", POST, keys.use),
-        ("/v1/cluster/keys/<key_id>/retire", POST, keys.retire),
-    )
-    app.add_routes(routes)
 
 
 class NewKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -44,19 +29,15 @@ class NewKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     statement: str | None = None
 
 
-class KeyRoutes:
-    """Handlers over one node. A change, once begun, is finished though the client hangs up."""
-
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+class KeyRoutes(Handlers):
+    """The handlers for /v1/cluster/keys."""
 
     @operation(Scope.ADMIN, PRETTY, answer=KeysAnswer)
     def list(self, request: Request) -> Response:
         """List the cluster keys, and how many members have confirmed each."""
         self._access.require(Scope.ADMIN, request)
         keys = self._view.keys.list()
-        return Response(encode_json({"keys": [key_answer(key) for key in keys]}, request.query().is_pretty))
+        return json_response(request, {"keys": [key_answer(key) for key in keys]})
 
     @operation(
         Scope.ADMIN, FORCE, PRETTY,
@@ -67,15 +48,15 @@ class KeyRoutes:
         self._access.require(Scope.ADMIN, request)
         body = read_body(request, NewKey, NewKey())
         if body.statement is not None:
-            return await self._take_statement(request, body)
+            return await self._apply_statement(request, body)
         secret = None if body.key is None else _read_base64(body.key, "key")
-        if secret == b"":  # else the node would take it for missing, and make a key
+        if secret == b"":  # the node would treat it as missing and generate a key
             raise InvalidRequest("key is empty: give base64 of 32 bytes, or leave it out")
         with trio.CancelScope(shield=True):
             key = await self._view.keys.add(secret)
         return json_response(request, key_answer(key), 201)
 
-    async def _take_statement(self, request: Request, body: NewKey) -> Response:
+    async def _apply_statement(self, request: Request, body: NewKey) -> Response:
         """Apply a signed change of keys."""
         if body.key is not None or body.statement is None:
             raise InvalidRequest("give either key or statement")

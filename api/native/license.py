@@ -1,45 +1,30 @@
-"""The cluster's license: shown with the right to read members, renewed by an admin."""
+"""Routes that show and renew the license."""
 
 from collections.abc import Sequence
 
 import trio
 
-from shoal.api.facade import Facade
-from shoal.api.facade.license import LicenseView, Licensing
+from shoal.api.facade.license import LicenseView
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
-from shoal.api.http.body import read_text_body
-from shoal.api.http.encoding import encode_json, format_moment
-from shoal.api.http.pipeline import GET_HEAD, PUT, HttpApp
+from shoal.api.http.body import json_response, read_text_body
+from shoal.api.http.encoding import format_moment
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.native.answers import LicenseAnswer, LicenseTermsAnswer
+from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.error import InvalidRequest
 
-LICENSE_PATH = "/v1/cluster/license"
 
-
-def add_license_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add the route of the license."""
-    license = LicenseRoute(view.licensing, access)
-    routes = ((LICENSE_PATH, GET_HEAD, license.show), (LICENSE_PATH, PUT, license.apply))
-    app.add_routes(routes)
-
-
-class LicenseRoute:
-    """Handlers over one node."""
-
-    def __init__(self, licensing: Licensing, access: Access) -> None:
-        self._licensing = licensing
-        self._access = access
+class LicenseRoutes(Handlers):
+    """The handlers for /v1/cluster/license."""
 
     @operation(Scope.NODE_READ, PRETTY, answer=LicenseAnswer)
     def show(self, request: Request) -> Response:
         """Show the current license, or null if the cluster has none."""
         self._access.require(Scope.NODE_READ, request)
-        return self._answer(self._licensing.current(), request)
+        return self._answer(self._view.licensing.current(), request)
 
     @operation(Scope.ADMIN, PRETTY, body=str, answer=LicenseAnswer)
     async def apply(self, request: Request) -> Response:
@@ -49,12 +34,12 @@ class LicenseRoute:
         if not text.strip():
             raise InvalidRequest("the body is empty, and this route takes a license file as it is")
         with trio.CancelScope(shield=True):
-            license = await self._licensing.apply(text)
+            license = await self._view.licensing.apply(text)
         return self._answer(license, request)
 
     def _answer(self, license: LicenseView | None, request: Request) -> Response:
-        shown = None if license is None else license_answer(license, self._licensing.warnings())
-        return Response(encode_json({"license": shown}, request.query().is_pretty))
+        shown = None if license is None else license_answer(license, self._view.licensing.warnings())
+        return json_response(request, {"license": shown})
 
 
 def license_answer(license: LicenseView, warnings: Sequence[str]) -> LicenseTermsAnswer:

@@ -1,4 +1,4 @@
-"""How members are written, each encoded once for all requests."""
+"""Serializes members, and caches the JSON across requests."""
 
 from collections.abc import Callable
 from math import inf
@@ -15,11 +15,11 @@ from shoal.api.native.answers import CoordinateAnswer, MemberAnswer
 from shoal.scheduler import Steps, gather
 
 AGE_MAX_S: Final = 1.0
-"""For how long a list is used after it was built; its round trips, and the count of members that agree, go stale."""
+"""The cache lifetime. Round-trip times and the count of agreeing members change without a new generation."""
 
 
 class MemberTexts:
-    """The JSON of the members, made when a new list is first asked for. A filter then costs no more than choosing."""
+    """Caches the JSON of each member, so that a filtered request only has to select entries."""
 
     def __init__(self, view: Facade) -> None:
         self._view = view
@@ -28,10 +28,10 @@ class MemberTexts:
         self._generation = -1
         self._made_at = -inf
         self.agreeing = 1
-        """As `Facade.agreeing`, when the texts were made."""
+        """The number of members that shared our view when the cache was filled."""
 
     def choose(self, is_wanted: Callable[[MemberView], bool] | None, is_pretty: bool) -> Steps[Raw | JsonList]:
-        """Return the list of the members that are wanted; None: of all."""
+        """Return the JSON list of the members that match, or of all members if `is_wanted` is None."""
         generation = self._view.generation
         if generation != self._generation or trio.current_time() - self._made_at > AGE_MAX_S:
             agreeing = self._view.members.agreeing

@@ -1,4 +1,4 @@
-"""The filters of the member list: by status, name and tags."""
+"""Query parameters that filter the member list by status, name and tag."""
 
 import re
 from collections.abc import Callable
@@ -13,21 +13,21 @@ from shoal.protocol.status import Status
 
 PARAMETERS: Final = ("name", "pretty", "status", "tag")
 FILTERS_MAX: Final = 16
-"""Names and tags in one request: each is compared with every member, and the failure detector waits meanwhile."""
+"""Names and tags per request. Each is compared with every member on the event loop."""
 NAME_LENGTH_MAX: Final = 160
-"""Of a name to filter by: twice that of any member."""
+"""Twice the length of the longest member name."""
 _STATUSES: Final = {status.value: status for status in Status}
 
 
 def read_filter(query: Query) -> Callable[[MemberView], bool] | None:
-    """Return which members are wanted; None: all.
+    """Return a predicate for the query's filters, or None if it has none.
 
-    `status` and `name` can be repeated for members that have any of them, `tag` for those that have all. A name may
-    have `*` for any letters and `?` for one. A tag is `key=value`, or `key` for any value.
+    A member must match any of the `status` values, any `name` pattern (with `*` and `?`), and every `tag` (`key=value`,
+    or `key` for any value).
 
     Raises:
-        InvalidRequest: an unknown parameter, which would show more members than were meant; an unknown status; too
-                many names and tags; or too long a name.
+        InvalidRequest: if a limit is exceeded, or a status or parameter is unknown. Ignoring a misspelled filter would
+            list too many members.
     """
     for parameter in query.names:
         if parameter not in PARAMETERS:
@@ -52,7 +52,7 @@ def read_filter(query: Query) -> Callable[[MemberView], bool] | None:
 
 
 def _read_name(text: str) -> re.Pattern[str]:
-    """Compile a name with `*` and `?`. A bracket stands for itself: some classes of letters take seconds to compile."""
+    """Compile a name pattern. Brackets are literal, because some character classes take seconds to compile."""
     if len(text) > NAME_LENGTH_MAX:
         raise InvalidRequest(f"a name of {len(text)} characters to filter by, at most {NAME_LENGTH_MAX}")
     return re.compile(translate(text.replace("[", "[[]")))

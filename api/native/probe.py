@@ -1,4 +1,4 @@
-"""The routes of supervisors: liveness, readiness and metrics."""
+"""Liveness and readiness probes, and the Prometheus endpoint."""
 
 from functools import partial
 

@@ -1,8 +1,8 @@
-"""Revocations: list, revoke, reinstate, and the rotation that keeps revoked nodes out.
+"""Routes for revocations and key rotation.
 
-Beyond DELETE /v1/peers/{id} this revokes ids that are not on the list, reinstates them, applies revocations signed with
-the operator's key, and replaces the cluster key, without which the owner of a revoked node can join under a new
-identity.
+Unlike DELETE /v1/peers/{id}, these can revoke an ID that is not listed, reinstate one, and apply a revocation signed
+with the operator key. Rotation belongs here because a revoked node that still has the cluster key can rejoin under a
+new identity.
 """
 
 import binascii
@@ -12,35 +12,22 @@ from typing import Final
 import msgspec
 import trio
 
-from shoal.api.facade import Facade
 from shoal.api.facade.peers import RevocationView
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
 from shoal.api.http.body import json_response, read_body
-from shoal.api.http.encoding import encode_json, format_moment
-from shoal.api.http.pipeline import GET_HEAD, POST, HttpApp
+from shoal.api.http.encoding import format_moment
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.native.answers import RevocationAnswer, RevocationsAnswer, RotationAnswer
+from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.error import InvalidRequest
 
 STATEMENT_TEXT_MAX: Final = 1_024
-"""A revocation has some 170 bytes, a change of keys 570 at most; four thirds as many letters."""
+"""Base64 characters. A revocation has about 170 bytes, and a key change at most 570."""
 STATEMENTS_MAX: Final = 16
 """A rotation adds and uses one key, and retires seven others at most."""
-
-
-def add_revocation_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add /v1/cluster/revocations, and the rotation that makes a revocation last."""
-    revocations = RevocationRoutes(view, access)
-    routes = (
-        ("/v1/cluster/revocations", GET_HEAD, revocations.list),
-        ("/v1/cluster/revocations", POST, revocations.add),
-        ("/v1/cluster/keys/rotate", POST, revocations.rotate),
-    )
-    app.add_routes(routes)
 
 
 class SignedRevocation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -57,19 +44,15 @@ class RotationRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     statements: tuple[str, ...] = ()
 
 
-class RevocationRoutes:
-    """Handlers over one node. A change, once begun, is finished though the client hangs up."""
-
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+class RevocationRoutes(Handlers):
+    """The handlers for /v1/cluster/revocations and /v1/cluster/keys/rotate."""
 
     @operation(Scope.NODE_READ, PRETTY, answer=RevocationsAnswer)
     def list(self, request: Request) -> Response:
         """List revocations and reinstatements, sorted by ID."""
         self._access.require(Scope.NODE_READ, request)
         revocations = [revocation_answer(one) for one in self._view.peers.revocations()]
-        return Response(encode_json({"revocations": revocations}, request.query().is_pretty))
+        return json_response(request, {"revocations": revocations})
 
     @operation(Scope.ADMIN, PRETTY, body=SignedRevocation, answer=RevocationAnswer)
     async def add(self, request: Request) -> Response:

@@ -1,27 +1,53 @@
-"""All of our own routes, added to an app."""
+"""The route table of the native API."""
 
 from shoal.api.facade import Facade
 from shoal.api.http.auth import Access
-from shoal.api.http.pipeline import HttpApp, RequestCounter
-from shoal.api.native.cluster import add_cluster_routes
-from shoal.api.native.event import add_event_routes
-from shoal.api.native.key import add_key_routes
-from shoal.api.native.license import add_license_routes
+from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, HttpApp, RequestCounter
+from shoal.api.native.cluster import ClusterRoutes
+from shoal.api.native.event import EventRoutes
+from shoal.api.native.key import KeyRoutes
+from shoal.api.native.license import LicenseRoutes
 from shoal.api.native.probe import add_probe_routes
-from shoal.api.native.revocation import add_revocation_routes
-from shoal.api.native.service import add_service_routes
-from shoal.api.native.sign_in import add_sign_in_routes
-from shoal.api.native.token import add_token_routes
+from shoal.api.native.revocation import RevocationRoutes
+from shoal.api.native.service import ServiceListRoutes
+from shoal.api.native.sign_in import SignInRoutes
+from shoal.api.native.token import TokenRoutes
 
 
 def add_native_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
-    """Add them to an app; `access` reads tokens as that app's dialect does."""
-    add_cluster_routes(app, view, access)
-    add_event_routes(app, view, access, counter)
-    add_key_routes(app, view, access)
-    add_revocation_routes(app, view, access)
-    add_license_routes(app, view, access)
-    add_token_routes(app, view, access)
-    add_sign_in_routes(app, view, access)
-    add_service_routes(app, view, access)
+    """Add the native routes to an app. `access` reads tokens in the way of that app's dialect."""
+    cluster, events, keys = ClusterRoutes(view, access), EventRoutes(view, access, counter), KeyRoutes(view, access)
+    revocations, license = RevocationRoutes(view, access), LicenseRoutes(view, access)
+    tokens, sign_in, services = TokenRoutes(view, access), SignInRoutes(view, access), ServiceListRoutes(view, access)
+    routes = (
+        ("/v1/cluster/identity", GET_HEAD, cluster.identity),
+        ("/v1/cluster/members", GET_HEAD, cluster.members),
+        ("/v1/cluster/explain/<path:node>", GET_HEAD, cluster.explain),
+        ("/v1/cluster/tags", GET_HEAD, cluster.own_tags),
+        ("/v1/cluster/maintenance", GET_HEAD, cluster.maintenance),
+        ("/v1/cluster/maintenance", PUT, cluster.set_maintenance),
+        ("/v1/cluster/force-leave", POST, cluster.force_leave),
+        ("/v1/cluster/leave", POST, cluster.leave),
+        ("/v1/cluster/reload", POST, cluster.reload),
+        ("/v1/cluster/tags", PUT, cluster.tags),
+        ("/v1/cluster/events", GET_HEAD, events.stream),
+        ("/v1/cluster/history", GET_HEAD, events.history),
+        ("/v1/cluster/keys", GET_HEAD, keys.list),
+        ("/v1/cluster/keys", POST, keys.add),
+        ("/v1/cluster/keys/<key_id>/use", POST, keys.use),
+        ("/v1/cluster/keys/<key_id>/retire", POST, keys.retire),
+        ("/v1/cluster/revocations", GET_HEAD, revocations.list),
+        ("/v1/cluster/revocations", POST, revocations.add),
+        ("/v1/cluster/keys/rotate", POST, revocations.rotate),
+        ("/v1/cluster/license", GET_HEAD, license.show),
+        ("/v1/cluster/license", PUT, license.apply),
+        ("/v1/cluster/tokens", GET_HEAD, tokens.list),
+        ("/v1/cluster/tokens", POST, tokens.create),
+        ("/v1/cluster/tokens/<token_id>", DELETE, tokens.revoke),
+        ("/v1/cluster/sign-in/codes", POST, sign_in.create_code),
+        ("/v1/cluster/sign-in", POST, sign_in.exchange),
+        ("/v1/cluster/services", GET_HEAD, services.list),
+        ("/v1/cluster/services/<path:name>", GET_HEAD, services.instances),
+    )
+    app.add_routes(routes)
     add_probe_routes(app, view, access, counter)

@@ -1,7 +1,7 @@
-"""The services of the cluster for people and scripts: each with its health, and each instance with its checks.
+"""Routes that list the cluster's services and instances with their health.
 
-The status of an instance is the worst among its checks and its node's; without a check it is passing. With `?index=`
-an answer waits, for `?wait=` at most, until its own `index` is above that, as in Consul's dialect.
+An instance's status is the worst of its own checks and its node's, or passing if there are none. `?index=` and `?wait=`
+make a blocking query, as in Consul.
 """
 
 from collections import Counter, defaultdict
@@ -15,10 +15,10 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import bound_wait_s, build_with_backoff, index_of, require_change, require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
-from shoal.api.http.pipeline import GET_HEAD, HttpApp
 from shoal.api.http.request import Query, Request, parse_index
 from shoal.api.http.responses import Response, write_response
 from shoal.api.native.answers import InstanceAnswer, InstancesAnswer, ServicesAnswer
+from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.protocol.catalog.check import CheckStatus
@@ -30,25 +30,14 @@ LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 """What the list shows: the instances, and the status of all checks."""
 
 Fields = dict[str, object]
-"""Of an answer, but for its index."""
+"""The fields of a response, except its index."""
 
 
-def add_service_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add /v1/cluster/services."""
-    services = ServiceListRoutes(view, access)
-    routes = (
-        ("/v1/cluster/services", GET_HEAD, services.list),
-        ("/v1/cluster/services/<path:name>", GET_HEAD, services.instances),
-    )
-    app.add_routes(routes)
-
-
-class ServiceListRoutes:
-    """Handlers over one node."""
+class ServiceListRoutes(Handlers):
+    """The handlers for /v1/cluster/services."""
 
     def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+        super().__init__(view, access)
         self._backoff = Backoff()
         self._lists: dict[bool, tuple[int, Response]] = {}
         """The last list with its index, by whether it is pretty."""

@@ -1,4 +1,4 @@
-"""Signing in to the page without typing a token: an admin gets a code, and a browser exchanges it once for a token."""
+"""Dashboard sign-in: an admin creates a single-use code, and the browser exchanges it for a read-only token."""
 
 import secrets
 import time
@@ -12,30 +12,22 @@ from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import read_body, secret_response
-from shoal.api.http.pipeline import POST, HttpApp
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import CodeAnswer, SignedInAnswer
+from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 
 CODE_LASTS_S: Final = 60.0
-"""A browser opens the address at once; what is found later in a history or a log is of no use."""
+"""Short, so that a code found later in a browser history or a log is useless."""
 CODES_MAX: Final = 16
-"""Codes that wait for their browser; a newer one replaces the oldest."""
+"""Unused codes. A new one evicts the oldest."""
 TOKEN_NAME: Final = "page"
 TOKEN_LASTS_S: Final = 8 * 3_600.0
-"""A working day; the page keeps the token in memory alone, so it ends with the tab."""
+"""One working day. The dashboard keeps the token only in memory, so closing the tab also discards it."""
 TOKEN_SCOPES: Final = (Scope.NODE_READ.value, Scope.SERVICE_READ.value)
-"""What the page shows, and nothing that it could change."""
-
-
-def add_sign_in_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add the routes under /v1/cluster/sign-in; a code counts at the listener that made it."""
-    sign_in = SignInRoutes(view, access)
-    app.add_routes(
-        (("/v1/cluster/sign-in/codes", POST, sign_in.create_code), ("/v1/cluster/sign-in", POST, sign_in.exchange))
-    )
+"""Just enough for what the dashboard shows."""
 
 
 class CodeExchange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -44,12 +36,11 @@ class CodeExchange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     code: str
 
 
-class SignInRoutes:
-    """Handlers over one node; codes are in memory alone, as hashes."""
+class SignInRoutes(Handlers):
+    """The handlers for /v1/cluster/sign-in. Codes are kept hashed in memory, and work only on their own listener."""
 
     def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+        super().__init__(view, access)
         self._codes: dict[bytes, float] = {}
         """Hash to the monotonic time at which it expires, the oldest first."""
 

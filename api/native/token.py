@@ -1,34 +1,21 @@
-"""Tokens: created, listed and revoked by an admin. A secret is shown once, in the 201."""
+"""Routes that create, list and revoke tokens. A secret is shown only once, on creation."""
 
 import time
 
 import msgspec
 import trio
 
-from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope, TokenView
-from shoal.api.http.auth import Access
 from shoal.api.http.body import json_response, read_body, secret_response
-from shoal.api.http.encoding import encode_json, format_moment
-from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, HttpApp
+from shoal.api.http.encoding import format_moment
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import NewTokenAnswer, RevokedTokenAnswer, TokenAnswer, TokensAnswer
+from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
-
-
-def add_token_routes(app: HttpApp, view: Facade, access: Access) -> None:
-    """Add the routes under /v1/cluster/tokens."""
-    tokens = TokenRoutes(view, access)
-    routes = (
-        ("/v1/cluster/tokens", GET_HEAD, tokens.list),
-        ("/v1/cluster/tokens", POST, tokens.create),
-        ("/v1/cluster/tokens/<token_id>", DELETE, tokens.revoke),
-    )
-    app.add_routes(routes)
 
 
 class TokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -39,12 +26,8 @@ class TokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     expires_in: str | None = None
 
 
-class TokenRoutes:
-    """Handlers over one node. A change, once begun, is finished though the client hangs up."""
-
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
-        self._access = access
+class TokenRoutes(Handlers):
+    """The handlers for /v1/cluster/tokens."""
 
     @operation(Scope.ADMIN, PRETTY, answer=TokensAnswer)
     def list(self, request: Request) -> Response:
@@ -52,7 +35,7 @@ class TokenRoutes:
         self._access.require(Scope.ADMIN, request)
         now = time.time()
         tokens = [token_answer(token, now) for token in self._view.tokens.list()]
-        return Response(encode_json({"tokens": tokens}, request.query().is_pretty))
+        return json_response(request, {"tokens": tokens})
 
     @operation(Scope.ADMIN, PRETTY, body=TokenRequest, answer=NewTokenAnswer, status=201)
     async def create(self, request: Request) -> Response:

@@ -21,6 +21,9 @@ NAME: Final = Parameter("name", "Filter by name, with `*` and `?` wildcards. Rep
 MEMBER_TAG: Final = Parameter("tag", "Filter by tag, as `key` or `key=value`. Repeat to require all.", list[str])
 SERVICE_TAG: Final = Parameter("tag", "Filter by service tag. Repeat to require all.", list[str])
 EVENTS_INDEX: Final = Parameter("index", "Start after this event. Use 0 to replay all retained events.", Index)
+EVENT_KIND: Final = Parameter(
+    "kind", "Any of `member` (the default), `service` and `check`. The last two need `service:read`.", list[str]
+)
 SINCE: Final = Parameter("since", "An RFC 3339 time, or an age such as `15m`. The default is one hour ago.")
 STAY: Final = Parameter("stay", "Keep the agent running, so that it can rejoin later.", bool)
 FORCE: Final = Parameter("force", "Proceed even if a member has not confirmed the key and may be cut off.", bool)

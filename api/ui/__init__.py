@@ -1,1 +1,1 @@
-"""The page at /ui/: files that a browser runs, over the JSON and the events that all clients get."""
+"""The dashboard at /ui/: static files that use the same JSON routes and event stream as any other client."""

@@ -1,6 +1,6 @@
-"""The files of the page, read when somebody first asks for one.
+"""The dashboard's files, loaded on first use.
 
-All but the page itself lie under a name that is a hash of them all: browsers keep them until an upgrade brings others.
+Assets are served under a path that contains a hash of all of them, so browsers can cache them until an upgrade.
 """
 
 import gzip
@@ -22,7 +22,7 @@ HASH_SIZE: Final = 8
 
 
 class File(NamedTuple):
-    """One file as it is sent."""
+    """One file, ready to send."""
 
     content_type: str
     plain: bytes
@@ -31,7 +31,7 @@ class File(NamedTuple):
 
 
 class Bundle(NamedTuple):
-    """All files by name, and the hash under which they lie."""
+    """All files by name, and the hash in their path."""
 
     version: str
     files: dict[str, File]

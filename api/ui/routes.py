@@ -1,4 +1,4 @@
-"""The routes of the page. They need no right: the page holds nothing, and asks for a token if the node does."""
+"""The dashboard's routes. They need no token, because the files contain no data."""
 
 from typing import Final
 
@@ -14,7 +14,7 @@ POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
-"""The page loads what this node serves and nothing else, and no other page shows it in a frame."""
+"""Allows only resources from this node, and forbids framing."""
 PAGE_HEADERS: Final = (
     ("Content-Security-Policy", POLICY),
     ("Referrer-Policy", "no-referrer"),
@@ -54,12 +54,12 @@ def show_file(request: Request, name: str) -> Response:
 
 
 def add_root_route(app: HttpApp) -> None:
-    """Add a root that leads to the page, as Nomad's does."""
+    """Redirect / to the dashboard, as Nomad does."""
     app.add_routes([("/", GET_HEAD, lead_to_page)])
 
 
 def is_browser(request: Request) -> bool:
-    """Return whether a page is wanted, and not the name of the agent that programs ask for."""
+    """Return whether the client accepts HTML."""
     return "text/html" in request.headers().get("Accept", "")
 
 

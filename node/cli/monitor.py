@@ -88,5 +88,6 @@ def _columns(kind: str, data: dict[str, Any]) -> tuple[str, ...]:
         shown_tags = f"tags={escape(','.join(map(str, tags)))}" if tags and isinstance(tags, list) else ""
         return text("node"), text("service"), instance, *details, shown_tags
     if kind.startswith("check-"):
-        return text("node"), text("service"), text("check_id"), f"{text('previous') or 'new'} -> {status}"
+        service = text("service") or text("service_id")  # the name is unknown once the service is gone
+        return text("node"), service, text("check_id"), f"{text('previous') or 'new'} -> {status}"
     return text("name") or "?", text("address"), status

@@ -3,16 +3,32 @@
 import json
 from collections.abc import AsyncIterator
 from contextlib import aclosing
+from contextlib import closing as closed
+from datetime import datetime
 from typing import Any
 
 import pytest
 import trio
 import trio.testing
 
+from shoal.api.facade.tokens import Scope
 from shoal.api.native import event as event_module
 from shoal.api.native.event import END_TEXT, HEARTBEAT_S, STREAMS_MAX, follow
-from tests.api.fake_view import RING_START, FakeView
+from shoal.node.client.http import Client
+from shoal.node.events import bus as bus_module
+from shoal.node.events.bus import EventBus
+from shoal.protocol.address import Address
+from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Change, ChangeKind
 from tests.api.http_client import RawClient, fetch, make_app, serving
+from tests.api.memory_node import MemoryNode, identity, remote_service, token_of
+
+RING_START = 1_763_000_000_000
+
+
+def _add(bus: EventBus, name: str = "member-failed") -> None:
+    bus.add(1.5, Change(ChangeKind(name), identity(2).id, "n2", Address("127.0.0.1", 1), 1, Status.FAILED, 0.0))
 
 
 def _always() -> bool:
@@ -36,16 +52,16 @@ async def _take(stream: AsyncIterator[bytes], count: int) -> list[dict[str, Any]
 
 async def test_follow_begins_with_index() -> None:
     """The first piece has the index, so that a client that gets no event can resume."""
-    async with aclosing(follow(FakeView(), RING_START, trio.Event(), _always)) as stream:  # type: ignore[type-var]
+    async with aclosing(follow(EventBus(RING_START), RING_START, trio.Event(), _always)) as stream:
         assert await anext(stream) == b"retry: 2000\nid: %d\n\n" % RING_START
 
 
 async def test_follow_sends_events_after_index() -> None:
     """Only events above the index are sent, in order, each with its id."""
-    view = FakeView()
+    bus = EventBus(RING_START)
     for name in ("member-failed", "member-leave", "member-join"):
-        view.add_event(name)
-    pieces = await _take(follow(view, RING_START + 1, trio.Event(), _always), 2)
+        _add(bus, name)
+    pieces = await _take(follow(bus, RING_START + 1, trio.Event(), _always), 2)
     assert [piece["event"] for piece in pieces] == ["member-leave", "member-join"]
     assert [int(piece["id"]) for piece in pieces] == [RING_START + 2, RING_START + 3]
     data = json.loads(pieces[0]["data"])
@@ -54,27 +70,27 @@ async def test_follow_sends_events_after_index() -> None:
 
 async def test_follow_waits_for_events() -> None:
     """An event that happens while the client waits is sent to it."""
-    view = FakeView()
+    bus = EventBus(RING_START)
     found: list[dict[str, Any]] = []
 
     async def listen() -> None:
-        found.extend(await _take(follow(view, RING_START, trio.Event(), _always), 1))
+        found.extend(await _take(follow(bus, RING_START, trio.Event(), _always), 1))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(listen)
         await trio.testing.wait_all_tasks_blocked()
         assert found == []
-        view.add_event("member-join")
+        _add(bus, "member-join")
     assert found[0]["event"] == "member-join"
 
 
 async def test_many_events_go_out_together(autojump_clock: trio.testing.MockClock) -> None:
     """While events follow each other quickly, a stream sends them together, ten times a second."""
-    view = FakeView()
+    bus = EventBus(RING_START)
     texts: list[tuple[float, int]] = []
 
     async def listen() -> None:
-        async for text in follow(view, RING_START, closing, _always):
+        async for text in follow(bus, RING_START, closing, _always):
             texts.append((round(trio.current_time() - began, 3), text.count(b"event:")))
 
     closing = trio.Event()
@@ -83,7 +99,7 @@ async def test_many_events_go_out_together(autojump_clock: trio.testing.MockCloc
         nursery.start_soon(listen)
         for _ in range(20):
             await trio.sleep(0.01)
-            view.add_event()
+            _add(bus)
         await trio.sleep(1.0)
         closing.set()
     assert [text for text in texts if text[1]] == [(0.01, 1), (0.11, 10), (0.21, 9)]
@@ -91,23 +107,23 @@ async def test_many_events_go_out_together(autojump_clock: trio.testing.MockCloc
 
 async def test_history_has_the_events_since_a_time() -> None:
     """History lists the events that are held since a time, the oldest first, and since when none is missing."""
-    view = FakeView()
-    view.add_event("member-failed")
-    view.add_event("member-join")
+    view = MemoryNode(1)
+    _add(view.events, "member-failed")
+    _add(view.events, "member-join")
     everything = (await fetch(view, "GET", "/v1/cluster/history?since=1970-01-01T00:00:00Z")).json
     assert [event["event"] for event in everything["events"]] == ["member-failed", "member-join"]
     assert everything["events"][0]["time"] == "1970-01-01T00:00:01.500Z"
-    assert everything["whole_since"] == "2025-11-13T02:13:20.000Z"
-    assert everything["index"] == view.event_index
+    assert datetime.fromisoformat(everything["whole_since"]).timestamp() == pytest.approx(view.started_at, abs=0.01)
+    assert everything["index"] == view.events.index
     for later in ("1970-01-01T00:00:02Z", "1970-01-01T01:00:02+01:00", "1h", ""):
         assert (await fetch(view, "GET", f"/v1/cluster/history?since={later}")).json["events"] == []
 
 
 async def test_history_encodes_each_event_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """What many clients read is encoded once: to encode a full ring for each would hold the detector up."""
-    view, encoded, encode = FakeView(), list[int](), event_module.event_answer
+    view, encoded, encode = MemoryNode(1), list[int](), event_module.event_answer
     for _ in range(100):
-        view.add_event()
+        _add(view.events)
     monkeypatch.setattr(event_module, "event_answer", lambda event: encoded.append(event.index) or encode(event))  # type: ignore[func-returns-value]
     for _ in range(3):
         answer = await fetch(view, "GET", "/v1/cluster/history?since=1970-01-01T00:00:00Z")
@@ -118,18 +134,18 @@ async def test_history_encodes_each_event_once(monkeypatch: pytest.MonkeyPatch) 
 @pytest.mark.parametrize("since", ["yesterday", "5", "1970-01-01T00:00:00", "9" * 99])
 async def test_history_refuses_what_is_no_time(since: str) -> None:
     """What is neither a duration nor a time with its zone is refused in one sentence."""
-    answer = await fetch(FakeView(), "GET", f"/v1/cluster/history?since={since}")
+    answer = await fetch(MemoryNode(1), "GET", f"/v1/cluster/history?since={since}")
     assert answer.status == 400
     assert "is no time" in answer.json["error"]
 
 
-async def test_follow_sends_gap() -> None:
+async def test_follow_sends_gap(monkeypatch) -> None:
     """When the ring has moved on, a gap is sent before the events that are still held."""
-    view = FakeView()
+    monkeypatch.setattr(bus_module, "RING_MAX", 2)
+    bus = EventBus(RING_START)
     for _ in range(5):
-        view.add_event()
-    view.forget_events(3)
-    gap, first, second = await _take(follow(view, RING_START + 1, trio.Event(), _always), 3)
+        _add(bus)
+    gap, first, second = await _take(follow(bus, RING_START + 1, trio.Event(), _always), 3)
     assert gap["event"] == "gap"
     assert "id" not in gap  # a client whose stream breaks here must meet the gap again
     assert json.loads(gap["data"]) == {"since": RING_START + 1, "until": RING_START + 4}
@@ -138,40 +154,40 @@ async def test_follow_sends_gap() -> None:
 
 async def test_follow_from_nothing_is_no_gap() -> None:
     """Index 0 selects all events that are held, without a gap."""
-    view = FakeView()
-    view.add_event()
-    pieces = await _take(follow(view, 0, trio.Event(), _always), 1)
+    bus = EventBus(RING_START)
+    _add(bus)
+    pieces = await _take(follow(bus, 0, trio.Event(), _always), 1)
     assert pieces[0]["event"] == "member-failed"
 
 
 async def test_follow_index_of_the_future() -> None:
     """An index that this process never used is a gap, and the stream continues from now."""
-    view = FakeView()
+    bus = EventBus(RING_START)
     found: list[dict[str, Any]] = []
 
     async def listen() -> None:
-        found.extend(await _take(follow(view, RING_START + 999, trio.Event(), _always), 2))
+        found.extend(await _take(follow(bus, RING_START + 999, trio.Event(), _always), 2))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(listen)
         await trio.testing.wait_all_tasks_blocked()
-        view.add_event("member-join")
+        _add(bus, "member-join")
     assert [piece["event"] for piece in found] == ["gap", "member-join"]
 
 
 async def test_event_that_comes_during_a_gap_is_sent() -> None:
     """An event that comes while the client takes the gap of an empty ring is the next one."""
-    view = FakeView()
-    async with aclosing(follow(view, RING_START + 999, trio.Event(), _always)) as stream:  # type: ignore[type-var]
+    bus = EventBus(RING_START)
+    async with aclosing(follow(bus, RING_START + 999, trio.Event(), _always)) as stream:
         await anext(stream)
         assert b"event: gap" in await anext(stream)
-        view.add_event("member-join")
+        _add(bus, "member-join")
         assert b"event: member-join" in await anext(stream)
 
 
 async def test_follow_heartbeat(autojump_clock: trio.testing.MockClock) -> None:
     """A comment is sent at each heartbeat, and only then."""
-    async with aclosing(follow(FakeView(), RING_START, trio.Event(), _always)) as stream:  # type: ignore[type-var]
+    async with aclosing(follow(EventBus(RING_START), RING_START, trio.Event(), _always)) as stream:
         await anext(stream)
         began = trio.current_time()
         assert await anext(stream) == b":\n\n"
@@ -180,12 +196,12 @@ async def test_follow_heartbeat(autojump_clock: trio.testing.MockClock) -> None:
 
 async def test_follow_ends_with_its_right(autojump_clock: trio.testing.MockClock) -> None:
     """The right is checked before each event and heartbeat; when it has ended, an `end` event is sent last."""
-    view, rights = FakeView(), [True, False]
-    view.add_event()
-    pieces = [text async for text in follow(view, RING_START, trio.Event(), lambda: rights.pop(0))]
+    bus, rights = EventBus(RING_START), [True, False]
+    _add(bus)
+    pieces = [text async for text in follow(bus, RING_START, trio.Event(), lambda: rights.pop(0))]
     assert [_parse(text).get("event") for text in pieces] == [None, "member-failed", "end"]
     rights = [True, False, False]
-    *_, last = [text async for text in follow(FakeView(), RING_START, trio.Event(), lambda: rights.pop(0))]
+    *_, last = [text async for text in follow(EventBus(RING_START), RING_START, trio.Event(), lambda: rights.pop(0))]
     assert last == END_TEXT
     assert json.loads(_parse(last)["data"]) == {"reason": "the right to follow has ended"}
 
@@ -196,7 +212,7 @@ async def test_follow_ends_with_server() -> None:
     pieces: list[bytes] = []
 
     async def listen() -> None:
-        async for text in follow(FakeView(), RING_START, closing, _always):
+        async for text in follow(EventBus(RING_START), RING_START, closing, _always):
             pieces.append(text)
 
     async with trio.open_nursery() as nursery:
@@ -210,7 +226,7 @@ async def test_follow_ends_with_server() -> None:
 async def test_events_bad_index(index: str) -> None:
     """A malformed index is 400, in the query and in the header."""
     for target, headers in ((f"?index={index}", {}), ("", {"Last-Event-ID": index})):
-        answer = await fetch(FakeView(), "GET", f"/v1/cluster/events{target}", headers)
+        answer = await fetch(MemoryNode(1), "GET", f"/v1/cluster/events{target}", headers)
         assert (answer.status, answer.json["code"]) == (400, "INVALID_REQUEST")
 
 
@@ -221,23 +237,24 @@ async def _open_stream(client: RawClient, extra: str = "", query: str = "") -> b
 
 async def test_events_served() -> None:
     """Over a socket the larger of index and Last-Event-ID counts, and events are sent as they happen."""
-    view = FakeView()
+    view = MemoryNode(1)
+    start = view.events.index
     for _ in range(3):
-        view.add_event()
+        _add(view.events)
     async with serving(make_app(view)) as address:
         client = await RawClient.connect(address)
-        head = await _open_stream(client, f"Last-Event-ID: {RING_START + 2}\r\n", f"?index={RING_START}")
+        head = await _open_stream(client, f"Last-Event-ID: {start + 2}\r\n", f"?index={start}")
         assert b"text/event-stream" in head
-        assert f"id: {RING_START + 2}\n".encode() in await client.read_until(b"\n\n")
-        assert f"id: {RING_START + 3}\n".encode() in await client.read_until(b"\n\n")
-        view.add_event("member-reap")
+        assert f"id: {start + 2}\n".encode() in await client.read_until(b"\n\n")
+        assert f"id: {start + 3}\n".encode() in await client.read_until(b"\n\n")
+        _add(view.events, "member-reap")
         assert b"event: member-reap" in await client.read_until(b"\n\n")
 
 
 async def test_events_streams_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """A stream beyond the limit is refused until a client disconnects; other requests are served meanwhile."""
     monkeypatch.setattr(event_module, "STREAMS_MAX", 2)
-    view = FakeView()
+    view = MemoryNode(1)
     async with serving(make_app(view)) as address:
         clients = [await RawClient.connect(address) for _ in range(2)]
         for client in clients:
@@ -261,7 +278,7 @@ async def _is_refused(address: Any) -> bool:
 async def test_events_do_not_hold_turns() -> None:
     """Streams release their slot, so more than there are slots do not block other requests."""
     assert STREAMS_MAX > 64
-    view = FakeView()
+    view = MemoryNode(1)
     app = make_app(view)
     async with serving(app) as address:
         clients = []
@@ -274,3 +291,52 @@ async def test_events_do_not_hold_turns() -> None:
         assert turns.value == 64
         for client in clients:
             await client.stream.aclose()
+
+
+async def test_service_and_check_events_reach_only_those_who_ask(nursery) -> None:
+    """The client gets the kinds that it selects, in order. The default stream and the history show only members."""
+    view = MemoryNode()
+    nursery.start_soon(view.node.catalog.run)
+    await trio.testing.wait_all_tasks_blocked()
+    start = view.events.last_index(frozenset(bus_module.EventKind))
+    for change in (
+        lambda: view.add_remote("n2", remote_service("web-1", "web", ("v1",), 80)),
+        lambda: view.add_remote("n2", None, Check("up", "Up", CheckStatus.WARNING, output="slow", service_id="web-1")),
+        lambda: view.set_status(3, Status.SUSPECT),
+        lambda: view.remove_remote("n2", service_id="web-1"),
+    ):
+        change()
+        await trio.testing.wait_all_tasks_blocked()
+
+    def read(address, count, **kinds):
+        with closed(Client(f"http://{address}").watch(start, **kinds)) as events:
+            return [next(events).change for _ in range(count)]
+
+    async with serving(make_app(view)) as address:
+        everything = await trio.to_thread.run_sync(lambda: read(address, 4, kinds=["member", "service,check"]))
+        assert await trio.to_thread.run_sync(read, address, 1) == everything[2:3]
+    registered, check, *_ = everything
+    names = ["service-register", "check-status", "member-suspect", "service-deregister"]
+    assert [event["event"] for event in everything] == names
+    assert registered.items() >= {"node": "n2", "service": "web", "service_id": "web-1", "port": 80}.items()
+    assert check.items() >= {"service": "web", "check_id": "up", "previous": None}.items()
+    assert check["status"] is CheckStatus.WARNING
+    history = (await fetch(view, "GET", "/v1/cluster/history")).json["events"]
+    assert {event["event"] for event in history} == {"member-join", "member-suspect"}
+
+
+@pytest.mark.parametrize(
+    ("scope", "kind", "status"),
+    [
+        (Scope.NODE_READ, "member", 200),
+        (Scope.NODE_READ, "member,check", 403),
+        (Scope.SERVICE_READ, "service&kind=check", 200),
+        (Scope.SERVICE_READ, "member,service", 403),
+        (Scope.ADMIN, "services", 400),
+        (Scope.ADMIN, "", 400),
+    ],
+)
+async def test_each_kind_needs_its_scope(scope, kind, status) -> None:
+    """Member events need node:read, and service and check events need service:read. An unknown kind is 400."""
+    headers = {"Authorization": f"Bearer {token_of(scope)}"}
+    assert (await fetch(MemoryNode(1), "HEAD", f"/v1/cluster/events?kind={kind}", headers, acl=True)).status == status

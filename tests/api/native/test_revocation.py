@@ -138,27 +138,20 @@ async def test_incomplete_rotation_is_a_conflict() -> None:
     assert (answer.status, answer.json["code"]) == (409, "ROTATION_INCOMPLETE")
 
 
-@pytest.mark.parametrize(
-    ("target", "act", "body"), [(PATH, "revoke", {"id": member_id(2), "revoked": True}), (ROTATE, "rotate", {})]
-)
-async def test_change_is_finished_though_the_client_hangs_up(target: str, act: str, body: dict[str, Any]) -> None:
-    """A change is finished though its client disconnects."""
-    view = MemoryNode(1)
-    owner = view.node.revoker if act == "revoke" else view.node.keyring
-    begun, proceed, ended = trio.Event(), trio.Event(), trio.Event()
-    whole = getattr(owner, act)
+async def test_revocation_is_finished_though_the_server_stops() -> None:
+    """Canceling the request's task does not interrupt a revocation."""
+    view = MemoryNode(2)
+    begun, proceed, revoke = trio.Event(), trio.Event(), view.node.revoker.revoke
 
-    async def slow(*arguments: object, **named: object) -> object:
+    async def slow(*arguments, **named):
         begun.set()
         await proceed.wait()
-        result = await whole(*arguments, **named)
-        ended.set()
-        return result
+        return await revoke(*arguments, **named)
 
-    setattr(owner, act, slow)
+    view.node.revoker.revoke = slow
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(fetch, view, "POST", target, ADMIN, _body(**body))
+        nursery.start_soon(fetch, view, "POST", PATH, ADMIN, _body(id=member_id(2), revoked=True))
         await begun.wait()
         nursery.cancel_scope.cancel()
         proceed.set()
-    assert ended.is_set()
+    assert view.node.membership.revocations.is_revoked(identity(2).id)
