@@ -396,4 +396,4 @@ async def test_embedded_member_list_follows_a_change_without_an_event(rig, mock_
         change()
         await trio.testing.wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
-    assert view.members.all() == [read_member(rig.node, member) for member in rig.node.members()]
+    assert view.members() == [read_member(rig.node, member) for member in rig.node.members()]
