@@ -87,7 +87,8 @@ async def test_unsynced_node_fails_cluster_reads_and_serves_local_ones(start, sh
 
 
 async def write(agent, path, body):
-    response = await build_consul_app(Facade(agent.node)).test_client().put(f"/v1/{path}", json=body)
+    client = build_consul_app(Facade(agent.node)).test_client()
+    response = await client.put(f"/v1/{path}", json=body, http_version="2")  # this client sends no Content-Length
     return response.status_code
 
 
