@@ -55,7 +55,7 @@ def indexed_service_shape(service: Indexed[Service]) -> ConsulService:
 
 
 def check_shape(listed: ListedCheck) -> ConsulCheck:
-    """Serialize a check for the health routes."""
+    """Serialize a check. The indexes are zero unless it comes from the catalog."""
     check, service = listed.check, listed.service
     return {
         "Node": listed.node,
@@ -74,11 +74,6 @@ def check_shape(listed: ListedCheck) -> ConsulCheck:
     }
 
 
-def agent_check_shape(listed: ListedCheck) -> ConsulCheck:
-    """Serialize a check for the agent routes, where the indexes are zero."""
-    return check_shape(listed) | {"CreateIndex": 0, "ModifyIndex": 0}
-
-
 def local_check_shape(listed: ListedCheck) -> ConsulCheck:
     """Serialize a check for /v1/agent/health, where Consul zeroes the type and the definition."""
     definition = {
@@ -92,7 +87,7 @@ def local_check_shape(listed: ListedCheck) -> ConsulCheck:
         "TLSSkipVerify": False,
         "TCP": "",
     }
-    return agent_check_shape(listed) | {"Type": "", "Definition": definition}
+    return check_shape(listed) | {"Type": "", "Definition": definition}
 
 
 def entry_shape(instance: Instance) -> ConsulHealthEntry:

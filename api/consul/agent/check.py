@@ -7,7 +7,7 @@ from shoal.api.consul.bodies import ConsulCheckBody, ConsulReportBody
 from shoal.api.consul.filters import CHECK, read_filter
 from shoal.api.consul.handlers import Handlers, failed, is_pretty
 from shoal.api.consul.request import body_fields, path_parameter
-from shoal.api.consul.serialize import agent_check_shape
+from shoal.api.consul.serialize import check_shape
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonObject
 from shoal.api.http.request import Request
@@ -33,7 +33,7 @@ class CheckRoutes(Handlers):
         query = request.query()
         keep = read_filter(query.first("filter") or "", CHECK, is_lazy=True)
         checks = self._view.catalog.local_checks() if self._access.shows(Scope.SERVICE_READ, request) else {}
-        shapes = ((id, agent_check_shape(check)) for id, check in tuple(checks.items()))
+        shapes = ((id, check_shape(check)) for id, check in tuple(checks.items()))
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 
     @operation(Scope.SERVICE_WRITE, body=ConsulCheckBody)

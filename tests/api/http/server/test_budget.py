@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from shoal.api.consul import body
+from shoal.api.consul import request as consul_request
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.http.server import ListenConfig, TlsSlot, load_tls, serve
@@ -80,7 +80,7 @@ async def test_bodies_are_decoded_within_the_budget(monkeypatch: pytest.MonkeyPa
     """A megabyte of JSON takes a tenth of a second, and 64 requests are in service."""
     async with serving(make_consul_app(MemoryNode())) as address:
         with counting_rounds(round_s) as rounds:
-            monkeypatch.setattr(body, "_decode", rounds.note)
+            monkeypatch.setattr(consul_request, "_decode", rounds.note)
             most = await most_in_a_round(address, PUT + b"Content-Length: 2\r\n\r\n{}", rounds, CLIENTS)
     assert (most == 1) == (round_s < inf)
 
