@@ -23,7 +23,7 @@ THREADS_MAX = 8
 """More threads would only compete for the machine's few cores."""
 
 
-class Facade(msgspec.Struct, frozen=True):
+class AgentView(msgspec.Struct, frozen=True):
     """What one node reports. Empty if it did not respond."""
 
     members: Sequence[MemberRow] = ()
@@ -74,7 +74,7 @@ class ClusterWatch:
             rows.append(ClusterRow(name, id, address, "-", "external", seen, is_healthy=is_alive))
         return rows
 
-    def _row(self, child: ChildAgent, view: Facade, views: Sequence[Facade]) -> ClusterRow:
+    def _row(self, child: ChildAgent, view: AgentView, views: Sequence[AgentView]) -> ClusterRow:
         id, exited, responds = self._ids.get(child.name, ""), describe_exit(child), bool(view.members)
         seen, is_alive = summarize(id, views) if child.url or exited else ("starting", False)
         if exited and responds:
@@ -107,7 +107,7 @@ def describe_exit(child: ChildAgent) -> str:
     return f"killed by {signal.Signals(-code).name}" if code < 0 else f"exited with code {code}"
 
 
-def summarize(member_id: str, views: Sequence[Facade]) -> tuple[str, bool]:
+def summarize(member_id: str, views: Sequence[AgentView]) -> tuple[str, bool]:
     """Return how many nodes list a member with each status, and whether all of them list it as alive."""
     counts = Counter(member.status for view in views for member in view.members if member.id == member_id)
     total = len(views)
@@ -129,8 +129,8 @@ def _lock_holder(child: ChildAgent) -> str:
     return ""
 
 
-def _fetch(child: ChildAgent) -> Facade:
+def _fetch(child: ChildAgent) -> AgentView:
     with contextlib.suppress(ClientError):
         if child.url:
-            return expect(Client(child.url, timeout_s=POLL_TIMEOUT_S).get(MEMBERS_PATH), Facade, "a list of members")
-    return Facade()
+            return expect(Client(child.url, timeout_s=POLL_TIMEOUT_S).get(MEMBERS_PATH), AgentView, "a list of members")
+    return AgentView()

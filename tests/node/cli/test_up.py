@@ -17,7 +17,7 @@ import pytest
 from shoal.node.client.members import read_members
 from shoal.node.up.agent_log import read_last_line
 from shoal.node.up.forked_process import CAN_FORK
-from shoal.node.up.watch import Facade, summarize
+from shoal.node.up.watch import AgentView, summarize
 from tests.node.cli.fake_agent import ID_1, ID_2, member, three_members
 from tests.node.cli.fake_node import PATIENCE_S, is_running, wait_for_end
 
@@ -237,8 +237,8 @@ def test_last_line_of_a_log(tmp_path: Path) -> None:
 
 def test_summary_counts_what_nodes_see() -> None:
     """One status held by all is shown as a fraction, else each status is counted."""
-    three = Facade(read_members(three_members()))
-    two = Facade(read_members([member(ID_1, "n1", "suspect")]))
+    three = AgentView(read_members(three_members()))
+    two = AgentView(read_members([member(ID_1, "n1", "suspect")]))
 
     assert summarize(ID_1, [three]) == ("alive 1/1", True)
     assert summarize(ID_1, [three, two]) == ("alive 1, suspect 1 of 2", False)
