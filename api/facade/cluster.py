@@ -3,6 +3,9 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+import trio
+
+from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.node import Node
 from shoal.protocol.address import format_host_port, split_host_port
@@ -19,6 +22,8 @@ class JoinReport:
     """One message per address that failed."""
     own: tuple[str, ...] = ()
     """The addresses that led back to this node."""
+    attempts: Sequence[Attempt] = ()
+    """The result for each address, in order."""
 
     @property
     def answered(self) -> int:
@@ -39,9 +44,25 @@ class ClusterOperations:
             joined=sum(attempt.joined for attempt in attempts),
             errors=tuple(attempt.reason for attempt in attempts if not (attempt.joined or attempt.is_self)),
             own=tuple(text for text, attempt in zip(addresses, attempts, strict=True) if attempt.is_self),
+            attempts=attempts,
         )
 
-    async def leave(self, stay: bool, by: str) -> None:
+    async def wait_joined(self, timeout_s: float) -> None:
+        """Wait until another member is alive, unless this node has no seeds and remembers no peers.
+
+        Raises:
+            TimeoutError: with the reason.
+        """
+        node = self._node
+        if not (node.config.join or node.knows_anybody):
+            return
+        with trio.move_on_after(timeout_s) as scope:
+            while node.membership.live_count <= 1:
+                await node.event_log.wait_above(node.event_log.index)
+        if scope.cancelled_caught:
+            raise TimeoutError(node.unjoined_reason or f"no other member is alive after {timeout_s:g} s")
+
+    async def leave(self, stay: bool, by: str = "its program asked for it") -> None:
         """Announce a leave and wait for it to spread; unless `stay`, the node then stops. `by` goes to the log."""
         await self._node.leave(stay=stay, why=by)
 

@@ -10,7 +10,7 @@ from shoal.node.services.node_list import datacenter_of
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.ulid import format_ulid, ulid_time_ms
+from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +30,8 @@ class MemberView:
     tags: Mapping[str, str]
     """The user's tags, without `region` and `dc`."""
     incarnation: int
+    begun: int
+    """The incarnation at which the member's current process started."""
     public_key: bytes
     protocol_range: tuple[int, int, int]
     """The lowest and highest supported protocol versions, and the one in use."""
@@ -65,6 +67,7 @@ class Members:
 
     def __init__(self, node: Node) -> None:
         self._node = node
+        self.local_id = format_ulid(node.membership.own_id)
         self._overview: tuple[int, Overview] | None = None
         """Cached with the generation that it was computed for."""
 
@@ -79,8 +82,12 @@ class Members:
 
     def all(self) -> Iterator[MemberView]:
         """Yield the members in ID order. Each is read when it is reached, and skipped if it has been removed."""
-        members = map(self._node.membership.get, [member.id for member in self._node.members()])
-        return (self._view(member) for member in members if member is not None)
+        return filter(None, map(self.get, [member.id for member in self._node.members()]))
+
+    def get(self, id: MemberId) -> MemberView | None:
+        """Return a member by the binary ID that events carry."""
+        member = self._node.membership.get(id)
+        return None if member is None else self._view(member)
 
     def named(self, name: str) -> MemberView | None:
         """Return the member that is shown under exactly this name."""
@@ -99,6 +106,11 @@ class Members:
             self._overview = (generation, _summarize(self._node.members()))
         return self._overview[1]
 
+    def changed_since(self, version: int | None) -> tuple[int, list[MemberId] | None]:
+        """Return the list's version, and who changed since an earlier one; None means that anyone may have."""
+        membership = self._node.membership
+        return membership.generation, None if version is None else membership.changed_since(version)
+
     def _view(self, member: Member) -> MemberView:
         node, record = self._node, member.record
         return MemberView(
@@ -111,6 +123,7 @@ class Members:
             serf_status=member.serf_status,
             tags={key: value for key, value in record.tags if key not in RESERVED_TAGS},
             incarnation=record.incarnation,
+            begun=record.begun,
             public_key=record.public_key,
             protocol_range=record.protocol_range,
             version=record.version,

@@ -1,8 +1,8 @@
-"""What all dialects tell of services: their tags, and the checks of each instance, its own and its node's.
+"""The tags and health of service instances, as all front ends compute them.
 
-A check of a node counts for each service there. One member may offer 8,000 instances of a service and have as many
-checks of its node: an answer that repeats each check beside each instance would have 64 million. So beyond a limit only
-the worst checks of each node are repeated, which leaves the status of each instance as it is.
+A node's checks count for every service on that node. A member may have 8,000 instances of a service and as many node
+checks, so a response that repeats each check for each instance could have 64 million entries. Beyond a limit, only
+each node's worst checks are repeated, which does not change the status of any instance.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -17,12 +17,12 @@ from shoal.scheduler import Steps, sort
 SEVERITIES: Final = (CheckStatus.PASSING, CheckStatus.WARNING, CheckStatus.CRITICAL)
 """From the best to the worst."""
 REPEATED_MAX: Final = 65_536
-"""Checks of nodes in one answer, counted once for each instance: four for each of 16,384 nodes, some 15 MB; ten times
-that where all have the longest notes and output."""
+"""Node checks in one response, counted per instance: four for each of 16,384 nodes. That is about 15 MB, or ten times
+as much with the longest notes and output."""
 
 
 class NodeChecks:
-    """A node's checks by service: read once for all its services, of which there may be thousands."""
+    """A node's checks grouped by service, read once for what may be thousands of services."""
 
     def __init__(self, checks: Iterable[ListedCheck]) -> None:
         self._by_service: dict[str, list[ListedCheck]] = {}
@@ -41,7 +41,7 @@ class NodeChecks:
         return max(own, self._node_status, key=SEVERITIES.index)
 
     def cut(self, count: int) -> None:
-        """Keep so many checks of the node, the worst."""
+        """Keep only the worst `count` node checks."""
         if len(self.of_node) > count:
             self.of_node = sorted(self.of_node, key=_severity, reverse=True)[:count]
 
@@ -55,19 +55,19 @@ class Instance(NamedTuple):
 
     @property
     def status(self) -> CheckStatus:
-        """Passing without a check."""
+        """The worst status of its checks; passing if it has none."""
         return self.node_checks.status(self.service.value)
 
     @property
     def checks(self) -> list[ListedCheck]:
-        """Those that are shown beside it: its node's, then its own."""
+        """The node's checks, followed by the service's own."""
         return self.node_checks.of_node + self.node_checks.of_service(self.service.value)
 
 
 def read_instances(
     offers: Iterable[Offer], checks_of: Callable[[CatalogNode], Sequence[ListedCheck]]
 ) -> Steps[list[Instance]]:
-    """Read a node a step: an instance that was deregistered between two steps would seem to pass, without a check."""
+    """Read each node in a single step. An instance deregistered between two steps would lose its checks and pass."""
     instances: list[Instance] = []
     for node, services in offers:
         if services:
@@ -78,7 +78,7 @@ def read_instances(
 
 
 def limit_repeats(nodes: Sequence[NodeChecks]) -> Steps[None]:
-    """Cut the checks of nodes for an answer that would repeat too many; `nodes` has an entry for each instance."""
+    """Apply `REPEATED_MAX` to a response. `nodes` has one entry per instance."""
     if sum(len(checks.of_node) for checks in nodes) > REPEATED_MAX:
         for checks in nodes:
             checks.cut(max(1, REPEATED_MAX // len(nodes)))
@@ -113,7 +113,7 @@ class TagsByService(dict[str, set[str]]):
 
 
 def worst_status(checks: Iterable[ListedCheck]) -> CheckStatus:
-    """Return the worst status of some checks; of none: passing."""
+    """Return the worst status of the checks, or passing if there are none."""
     return max((listed.check.status for listed in checks), key=SEVERITIES.index, default=CheckStatus.PASSING)
 
 

@@ -1,8 +1,7 @@
-"""`shoal agent`: a node with its HTTP API, signals and service manager.
+"""`shoal agent`: a node as a daemon, with its listeners, signal handling and service manager.
 
-The one package that joins `node` and `api`. `run` is the life of the process, `http` its listeners. `view`, `catalog`,
-`services`, `external`, `peers`, `tokens` and `licensing` satisfy the protocols of `api.facade`; `explain` words the
-evidence about a member, `metrics` measures.
+Reading order: `run` (the life of the process; it builds the facade and attaches the listeners), `http` (the HTTP
+listeners, with `tls` and `offering`), `reload`, and `dry_run` (validation without starting).
 """
 
 from shoal.node.agent.run import run_agent

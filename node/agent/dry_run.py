@@ -1,4 +1,4 @@
-"""Finding the errors that would stop `shoal agent`, without starting it or writing anything.
+"""Finds the errors that would stop `shoal agent`, without starting it or writing anything.
 
 An agent may be running with this configuration, so a locked data directory and ports in use are not errors here.
 """

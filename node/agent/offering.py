@@ -1,4 +1,4 @@
-"""The node as a service of the cluster, by which Prometheus finds the metrics of every node from one address."""
+"""Registers the agent as a service, so that Prometheus can discover every node's metrics from one address."""
 
 import logging
 from ipaddress import ip_address
@@ -19,9 +19,9 @@ _log = logging.getLogger("shoal.service")
 
 
 async def offer_metrics(facade: Facade, config: Config, http: Address | None, consul_http: Address | None) -> None:
-    """Register the service `shoal` at a listener's port with the dialect it speaks, or remove it if it is switched off.
+    """Register the service `shoal` with a listener's port and dialect, or remove it if `offer_metrics` is off.
 
-    A failure is logged: the node runs without being found.
+    A failure is logged and does not stop the agent.
     """
     held, wanted = facade.services.service(OFFERED_ID), None
     if config.offer_metrics:
@@ -37,7 +37,7 @@ async def offer_metrics(facade: Facade, config: Config, http: Address | None, co
 
 
 def _offer(listener: Address | None, dialect: str) -> Service | None:
-    """Return the service at a listener, if there is one; a listener on all addresses is found at the member's."""
+    """Return the service for a listener, if any. A wildcard listener is advertised at the member's address."""
     if listener is None:
         return None
     address = "" if ip_address(listener.host).is_unspecified else listener.host

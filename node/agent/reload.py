@@ -1,4 +1,4 @@
-"""Reading the configuration again while the node runs: at SIGHUP, and by HTTP."""
+"""Reloads the configuration of a running agent, on SIGHUP or on request."""
 
 import logging
 from collections.abc import Callable, Iterator
@@ -18,33 +18,29 @@ from shoal.protocol.error import InvalidRequest
 _log = logging.getLogger("shoal.agent")
 
 PrepareTls = Callable[[Config], Callable[[], None]]
-"""Reads the certificate of a configuration, and returns the function that uses it from now on.
-
-Raises:
-    InvalidRequest: a file cannot be used; the certificate stays.
-"""
+"""Loads a configuration's certificate or raises `InvalidRequest`, and returns a function that switches to it."""
 
 
 class Reloader:
-    """Applies a configuration that was read again: all that may change while the node runs, or nothing."""
+    """Applies the settings that can change at run time, either all of them or none."""
 
     def __init__(self, node: Node, config: Config, load: Callable[[], Config], notifier: Notifier) -> None:
         self.prepare_tls: PrepareTls = lambda _: lambda: None
-        """Without HTTP there is no certificate."""
+        """Set by the listener that serves TLS."""
         self._node = node
         self._started = config
         self._applied = config
         self._load = load
         self._notifier = notifier
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
 
     async def reload(self) -> ReloadReport:
-        """Read the configuration, in a thread, and apply it; the log has a line for each change.
+        """Read the configuration in a thread, apply it, and log each change.
 
         Raises:
-            InvalidRequest: it is wrong, or the disk does not take it, which is logged; nothing changed.
+            InvalidRequest: the configuration is invalid or cannot be stored; this is logged, and nothing changed.
         """
-        async with self._turn:
+        async with self._lock:
             self._notifier.reloading()
             try:
                 fresh = await trio.to_thread.run_sync(self._load)
@@ -60,7 +56,7 @@ class Reloader:
             self._node.is_reloaded = True
             restart = self._started.settings_for_restart(fresh)
             if not _log.isEnabledFor(logging.INFO):
-                log.set_level(fresh.log_level)  # else after the lines, so that the change to a higher level is seen
+                log.set_level(fresh.log_level)  # otherwise below, so that a change to a quieter level is still logged
             for line in (*changes, "configuration reloaded"):
                 _log.info("%s", line)
             if restart:
@@ -72,7 +68,7 @@ class Reloader:
     async def _apply(self, fresh: Config) -> tuple[str, ...]:
         """Check everything, store the services, and then apply what cannot fail; return a line for each change."""
         node = self._node
-        async with node.record_lock, node.licensing.lock:  # what was checked holds until it is applied
+        async with node.record_lock, node.licensing.lock:  # keeps the checks valid until the changes are applied
             prepared = (
                 node.licensing.prepare_reload(fresh),
                 node.prepare_tags(fresh.tags),
@@ -88,7 +84,7 @@ class Reloader:
         return changes
 
     def _settings_applied(self, fresh: Config) -> list[Setting]:
-        """Return the settings that do not wait for a restart."""
+        """Return the settings that take effect without a restart."""
         waiting = self._started.settings_for_restart(fresh)
         return [setting for setting in SETTINGS if setting.is_reloaded and setting.key not in waiting]
 

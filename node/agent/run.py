@@ -1,4 +1,4 @@
-"""The life of the agent's process: start, serve, handle signals, stop."""
+"""Runs the agent: starts the node, attaches listeners to its facade, handles signals and shuts down."""
 
 import logging
 import os
@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -27,15 +26,11 @@ from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
-from shoal.protocol.ulid import format_ulid
-
-if TYPE_CHECKING:
-    from shoal.node.agent.http import Listening
 
 EXIT_DONE = 0
 EXIT_FAILED = 1
-ANSWER_GRACE_S = 0.3
-"""After a leave by HTTP, so that its answer can still be sent."""
+RESPONSE_GRACE_S = 0.3
+"""Delays the exit, so that the response to a leave request can still be sent."""
 LAST_FLUSH_S = 0.2
 """How long an immediate exit waits for the log."""
 
@@ -43,14 +38,14 @@ _log = logging.getLogger("shoal.agent")
 
 
 async def run_agent(config: Config, reload: Callable[[], Config] | None = None) -> int:
-    """Run until a signal or a leave; return the exit code. `reload` reads the configuration again, at SIGHUP.
+    """Run until a signal or a leave; return the exit code. `reload` rereads the configuration on SIGHUP.
 
     Raises:
         ConfigError: the TLS files cannot be used; nothing was started.
     """
     log.configure(config.log_level, as_json=config.log_json)
     if config.serves_http:
-        http = import_module("shoal.node.agent.http")  # takes 0.4 s, in which a running node would answer nobody
+        http = import_module("shoal.node.agent.http")  # takes 0.4 s, which would stall a running node
         http.open_tls(config)
     failure: BaseException | None = None
     try:
@@ -67,7 +62,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
 
 
 class _Agent:
-    """One run."""
+    """The tasks of a running agent."""
 
     def __init__(self, node: Node, config: Config, reload: Callable[[], Config]) -> None:
         self._node = node
@@ -79,57 +74,57 @@ class _Agent:
 
     async def run(self) -> None:
         node = self._node
-        # the receiver outlives the nursery: a task that only then listens to a closed one would end in a traceback
+        # The receiver outlives the nursery, because a task that started reading a closed receiver would crash.
         with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._handle_signals, nursery, signals)
                 try:
-                    listening = await self._start_http(nursery)
+                    urls = await self._start_listeners(nursery)
                 except InvalidRequest as error:
                     raise StartFailed(str(error)) from None
-                self._announce(listening)
+                self._announce(urls)
                 self._start_seeds(nursery)
                 nursery.start_soon(self._ping_watchdog)
                 await node.ending.wait()
                 self._notifier.stopping()
                 self._shutdown.set()
                 with trio.CancelScope(shield=True):
-                    await trio.sleep(ANSWER_GRACE_S if listening is not None else 0)
+                    await trio.sleep(RESPONSE_GRACE_S if urls else 0)
                 nursery.cancel_scope.cancel()
         if node.ended is not None:
             raise node.ended
 
     # --- starting -------------------------------------------------------------------------------
 
-    async def _start_http(self, nursery: trio.Nursery) -> "Listening | None":
-        """Start the HTTP API; its libraries are imported only here, so a node without HTTP stays small."""
-        if not self._config.serves_http:
-            return None
-        from shoal.node.agent.http import start_http
+    async def _start_listeners(self, nursery: trio.Nursery) -> dict[str, str]:
+        """Attach each configured listener to the facade; return their URLs by name.
 
-        listening = await start_http(nursery, self._facade, self._config, self._shutdown)
-        self._reloader.prepare_tls = listening.prepare_tls
-        return listening
+        A listener's libraries are imported only if it is enabled, so that a node without it stays small.
+        """
+        urls: dict[str, str] = {}
+        if self._config.serves_http:
+            from shoal.node.agent.http import start_http
 
-    def _announce(self, listening: "Listening | None") -> None:
-        """Print the bound addresses, for people and for programs that chose port 0."""
+            listening = await start_http(nursery, self._facade, self._config, self._shutdown)
+            self._reloader.prepare_tls = listening.prepare_tls
+            scheme = "https" if self._config.http_tls_cert else "http"
+            bound = {"http": listening.http, "consul_http": listening.consul_http}
+            urls |= {name: f"{scheme}://{address}" for name, address in bound.items() if address is not None}
+        return urls
+
+    def _announce(self, urls: dict[str, str]) -> None:
+        """Log the bound addresses, for people and for programs that asked for port 0."""
         node = self._node
-        scheme = "https" if self._config.http_tls_cert else "http"
-        shown = {"http": "off"}
-        if listening is not None and listening.http is not None:
-            shown["http"] = f"{scheme}://{listening.http}"
-        if listening is not None and listening.consul_http is not None:
-            shown["consul_http"] = f"{scheme}://{listening.consul_http}"
         log.log_event(
             _log,
             logging.INFO,
             "listening",
             name=node.config.name,
-            id=format_ulid(node.local.id),
+            id=self._facade.members.local_id,
             gossip=str(node.driver.datagrams.address),
             advertise=str(node.address),
-            **shown,
-            cluster=format_ulid(node.driver.keyring.cluster_id),
+            **({"http": "off"} | urls),
+            cluster=self._facade.cluster_id,
             data_dir=str(node.config.data_dir),
         )
         self._notifier.ready(f"{node.config.name} at {node.address}")
@@ -182,7 +177,7 @@ class _Agent:
         self._node.ending.set()
 
     async def _reload(self) -> None:
-        with suppress(InvalidRequest):  # it is in the log
+        with suppress(InvalidRequest):  # already logged
             await self._reloader.reload()
 
 

@@ -1,6 +1,6 @@
-"""A node inside a program that does not run on Trio: its engine has a thread, and the program reads and asks from any.
+"""Embeds a node in a program that does not use Trio. The node runs in its own thread, behind `api.facade`.
 
-Reading order: `member` (what a program sees of a member), `change` (what it can follow), `view` (the members, as all
-threads read them), `engine_thread`, then `cluster` (what both kinds of programs have in common), `aio` for asyncio and
-`blocking` for threads; `ring` says who owns a key. `shoal.aio`, `shoal.blocking` and `shoal.ring` are the public names.
+Reading order: `member` and `change` (the values that a program sees), `view` (a thread-safe copy of the member list),
+`engine_thread`, `cluster` (what the two interfaces share), then `aio` for asyncio and `blocking` for threads. `ring`
+assigns keys to members. The public names are in `shoal.aio`, `shoal.blocking` and `shoal.ring`.
 """

@@ -1,4 +1,4 @@
-"""A node in a program that blocks: Flask, Django, Celery, a script.
+"""The interface for synchronous programs, such as Flask, Django or Celery apps.
 
 with shoal.blocking.Cluster(shoal.Config.lan(name="n1", join=["10.0.0.1"])) as cluster:
     cluster.joined()
@@ -13,9 +13,8 @@ from contextlib import suppress
 from typing import Any, Generic, Self, TypeVar, cast, overload
 
 from shoal.node.cluster.attempt import Attempt
-from shoal.node.embedding import cluster as asked
 from shoal.node.embedding.change import Lost, MemberChange, Watched
-from shoal.node.embedding.cluster import BaseCluster, Instance, Raised
+from shoal.node.embedding.cluster import BaseCluster, Instance, Raised, join, list_instances
 from shoal.node.embedding.view import MembersView
 from shoal.node.events.event import MEMBERS, Kinds, parse_kinds
 from shoal.node.node import JOIN_TIMEOUT_S, Node, NodeEnded
@@ -61,37 +60,37 @@ class Cluster(BaseCluster):
         """Wait until another member is alive. Returns immediately if the node has no seeds and remembers no peers.
 
         Raises:
-            TimeoutError: none is after so many seconds; the text says why.
+            TimeoutError: no other member is alive after `timeout` seconds; the message gives the reason.
         """
-        self.ask(lambda node: asked.wait_joined(node, timeout))
+        self.ask(lambda _: self._facade.cluster.wait_joined(timeout))
 
     def join(self, addresses: Sequence[str], timeout: float = JOIN_TIMEOUT_S) -> list[Attempt]:
         """Join through the given addresses, and return one result for each, in order."""
-        return self.ask(lambda node: asked.join(node, addresses, timeout))
+        return self.ask(lambda _: join(self._facade, addresses, timeout))
 
     def leave(self) -> None:
         """Announce a leave; return when it has spread, after 5 s at most. `join` brings the node back."""
-        self.ask(lambda node: node.leave(stay=True))
+        self.ask(lambda _: self._facade.cluster.leave(stay=True))
 
     def set_tags(self, changed: Mapping[str, str], deleted: Sequence[str] = ()) -> dict[str, str]:
         """Change this node's tags, which all members see; return all of them.
 
         Raises:
-            InvalidRequest: reserved, or out of bounds; nothing changed.
+            InvalidRequest: a key is reserved or a limit is exceeded; nothing changed.
         """
-        return self.ask(lambda node: asked.set_tags(node, changed, deleted))
+        return self.ask(lambda _: self._facade.cluster.set_tags(changed, deleted))
 
     def publish(self, service: Service, checks: Sequence[CheckDefinition] = ()) -> None:
         """Register a service, or replace it. The node runs its checks.
 
         Raises:
-            InvalidRequest: out of bounds; nothing changed.
+            InvalidRequest: a limit is exceeded; nothing changed.
         """
-        self.ask(lambda node: node.services.register_service(service, checks, replace_checks=True))
+        self.ask(lambda _: self._facade.services.register_service(service, checks, replace_checks=True))
 
     def withdraw(self, service_id: str) -> bool:
         """Deregister a service. Returns False if it was not registered."""
-        return self.ask(lambda node: node.services.deregister_service(service_id))
+        return self.ask(lambda _: self._facade.services.deregister_service(service_id))
 
     def services(self, name: str) -> list[Instance]:
         """Return the instances of a service at live members.
@@ -99,7 +98,7 @@ class Cluster(BaseCluster):
         Right after a start this waits for the first catalog sync. If no member answers within 30 seconds of the start,
         it returns the instances that this node knows.
         """
-        return self.ask(lambda node: asked.list_instances(node, name))
+        return self.ask(lambda _: list_instances(self._facade, name))
 
     @overload
     def watch(self, timeout: float | None = None) -> "Changes[MemberChange]": ...
@@ -121,12 +120,12 @@ class Cluster(BaseCluster):
         return Changes(self._engine.view, timeout, parse_kinds(kinds))
 
     def ask(self, function: Callable[[Node], Awaitable[T]]) -> T:
-        """Call a function with the node itself, in its thread: all that `shoal.open_node` offers."""
+        """Run a Trio async function with the `Node` in its thread, for anything that `shoal.open_node` offers."""
         return self._engine.submit(function).result()
 
 
 class Changes(Generic[T]):
-    """An iterator of changes; it ends with the node."""
+    """An iterator of changes that ends when the node stops."""
 
     def __init__(self, view: MembersView, timeout_s: float | None, kinds: Kinds = MEMBERS) -> None:
         self._news = threading.Event()

@@ -1,43 +1,41 @@
-"""What a cluster offers to programs on asyncio and to those on threads: reading, and what both ask the engine for."""
+"""What the asyncio and blocking interfaces share: reads of the member list, and operations on the facade."""
 
-from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from math import inf
 from types import TracebackType
-from typing import Final, TypeVar
+from typing import TypeVar
 
-import trio
-
+from shoal.api.facade import Facade
+from shoal.api.facade.service_health import NodeChecks
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
 from shoal.node.embedding.engine_thread import EngineThread, configure_temporary
-from shoal.node.embedding.member import Member, read_member
+from shoal.node.embedding.member import Member, convert_member
 from shoal.node.node import Node
 from shoal.protocol.address import format_host_port, split_host_port
-from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
+from shoal.protocol.ulid import MemberId, parse_ulid
 
 T = TypeVar("T")
-
-WORST_FIRST: Final = (CheckStatus.CRITICAL, CheckStatus.WARNING, CheckStatus.PASSING)
 
 Raised = tuple[type[BaseException] | None, BaseException | None, TracebackType | None]
 
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """A service of one member."""
+    """An instance of a service, with the member that runs it."""
 
     member: Member
     service: Service
     status: CheckStatus
-    """The worst of its checks and of its member's; without a check it is passing."""
+    """The worst status of its own checks and its member's; passing if there are none."""
 
     @property
     def address(self) -> str:
-        """Where it is reached: `host:port` or `[IPv6]:port`, or the host alone if it has no port."""
+        """The address to connect to: `host:port` or `[IPv6]:port`, or the host alone if it has no port."""
         host = self.service.address or split_host_port(self.member.address)[0]
         return format_host_port(host, self.service.port) if self.service.port else host
 
@@ -59,8 +57,12 @@ class BaseCluster:
 
     @property
     def config(self) -> Config:
-        """The configuration that it was made with."""
+        """The configuration that the cluster was created with."""
         return self._config
+
+    @property
+    def _facade(self) -> Facade:
+        return self._engine.facade
 
     def members(self, *statuses: Status) -> list[Member]:
         """Return all members, or those with the given statuses, oldest first. This never blocks.
@@ -81,7 +83,7 @@ class BaseCluster:
         return next(member for member in self.members() if member.is_local)
 
     def read(self, function: Callable[[Node], T]) -> T:
-        """Call a function with the node itself, in its thread, and wait for the result: it must be quick.
+        """Call a function with the `Node` in the node's thread, and return its result. The function must not block.
 
         Raises:
             NodeEnded: as `members`.
@@ -93,56 +95,27 @@ class BaseCluster:
         return self._engine.submit(call).result()
 
 
-async def wait_joined(node: Node, timeout_s: float) -> None:
-    """Wait until a node knows another live member; a node without seeds is the first, and need not wait.
-
-    Raises:
-        TimeoutError: it does not within that time; the text is the reason.
-    """
-    if not (node.config.join or node.knows_anybody):
-        return
-    with trio.move_on_after(timeout_s) as scope:
-        while node.membership.live_count <= 1:
-            await node.event_log.wait_above(node.event_log.index)
-    if scope.cancelled_caught:
-        raise TimeoutError(node.unjoined_reason or f"no other member is alive after {timeout_s:g} s")
+async def join(facade: Facade, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:
+    """Join through the addresses, and raise `ConnectionError` with the reasons if all of them fail."""
+    report = await facade.cluster.join(addresses, timeout_s)
+    if report.errors and not report.answered:
+        raise ConnectionError("; ".join(report.errors))
+    return list(report.attempts)
 
 
-async def join(node: Node, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:
-    """Join through some addresses; return the result of each.
-
-    Raises:
-        ConnectionError: no member answered at any of them; the text has the reasons.
-    """
-    attempts = await node.join(addresses, timeout_s)
-    if attempts and not any(attempt.joined or attempt.is_self for attempt in attempts):
-        raise ConnectionError("; ".join(attempt.reason for attempt in attempts))
-    return attempts
-
-
-async def set_tags(node: Node, changed: Mapping[str, str], deleted: Sequence[str]) -> dict[str, str]:
-    """Change the node's tags, and return all."""
-    return await node.set_tags(dict(changed), deleted)
-
-
-async def list_instances(node: Node, name: str) -> list[Instance]:
-    """Return the instances of a service at live members, by member.
+async def list_instances(facade: Facade, name: str) -> list[Instance]:
+    """Return the instances of a service on live members, ordered by member name.
 
     Raises:
         CatalogUnavailable: the node is leaving in order to exit.
     """
-    await node.catalog_sync.require_readable(inf)
+    await facade.catalog.sync.require_readable(inf)
     found = []
-    for member in node.catalog.members():
-        if not member.is_live:
-            continue
-        facts = node.catalog.of(member.id)
-        by_service: dict[str, set[CheckStatus]] = defaultdict(set)
-        for check in (held.value for held in facts.checks.values()):
-            by_service[check.service_id].add(check.status)
-        for service in (held.value for held in facts.services.values()):
-            if service.name == name:
-                statuses = by_service[""] | by_service[service.id]
-                status = next((one for one in WORST_FIRST if one in statuses), CheckStatus.PASSING)
-                found.append(Instance(read_member(node, member), service, status))
+    for node, services in facade.catalog.instances(name):
+        view = None if node.is_external else facade.members.get(MemberId(parse_ulid(node.member_id)))
+        if view is not None and (member := convert_member(view)).is_live:
+            checks = NodeChecks(one for one in facade.catalog.checks_of(node) if one.check.id != SERF_HEALTH_ID)
+            found += [
+                Instance(member, one.value, checks.status(one.value)) for one in services if one.value.name == name
+            ]
     return found

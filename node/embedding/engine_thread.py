@@ -16,11 +16,11 @@ from typing import Any, TypeVar
 
 import trio
 
+from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.embedding import process_exit
 from shoal.node.embedding.temporary import temporary_directory
 from shoal.node.embedding.view import MembersView
-from shoal.node.events.event import CATALOG
 from shoal.node.node import Node, NodeEnded
 from shoal.node.process.green_threads import reject_green_threads
 from shoal.node.startup import open_node
@@ -29,11 +29,11 @@ from shoal.protocol.wire.statement import NAME_LENGTH_MAX
 T = TypeVar("T")
 
 LEAVE_LONGEST_S = 6.0
-"""At the end of a program; a leave itself takes 5 s at most."""
+"""How long an exiting program waits for its leave, which itself takes at most 5 s."""
 STOP_LONGEST_S = 3.0
-"""At the end of a program. A signal handler may have interrupted a thread that holds a lock that the node needs."""
+"""How long an exiting program waits for the thread. A signal handler may have interrupted a holder of its locks."""
 SUFFIX_SIZE = 3
-"""Bytes: two of a hundred workers have one name in 3,000 starts, and then one of them is shown with its id, too."""
+"""Random bytes in a name. Among 100 workers, a collision happens once in 3,000 starts and only changes a shown name."""
 
 NOT_STARTED = "the cluster is not started: use it in a `with` block, or call start()"
 FORKED = (
@@ -49,7 +49,7 @@ def configure_temporary(config: Config, directory: Path) -> Config:
 
 
 class EngineThread:
-    """One node and its thread. All methods but `run` may be called in any thread."""
+    """One node and its thread. The public methods may be called from any thread."""
 
     def __init__(self, config: Config, configure: Callable[[Config, Path], Config] | None = None) -> None:
         """With `configure`, the node runs in a temporary directory, to which that function adapts the configuration."""
@@ -63,17 +63,16 @@ class EngineThread:
         self._started.set_running_or_notify_cancel()  # a caller that stops waiting must not cancel it
         self._token: trio.lowlevel.TrioToken | None = None
         self._node: Node | None = None
+        self._facade: Facade | None = None
         self._nursery: trio.Nursery | None = None
         self._pending: set[Future[Any]] = set()
         self._stopping = trio.Event()
         self._is_stopping = False
-        self._index = self._catalog_index = 0
-        """The last member event, and the last service or check event, that the view has seen."""
         self._is_over = False
         self._reason = "the cluster is closed"
 
     def start(self) -> Future[None]:
-        """Start the thread; the result comes when the node listens, or an exception of `open_node`.
+        """Start the thread. The future resolves when the node is listening, or fails as `open_node` does.
 
         Raises:
             RuntimeError: it was started before, or gevent or eventlet has patched the standard library.
@@ -88,12 +87,12 @@ class EngineThread:
         return self._started
 
     def submit(self, function: Callable[[Node], Awaitable[T]]) -> Future[T]:
-        """Run a function in the engine's thread; cancelling the result cancels it.
+        """Run a function in the node's thread. Canceling the future cancels the function.
 
         Raises:
             NodeEnded: the node has ended, or this process was forked from the one that has it.
         """
-        token = self._check()
+        token = self.check()
         if threading.current_thread() is self._thread:
             raise RuntimeError("this is the node's own thread: ask the node that your function was given")
         future: Future[T] = Future()
@@ -107,7 +106,7 @@ class EngineThread:
         """Stop the node, and wait until its thread has ended; a second call does nothing."""
         if self._thread is None or self._pid != os.getpid():
             return
-        self._is_stopping = True  # before the token is read: `_run` looks in the other order
+        self._is_stopping = True  # before the token is read: `_run` does the two in the opposite order
         if self._token is not None:
             with suppress(trio.RunFinishedError):
                 self._token.run_sync_soon(self._stopping.set)
@@ -117,9 +116,9 @@ class EngineThread:
             process_exit.unregister(self._leave_at_exit)
 
     def _leave_at_exit(self) -> None:
-        """Leave, and stop: the program ends in order, though it closed nothing."""
+        """Leave and stop when a program exits without having closed its cluster."""
         with suppress(Exception):
-            self.submit(lambda node: node.leave(stay=True)).result(LEAVE_LONGEST_S)
+            self.submit(lambda _: self.facade.cluster.leave(stay=True)).result(LEAVE_LONGEST_S)
         self.stop(STOP_LONGEST_S)
         if self._temporary_directory is not None and not self._is_over:
             shutil.rmtree(self._temporary_directory, ignore_errors=True)
@@ -129,18 +128,21 @@ class EngineThread:
         """The node, once `stop` has ended it in this process. Any thread may then read its last state."""
         return self._node if self._is_over and self._is_stopping and self._pid == os.getpid() else None
 
-    def check(self) -> None:
-        """Check that the node runs; raises as `submit`."""
-        self._check()
+    @property
+    def facade(self) -> Facade:
+        """The node's facade, for use in the node's thread."""
+        assert self._facade is not None
+        return self._facade
 
-    def _check(self) -> trio.lowlevel.TrioToken:
+    def check(self) -> trio.lowlevel.TrioToken:
+        """Raise `NodeEnded` unless the node is running in this process; return the token of its event loop."""
         if self._pid not in (0, os.getpid()):
             raise NodeEnded(FORKED)
         if self._token is None or self._node is None or self._is_over:
             raise NodeEnded(self._reason if self._is_over else NOT_STARTED)
         return self._token
 
-    # --- in the thread --------------------------------------------------------------------------
+    # --- in the node's thread -------------------------------------------------------------------
 
     def _main(self) -> None:
         try:
@@ -166,38 +168,17 @@ class EngineThread:
                 self._temporary_directory = stack.enter_context(temporary_directory())
                 config = self._configure(config, self._temporary_directory)
             async with open_node(config) as node, trio.open_nursery() as nursery:
-                self._index, self._catalog_index = node.event_log.index, node.event_log.last_index(CATALOG)
-                self.view.read(node)
+                self._facade = facade = Facade(node)
+                self.view.start(facade)
                 self._node, self._nursery = node, nursery
-                nursery.start_soon(self._follow, node)
-                nursery.start_soon(self._follow_catalog, node)
+                nursery.start_soon(self.view.follow_members, facade)
+                nursery.start_soon(self.view.follow_catalog, facade)
                 self._started.set_result(None)
                 try:
                     await self._stopping.wait()
                 finally:
-                    self._nursery = None  # `_main` answers who asks from now on
+                    self._nursery = None  # from now on, `_main` fails any pending call
                     nursery.cancel_scope.cancel()
-
-    async def _follow(self, node: Node) -> None:
-        while True:
-            self._catch_up(node)
-            await node.wait_members_changed()
-
-    async def _follow_catalog(self, node: Node) -> None:
-        while True:
-            await node.event_log.wait_above(self._catalog_index, CATALOG)
-            self._catch_up(node)
-
-    def _catch_up(self, node: Node) -> None:
-        """Apply all changes so far: who gets an answer of the node sees what it shows."""
-        if self._index != node.event_log.index:
-            batch = node.event_log.since(self._index)
-            self._index = node.event_log.index
-            self.view.apply(node, batch)
-        self.view.correct(node)
-        if (newest := node.event_log.last_index(CATALOG)) != self._catalog_index:
-            self.view.forward(node.event_log, self._catalog_index)
-            self._catalog_index = newest
 
     def _begin(self, function: Callable[[Node], Awaitable[T]], future: Future[T]) -> None:
         self._pending.add(future)
@@ -217,7 +198,7 @@ class EngineThread:
             future.add_done_callback(cancel)
             try:
                 result = await function(self._node)
-                self._catch_up(self._node)
+                self.view.catch_up(self.facade)  # so that the caller sees the effect of its call
             except Exception as error:
                 if self._is_awaited(future):
                     future.set_exception(error)

@@ -1,57 +1,53 @@
-"""A member as a program sees it: a value that does not change and can be read in any thread."""
+"""A member as an embedding program sees it: an immutable value that any thread may read."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType
 
-from shoal.node.node import RESERVED_TAGS, Node
+from shoal.api.facade.members import MemberView
 from shoal.protocol.status import Status
-from shoal.protocol.swim.members.member import Member as EngineMember
-from shoal.protocol.ulid import format_ulid
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One member at one moment; two are equal if all of their fields but `since` are."""
+    """A snapshot of one member. Comparison ignores `since`."""
 
     id: str
     """Permanent ID, 26 characters long."""
     name: str = field(hash=False)
     address: str = field(hash=False)
-    """host:port of its gossip."""
+    """The gossip address, as host:port."""
     status: Status = field(hash=False)
     tags: Mapping[str, str] = field(hash=False)
     incarnation: int = field(hash=False)
-    """Higher with each change that the member makes to its record, and with each start."""
+    """Increases whenever the member changes its record or restarts."""
     begun: int = field(hash=False)
-    """The incarnation at which its process began: another one is another run, without what the former held."""
+    """The incarnation at which its process started. A new value means that its in-memory state was lost."""
     region: str = field(hash=False)
     datacenter: str = field(hash=False)
     since: float = field(hash=False, compare=False)
-    """When this node saw the status begin, unix seconds."""
+    """When this node saw the status begin, in Unix seconds."""
     is_local: bool = field(hash=False)
     """Whether it is this node itself."""
 
     @property
     def is_live(self) -> bool:
-        """Whether it counts: alive or suspect."""
+        """Whether it is alive or suspect."""
         return self.status in (Status.ALIVE, Status.SUSPECT)
 
 
-def read_member(node: Node, member: EngineMember) -> Member:
-    """Return a member as it is now; called in the engine's thread."""
-    record = member.record
-    tags = dict(record.tags)
+def convert_member(view: MemberView) -> Member:
+    """Return the public form of a member."""
     return Member(
-        id=format_ulid(member.id),
-        name=node.membership.shown_name(member),
-        address=str(record.address),
-        status=member.status,
-        tags=MappingProxyType({key: value for key, value in tags.items() if key not in RESERVED_TAGS}),
-        incarnation=record.incarnation,
-        begun=record.begun,
-        region=tags.get("region", ""),
-        datacenter=tags.get("dc", ""),
-        since=node.unix_time(member.since),
-        is_local=member.id == node.membership.own_id,
+        id=view.id,
+        name=view.name,
+        address=str(view.address),
+        status=view.status,
+        tags=MappingProxyType(view.tags),
+        incarnation=view.incarnation,
+        begun=view.begun,
+        region=view.region,
+        datacenter=view.datacenter,
+        since=view.since,
+        is_local=view.is_local,
     )

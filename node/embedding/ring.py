@@ -19,8 +19,8 @@ from shoal.node.embedding.change import Lost, MemberChange
 from shoal.node.embedding.member import Member
 
 WEIGHT_MAX: Final = 100
-"""Each unit is one hash for each key that is asked for."""
-DRAW_SIZE: Final = 16
+"""Each unit of weight costs one hash per lookup."""
+SCORE_SIZE: Final = 16
 
 Key = str | bytes
 K = TypeVar("K", str, bytes)
@@ -30,60 +30,57 @@ C = TypeVar("C", aio.Cluster, blocking.Cluster)
 def owners(
     key: Key, members: Iterable[Member], count: int, weigh: Callable[[Member], int] = lambda _: 1
 ) -> list[Member]:
-    """Return the members that own a key, the first first, then those that would follow it; fewer where there are few.
+    """Return up to `count` members for a key: its owner, then those that would succeed it.
 
-    `weigh` returns a member's weight, 1 to 100; one of weight 0 owns nothing.
+    `weigh` returns a member's weight, 1 to 100; a member of weight 0 owns nothing.
     """
-    ranked = sorted(((_draw(key, member, weigh(member)), member.id, member) for member in members), reverse=True)
-    return [member for draw, _, member in ranked[: max(0, count)] if draw]
+    ranked = sorted(((_score(key, member, weigh(member)), member.id, member) for member in members), reverse=True)
+    return [member for score, _, member in ranked[: max(0, count)] if score]
 
 
-def _draw(key: Key, member: Member, weight: int) -> bytes:
-    """Return the highest number that a member draws for a key; empty without a weight."""
+def _score(key: Key, member: Member, weight: int) -> bytes:
+    """Return a member's highest score for a key; empty if its weight is 0."""
     data = key.encode(errors="surrogatepass") if isinstance(key, str) else key
-    begun = blake2b(member.id.encode(), digest_size=DRAW_SIZE)
-    begun.update(data)
-    draws = []
+    prefix = blake2b(member.id.encode(), digest_size=SCORE_SIZE)
+    prefix.update(data)
+    scores = []
     for ticket in range(weight):
-        drawn = begun.copy()
-        drawn.update(b"%d" % ticket)
-        draws.append(drawn.digest())
-    return max(draws, default=b"")
+        hasher = prefix.copy()
+        hasher.update(b"%d" % ticket)
+        scores.append(hasher.digest())
+    return max(scores, default=b"")
 
 
 @dataclass(frozen=True, slots=True)
 class RingChange:
-    """The members of a ring changed, so some keys have other owners."""
+    """A change to a ring's members, which gives some keys new owners."""
 
     before: tuple[Member, ...]
     after: tuple[Member, ...]
     weigh: Callable[[Member], int]
 
     def moved(self, keys: Iterable[K]) -> dict[K, tuple[Member | None, Member | None]]:
-        """Return those of some keys that moved, each with its owner before and after; None: nobody.
+        """Return the keys that moved, each with its old and new owner, or None for an empty ring.
 
-        A key moves also from a process to the next one of the same member, which does not hold what the former held.
+        A key also counts as moved if its owner restarted, because the new process has none of the old one's state.
         """
         moved: dict[K, tuple[Member | None, Member | None]] = {}
         for key in keys:
             old, new = (next(iter(owners(key, members, 1, self.weigh)), None) for members in (self.before, self.after))
-            if _run(old) != _run(new):
+            if _process(old) != _process(new):
                 moved[key] = (old, new)
         return moved
 
 
-def _run(member: Member | None) -> tuple[str, int] | None:
+def _process(member: Member | None) -> tuple[str, int] | None:
     return None if member is None else (member.id, member.begun)
 
 
 class Ring(Generic[C]):
-    """The live members of a cluster, or those with some tags. A suspect keeps its keys: most are only slow."""
+    """A ring of the live members, optionally filtered by tags. Suspects keep their keys, since most are only slow."""
 
     def __init__(self, cluster: C, tags: Mapping[str, str] | None = None, weight_tag: str = "") -> None:
-        """`weight_tag` is the tag in which members publish their weight, 1 to 100; without one they weigh 1.
-
-        A member whose tag is no such number weighs 1.
-        """
+        """`weight_tag` names a tag that holds each member's weight, 1 to 100. A missing or invalid weight is 1."""
         self._cluster: C = cluster
         self._tags = dict(tags or {})
         self._weight_tag = weight_tag
@@ -107,14 +104,14 @@ class Ring(Generic[C]):
         return found[0]
 
     def owners(self, key: Key, count: int) -> list[Member]:
-        """Return the owner of a key, and those that would follow it: where copies belong."""
+        """Return the owner of a key and its successors, for placing replicas."""
         return owners(key, self.members(), count, self.weigh)
 
     def fence(self, key: Key) -> tuple[str, int]:
         """Return the owner's id and the incarnation at which its process began.
 
-        A store that keeps the fence of the last write for each key refuses one of the same id with a lower number: it
-        is of a process that was replaced. Raises as `owner`.
+        A store that keeps the fence of the last write for each key should reject the same ID with a lower number,
+        which comes from a replaced process. Raises as `owner`.
         """
         owner = self.owner(key)
         return owner.id, owner.begun
@@ -130,7 +127,7 @@ class Ring(Generic[C]):
     @overload
     def watch(self: "Ring[blocking.Cluster]") -> Iterator[RingChange]: ...
     def watch(self) -> AsyncIterator[RingChange] | Iterator[RingChange]:
-        """Return the changes of the ring from now on: with `shoal.aio` for `async for`, else for `for`."""
+        """Return an iterator over the ring's changes from now on, which is async for a `shoal.aio` cluster."""
         cluster = self._cluster
         if isinstance(cluster, aio.Cluster):
             return _watch_async(cluster.watch().include_local(), _Follower(self))
@@ -145,11 +142,11 @@ class _Follower:
         self._seen = ring.members()
 
     def follow(self) -> RingChange | None:
-        """Return the change since the last call; None: no key can have moved."""
+        """Return the change since the last call, or None if no key can have moved."""
         ring, before, after = self._ring, self._seen, self._ring.members()
         self._seen = after
-        if [(_run(member), ring.weigh(member)) for member in before] == [
-            (_run(member), ring.weigh(member)) for member in after
+        if [(_process(member), ring.weigh(member)) for member in before] == [
+            (_process(member), ring.weigh(member)) for member in after
         ]:
             return None
         return RingChange(before, after, ring.weigh)

@@ -1,4 +1,4 @@
-"""Data directories of nodes without a past, and the removal of those that killed processes left behind."""
+"""Temporary data directories, and cleanup of those that killed processes left behind."""
 
 import os
 import shutil
@@ -13,12 +13,12 @@ from shoal.node.storage.lock import LOCK_FILE_NAME, DirectoryLock
 
 PREFIX = "shoal-"
 STARTED_WITHIN_S = 60.0
-"""A directory that is younger may be that of a node which has not locked it yet."""
+"""A younger directory may belong to a node that has not locked it yet."""
 
 
 @contextmanager
 def temporary_directory() -> Iterator[Path]:
-    """Make a parent for the data directory `node`, and remove it with the block. Abandoned ones are removed first."""
+    """Create a parent for the data directory `node`, and remove it on exit. Abandoned ones are removed first."""
     remove_abandoned()
     directory = Path(tempfile.mkdtemp(prefix=PREFIX))  # a TemporaryDirectory is removed by forked children, too
     try:
@@ -28,7 +28,7 @@ def temporary_directory() -> Iterator[Path]:
 
 
 def remove_abandoned() -> None:
-    """Remove the directories of this user whose node has ended without doing so."""
+    """Remove this user's temporary directories whose node is no longer running."""
     for directory in Path(tempfile.gettempdir()).glob(f"{PREFIX}*"):
         node = directory / "node"
         try:
@@ -37,6 +37,6 @@ def remove_abandoned() -> None:
             if status.st_uid != os.geteuid() or is_young or not (node / LOCK_FILE_NAME).is_file():
                 continue
             DirectoryLock.acquire(node).release()
-        except (OSError, StoreError):  # its node runs
+        except (OSError, StoreError):  # its node is running
             continue
         shutil.rmtree(directory, ignore_errors=True)

@@ -1,30 +1,34 @@
-"""The members as all threads of a program read them, kept current by the engine's thread."""
+"""A copy of the member list that any thread may read, kept current by the node's thread."""
 
 import threading
 from collections.abc import Callable
 from dataclasses import replace
 from weakref import WeakSet
 
+from shoal.api.facade import Facade
+from shoal.api.facade.members import Members
 from shoal.node.embedding.change import HELD_MAX, MemberChange, Subscription
-from shoal.node.embedding.member import Member, read_member
+from shoal.node.embedding.member import Member, convert_member
 from shoal.node.events.bus import EventBus
 from shoal.node.events.event import CATALOG, MEMBERS, ChangeBatch, Kinds
-from shoal.node.node import Node
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
-from shoal.protocol.ulid import MemberId
+from shoal.protocol.ulid import MemberId, format_ulid
 
 
 class MembersView:
-    """A copy of the member list, and who follows its changes."""
+    """A copy of the member list, and the subscriptions to its changes."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._members: dict[MemberId, Member] = {}
-        self._generation = 0
-        """The generation of the member list that the copy reflects."""
+        """Guards the subscriptions. The members need no lock: one thread writes them, and readers copy the dict."""
+        self._members: dict[str, Member] = {}
+        self._version: int | None = None
+        """The version of the member list that the copy reflects."""
+        self._member_index = self._catalog_index = 0
+        """The last member event, and the last service or check event, that were passed on."""
         self._subscriptions: WeakSet[Subscription] = WeakSet()
-        """A reader that nobody holds any more is gone with its subscription."""
+        """Weak, so that a reader unsubscribes by being garbage collected."""
         self._is_over = False
         self.held_max = HELD_MAX
         """How many changes each new subscription buffers."""
@@ -41,34 +45,53 @@ class MembersView:
             self._subscriptions.add(subscription)
         return subscription
 
-    # --- in the engine's thread -----------------------------------------------------------------
+    # --- in the node's thread -------------------------------------------------------------------
 
-    def read(self, node: Node) -> None:
-        """Read all members."""
-        members = {member.id: read_member(node, member) for member in node.membership}
-        with self._lock:
-            self._members = members
-        self._generation = node.membership.generation
+    def start(self, facade: Facade) -> None:
+        """Read all members. Only later events are passed on."""
+        self._member_index, self._catalog_index = facade.events.index, facade.events.last_index(CATALOG)
+        self._refresh(facade.members)
 
-    def apply(self, node: Node, batch: ChangeBatch) -> None:
-        """Apply a batch of member events, and pass them on."""
+    async def follow_members(self, facade: Facade) -> None:
+        """Catch up after every change to the member list, until canceled."""
+        while True:
+            self.catch_up(facade)
+            await facade.events.wait_members_changed()
+
+    async def follow_catalog(self, facade: Facade) -> None:
+        """Catch up after every service or check event, until canceled."""
+        while True:
+            await facade.events.wait_above(self._catalog_index, CATALOG)
+            self.catch_up(facade)
+
+    def catch_up(self, facade: Facade) -> None:
+        """Apply all changes so far, and pass them to the subscribers."""
+        events = facade.events
+        if self._member_index != events.index:
+            batch, self._member_index = events.since(self._member_index), events.index
+            self._apply(facade.members, batch)
+        self._refresh(facade.members)
+        if (newest := events.last_index(CATALOG)) != self._catalog_index:
+            self._forward_catalog(events)
+            self._catalog_index = newest
+
+    def _apply(self, members: Members, batch: ChangeBatch) -> None:
         if batch.gap:
-            self.read(node)
+            self._version = None
+            self._refresh(members)
             for subscription in self._readers(MEMBERS):
                 subscription.lose(1)
             return
-        reported = (entry.change for entry in batch.entries if isinstance(entry.change, Change))
-        changes = [self._change(node, change.kind, change.id) for change in reported]
-        self.correct(node)  # first, so that a subscriber that wakes up reads a complete list
+        changes = [self._change(members, entry.change) for entry in batch.entries if isinstance(entry.change, Change)]
+        self._refresh(members)  # first, so that a subscriber that wakes up reads a complete list
         for subscription in self._readers(MEMBERS):
             for change in changes:
                 if change.old is not None or change.new is not None:  # else it came and went since the last batch
                     subscription.add(change)
 
-    def forward(self, events: EventBus, index: int) -> None:
-        """Pass the service and check events after `index` to the readers that asked for them."""
+    def _forward_catalog(self, events: EventBus) -> None:
         for subscription in self._readers(CATALOG):
-            batch = events.since(index, kinds=subscription.kinds & CATALOG)
+            batch = events.since(self._catalog_index, kinds=subscription.kinds & CATALOG)
             if batch.gap:
                 subscription.lose(1)
                 continue
@@ -76,39 +99,33 @@ class MembersView:
                 assert not isinstance(entry.change, Change)
                 subscription.add(entry.change)
 
-    def correct(self, node: Node) -> None:
+    def _refresh(self, members: Members) -> None:
         """Read every member that changed since the last call. Some changes raise no event."""
-        changed = node.membership.changed_since(self._generation)
+        self._version, changed = members.changed_since(self._version)
         if changed is None:
-            self.read(node)
+            self._members = {view.id: convert_member(view) for view in members.all()}
             return
-        self._generation = node.membership.generation
-        with self._lock:
-            old = self._members[node.local.id]
-            for id in changed:
-                member = node.membership.get(id)
-                self._put(id, None if member is None else read_member(node, member))
-            new = self._members[node.local.id]
+        old = self._members[members.local_id]
+        for id in changed:
+            self._put(id, _read(members, id))
+        new = self._members[members.local_id]
         if old.is_live != new.is_live:
             for subscription in self._readers(MEMBERS):
                 if subscription.includes_local:
                     subscription.add(MemberChange(ChangeKind.JOIN if new.is_live else ChangeKind.LEAVE, old, new))
 
-    def _change(self, node: Node, kind: ChangeKind, id: MemberId) -> MemberChange:
-        member = node.membership.get(id)
-        with self._lock:
-            old = self._members.get(id)
-            new = None if member is None else read_member(node, member)
-            if member is None and old is not None and kind is not ChangeKind.REAP:  # it left, and went at once
-                new = replace(old, status=Status.LEFT)
-            self._put(id, new)
-        return MemberChange(kind, old, new)
+    def _change(self, members: Members, change: Change) -> MemberChange:
+        old, new = self._members.get(format_ulid(change.id)), _read(members, change.id)
+        if new is None and old is not None and change.kind is not ChangeKind.REAP:  # it left and was removed at once
+            new = replace(old, status=Status.LEFT)
+        self._put(change.id, new)
+        return MemberChange(change.kind, old, new)
 
     def _put(self, id: MemberId, new: Member | None) -> None:
         if new is None:
-            self._members.pop(id, None)
+            self._members.pop(format_ulid(id), None)
         else:
-            self._members[id] = new
+            self._members[new.id] = new
 
     def end(self) -> None:
         """End all subscriptions."""
@@ -119,3 +136,8 @@ class MembersView:
     def _readers(self, kinds: Kinds) -> list[Subscription]:
         with self._lock:
             return [subscription for subscription in self._subscriptions if subscription.kinds & kinds]
+
+
+def _read(members: Members, id: MemberId) -> Member | None:
+    view = members.get(id)
+    return None if view is None else convert_member(view)

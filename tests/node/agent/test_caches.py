@@ -12,7 +12,7 @@ import trio
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade import Facade
 from shoal.node.config.config import Config
-from shoal.node.embedding.member import read_member
+from shoal.node.embedding.member import convert_member
 from shoal.node.embedding.view import MembersView
 from shoal.node.services.catalog import Catalog
 from shoal.node.startup import bring_up
@@ -382,18 +382,12 @@ async def test_health_of_the_consul_service_shows_a_failed_node(rig, mock_clock)
 
 @pytest.mark.parametrize("prepare", [first_seen_as_left, *SILENT_CHANGES])
 async def test_embedded_member_list_follows_a_change_without_an_event(rig, mock_clock, prepare):
-    change, view = prepare(rig), MembersView()
-    view.read(rig.node)
-
-    async def follow():
-        while True:
-            await rig.node.wait_members_changed()
-            view.correct(rig.node)
-
+    change, view, facade = prepare(rig), MembersView(), Facade(rig.node)
+    view.start(facade)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(follow)
+        nursery.start_soon(view.follow_members, facade)
         await trio.testing.wait_all_tasks_blocked()
         change()
         await trio.testing.wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
-    assert view.members() == [read_member(rig.node, member) for member in rig.node.members()]
+    assert view.members() == list(map(convert_member, facade.members.all()))

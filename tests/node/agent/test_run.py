@@ -80,6 +80,6 @@ async def test_failure_at_once_is_no_traceback(tmp_path: Path, monkeypatch: pyte
     async def refuse(self: object, nursery: object) -> None:
         raise InvalidRequest("HTTP cannot listen")
 
-    monkeypatch.setattr(run._Agent, "_start_http", refuse)
+    monkeypatch.setattr(run._Agent, "_start_listeners", refuse)
     config = Config.local(name="n1", data_dir=tmp_path / "d", bind="127.0.0.1:0", http="off")
     assert await run.run_agent(config) == 1

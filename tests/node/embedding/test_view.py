@@ -2,14 +2,13 @@
 
 from random import Random
 from types import SimpleNamespace
-from typing import cast
 
 import pytest
 
-from shoal.node.embedding.member import read_member
+from shoal.api.facade.members import Members
+from shoal.node.embedding.member import convert_member
 from shoal.node.embedding.view import MembersView
-from shoal.node.events.bus import RING_MAX, EventBus
-from shoal.node.node import Node
+from shoal.node.events.bus import EventBus
 from shoal.protocol.wire.statement import Statement
 from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, changes, deliver_claim, started
 from tests.protocol.wire.sample import author
@@ -21,18 +20,23 @@ class Viewed:
 
     def __init__(self, *known: Statement) -> None:
         self.engine = engine = started(ME, None, PEER.record(FIRST), *known)
-        self.node = cast(Node, SimpleNamespace(membership=engine.membership, local=engine.own_member, unix_time=float))
+        node = SimpleNamespace(
+            engine=engine,
+            membership=engine.membership,
+            members=lambda: sorted(engine.membership, key=lambda member: member.id),
+            catalog=SimpleNamespace(of=lambda _: SimpleNamespace(coordinate=None)),
+            unix_time=float,
+        )
+        self.facade = SimpleNamespace(members=Members(node), events=EventBus(0, float))
         self.view = MembersView()
-        self.view.read(self.node)
+        self.view.start(self.facade)
 
     def receive(self, *statements: Statement) -> None:
         """Merge statements, then pass their changes to the view as one batch."""
-        log = EventBus(0)
         for statement in statements:
             for change in changes(deliver_claim(self.engine, 0.0, statement)):
-                log.add(0.0, change)
-        self.view.apply(self.node, log.since(0, RING_MAX))
-        self.view.correct(self.node)
+                self.facade.events.add(0.0, change)
+        self.view.catch_up(self.facade)
 
 
 def test_member_that_comes_and_goes_in_one_batch_is_no_change() -> None:
@@ -56,8 +60,7 @@ def test_view_shows_the_names_of_the_engine(seed: int) -> None:
                 has_left = viewed.engine.membership.is_live(who.id) and rng.random() < 0.3
                 statements.append(who.record(step, name=rng.choice("ab"), has_left=has_left, start=step))
         viewed.receive(*statements)
-        members = sorted(viewed.engine.membership, key=lambda member: member.id)
-        assert viewed.view.members() == [read_member(viewed.node, member) for member in members]
+        assert viewed.view.members() == list(map(convert_member, viewed.facade.members.all()))
 
 
 @pytest.mark.parametrize("has_left", [False, True])
