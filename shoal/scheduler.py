@@ -20,7 +20,8 @@ There is one scheduler per Trio run, shared by all nodes and listeners in it. Ti
 
 import heapq
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Generator, Hashable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Hashable, Iterable, Sequence
+from contextlib import asynccontextmanager
 from math import inf
 from types import GeneratorType
 from typing import Any, Final, TypeAlias, TypeVar, cast
@@ -56,6 +57,14 @@ Steps: TypeAlias = Generator[None, None, T]
 The node's state can change at every `yield`. Read a result's index before the first step, and read values that must be
 consistent with each other in the same step.
 """
+
+
+Trigger: TypeAlias = Callable[[], Awaitable[object]]
+"""Returns when something has happened, such as a client's disconnect."""
+
+
+class Abandoned(Exception):
+    """A job was dropped from the queue because its client has gone."""
 
 
 class _Scheduler(trio.abc.Instrument):
@@ -95,13 +104,10 @@ class _Scheduler(trio.abc.Instrument):
             return not (self.is_over_budget() and self._has_head_run)
         return may_overtake and not self.is_over_budget()
 
-    async def run_job(self, start: Callable[[A], T | Steps[T]], argument: A) -> T:
+    async def run_job(self, start: Callable[[A], T | Steps[T]], argument: A, abandon: Trigger) -> T:
         now = self._now()
         if self._unfinished_jobs or now < self._debt_repaid_at - DEBT_ALLOWED_S:
-            async with self._job_queue:
-                await trio.sleep_until(self._debt_repaid_at - DEBT_ALLOWED_S)
-                await yield_if_busy()
-                return await self._finish(self._run_slice(self._now(), start, argument))
+            return await self._run_queued(start, argument, abandon)
         # Without debt a job starts at once, even if the queue is still draining. Otherwise one pause would leave busy
         # clients queuing behind each other for good, at one job per iteration.
         job = self._run_slice(now, start, argument)
@@ -113,6 +119,21 @@ class _Scheduler(trio.abc.Instrument):
                 return await self._finish(job)
         finally:
             self._unfinished_jobs -= 1
+
+    async def _run_queued(self, start: Callable[[A], T | Steps[T]], argument: A, abandon: Trigger) -> T:
+        is_head = False
+        try:
+            async with cancel_when(abandon):
+                await self._job_queue.acquire()
+                is_head = True
+            if not is_head:
+                raise Abandoned
+            await trio.sleep_until(self._debt_repaid_at - DEBT_ALLOWED_S)
+            await yield_if_busy()
+            return await self._finish(self._run_slice(self._now(), start, argument))
+        finally:
+            if is_head:
+                self._job_queue.release()
 
     async def _finish(self, job: T | Steps[T]) -> T:
         self._unfinished_jobs += 1
@@ -171,9 +192,28 @@ async def wait_for_backlog() -> None:
     await (_current.get() or _install()).wait_for_budget(may_overtake=False)
 
 
-def run_job(start: Callable[[A], T | Steps[T]], argument: A) -> Awaitable[T]:
-    """Call `start(argument)` once jobs may run, and return its result. If it returns steps, run them to the end."""
-    return (_current.get() or _install()).run_job(start, argument)
+def run_job(start: Callable[[A], T | Steps[T]], argument: A, abandon: Trigger = trio.sleep_forever) -> Awaitable[T]:
+    """Call `start(argument)` once jobs may run, and return its result. If it returns steps, run them to the end.
+
+    Raises:
+        Abandoned: `abandon` returned while the job was queued. Without this, clients that time out and retry would fill
+            the queue with work that nobody is waiting for.
+    """
+    return (_current.get() or _install()).run_job(start, argument, abandon)
+
+
+@asynccontextmanager
+async def cancel_when(trigger: Trigger) -> AsyncIterator[None]:
+    """Cancel the block, without an error, when `trigger` returns."""
+
+    async def watch() -> None:
+        await trigger()
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(watch)
+        yield
+        nursery.cancel_scope.cancel()
 
 
 class Backoff:

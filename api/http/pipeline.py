@@ -10,8 +10,8 @@ Routes live in Quart's URL map. A handler takes a `Request` and the path paramet
 A blocking query raises `MustWait`. The pipeline waits, holding neither a slot nor a place in the scheduler's queue, and
 then evaluates the request afresh, because its token may have expired in the meantime.
 
-A client's disconnect ends a wait or a stream, but never interrupts a handler: a write completes, and a large response
-reaches the cache in time for the client's retry.
+A client's disconnect ends a wait or a stream and drops a queued read, but never interrupts a handler: a write
+completes, and a large response reaches the cache in time for the client's retry.
 
 Any ASGI server can run the app. Two features of Shoal's own server are optional: `CLOSING` ends waits and streams at
 shutdown, and `REPLAY` lets the server skip parsing for a repeated request.
@@ -19,8 +19,8 @@ shutdown, and `REPLAY` lets the server skip parsing for a repeated request.
 
 import logging
 from collections import Counter
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from http import HTTPStatus
 from inspect import iscoroutinefunction
 from math import inf
@@ -37,7 +37,7 @@ from shoal.api.http.request import Receive, Request, Send
 from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Problem, Response, StreamingResponse, quote_input
 from shoal.api.http.validation import RequestValidator, discard_body, read_body
 from shoal.protocol.distribution import Distribution
-from shoal.scheduler import Steps, run_job, yield_if_busy
+from shoal.scheduler import Abandoned, Steps, Trigger, cancel_when, run_job, yield_if_busy
 
 GET: Final = ("GET",)
 GET_HEAD: Final = ("GET", "HEAD")
@@ -63,8 +63,9 @@ Handler = Callable[..., Any]
 Read = Callable[..., Response | Steps[Response]]
 Route = tuple[str, Sequence[str], Handler]
 """A werkzeug rule, its methods (HEAD is not implied), and the handler."""
-Replay = Callable[[], Awaitable[Response]]
-"""Runs an already validated and matched request through the rest of the pipeline."""
+Replay = Callable[[Trigger], Awaitable[Response | None]]
+"""Runs an already validated and matched request through the rest of the pipeline. It takes a function that waits for
+the client to disconnect, and returns None if that happens first."""
 
 _log: Final = logging.getLogger("shoal.http")
 
@@ -143,6 +144,7 @@ class HttpApp(QuartTrio):
             await super().asgi_app(scope, receive, send)
 
     async def _serve(self, request: Request, receive: Receive, send: Send) -> None:
+        disconnect = partial(_wait_for_disconnect, receive)
         try:
             request.body = await read_body(request.scope, receive)
             handler = self._match(request)
@@ -154,9 +156,9 @@ class HttpApp(QuartTrio):
             response: Response | None = handler
             self._counter.record("", handler.status, 0.0)
         else:
-            response = await self._respond(request, handler, iscoroutinefunction(handler), receive)
+            response = await self._respond(request, handler, iscoroutinefunction(handler), disconnect)
         if isinstance(response, StreamingResponse):
-            await _stream(response, receive, send)
+            await _stream(response, disconnect, send)
         elif response is not None and response.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and not request.rule:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(discard_body, receive)  # starts after the response, so no 100 Continue is sent
@@ -185,11 +187,13 @@ class HttpApp(QuartTrio):
         handler: Handler = self.view_functions[rule.endpoint]
         offer = request.scope.get("extensions", {}).get(REPLAY)
         if offer is not None and is_repeatable and not iscoroutinefunction(handler):
-            offer(lambda: self._respond(request.repeat(), handler, False, trio.sleep_forever))
+            offer(lambda disconnect: self._respond(request.repeat(), handler, False, disconnect))
         return handler
 
-    async def _respond(self, request: Request, handler: Handler, is_async: bool, receive: Receive) -> Response | None:
-        """Run the handler within its limit. Return None if the client disconnects during a wait."""
+    async def _respond(
+        self, request: Request, handler: Handler, is_async: bool, disconnect: Trigger
+    ) -> Response | None:
+        """Run the handler within its limit. Return None if the client disconnects while the request is waiting."""
         response: Response | None = None
         while response is None:
             try:
@@ -198,10 +202,12 @@ class HttpApp(QuartTrio):
                 elif request.rule in HEALTH_PROBES:
                     response = request.call(handler)
                 else:
-                    response = await run_job(request.call, handler)
+                    response = await run_job(request.call, handler, disconnect)
             except MustWait as pending:
-                if not await self._wait(request, pending, receive):
+                if not await self._wait(request, pending, disconnect):
                     return None
+            except Abandoned:
+                return None
             except Exception as error:
                 response = error_response(request, error)
         self._counter.record(request.rule, response.status, perf_counter() - request.called_at)
@@ -214,12 +220,12 @@ class HttpApp(QuartTrio):
             response: Response = await request.call(handler)
             return response
 
-    async def _wait(self, request: Request, pending: MustWait, receive: Receive) -> bool:
+    async def _wait(self, request: Request, pending: MustWait, disconnect: Trigger) -> bool:
         """Wait for a blocking query, and return whether its client is still connected."""
         began, is_woken = trio.current_time(), None
         self._counter.waiting += 1
         try:
-            async with _cancel_on_disconnect(receive):
+            async with cancel_when(disconnect):
                 is_woken = await wait_unless_closing(pending.wait, request.closing, pending.timeout_s)
                 request.waited_s += trio.current_time() - began if is_woken else inf
         finally:
@@ -243,11 +249,11 @@ async def _send(response: Response, send: Send) -> None:
     await send({"type": "http.response.body", "body": response.body, "more_body": False})
 
 
-async def _stream(response: StreamingResponse, receive: Receive, send: Send) -> None:
+async def _stream(response: StreamingResponse, disconnect: Trigger, send: Send) -> None:
     is_complete = False
     try:
         await send({"type": "http.response.start", "status": response.status, "headers": response.header_list()})
-        async with _cancel_on_disconnect(receive):
+        async with cancel_when(disconnect):
             async for chunk in response.chunks:
                 await send({"type": "http.response.body", "body": chunk, "more_body": True})
             is_complete = True
@@ -259,31 +265,15 @@ async def _stream(response: StreamingResponse, receive: Receive, send: Send) -> 
         await send({"type": "http.response.body", "body": b"", "more_body": False})
 
 
-@asynccontextmanager
-async def _cancel_on_disconnect(receive: Receive) -> AsyncIterator[None]:
-    async def watch() -> None:
-        while (await receive())["type"] != "http.disconnect":
-            pass
-        nursery.cancel_scope.cancel()
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(watch)
-        yield
-        nursery.cancel_scope.cancel()
+async def _wait_for_disconnect(receive: Receive) -> None:
+    while (await receive())["type"] != "http.disconnect":
+        pass
 
 
 async def wait_unless_closing(wait: Callable[[], Awaitable[None]], closing: trio.Event, timeout_s: float) -> bool:
     """Await `wait()`. Return False if the timeout expires or the server begins to shut down first."""
-
-    async def watch() -> None:
-        await closing.wait()
-        nursery.cancel_scope.cancel()
-
-    has_returned = False
-    async with trio.open_nursery() as nursery:
-        nursery.cancel_scope.deadline = trio.current_time() + timeout_s
-        nursery.start_soon(watch)
-        await wait()
-        has_returned = True
-        nursery.cancel_scope.cancel()
-    return has_returned
+    with trio.move_on_after(timeout_s):
+        async with cancel_when(closing.wait):
+            await wait()
+            return True
+    return False

@@ -11,6 +11,7 @@ pipeline, including the handler and its token check, so the cache never changes 
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -117,6 +118,8 @@ class Connection:
         self._client = client
         self._server = server
         self._is_reserved = False
+        self._has_waited = False
+        """Whether the current request has called `wait_for_disconnect`."""
 
     def abort(self) -> None:
         """Close at once, which ends `run`."""
@@ -138,8 +141,10 @@ class Connection:
             while not self.is_ending:
                 data = await self.transport.receive()
                 if (cached := heads.get((host, data))) is not None:
-                    await self._replay(cached)
-                elif not await self._parse(data):
+                    data = await self._replay(cached)
+                    if not data:
+                        continue
+                if not await self._parse(data):
                     await self._linger()
                     return
         except Disconnected:
@@ -169,15 +174,31 @@ class Connection:
         finally:
             self._limit.end_sending(self)
 
-    async def _replay(self, cached: _CachedHead) -> None:
+    async def wait_for_disconnect(self) -> None:
+        """Return when the client has disconnected. Pipelined requests are read into the parser in the meantime."""
+        self._has_waited = True
+        size = len(self.parser.trailing_data[0])
+        with suppress(Disconnected):
+            while size < PIPELINED_SIZE_MAX and (data := await self.transport.receive()):
+                self.parser.receive_data(data)
+                size += len(data)
+            await trio.sleep(HALF_CLOSED_S if size < PIPELINED_SIZE_MAX else PIPELINED_S)
+
+    async def _replay(self, cached: _CachedHead) -> bytes:
+        """Serve a cached head, and return any input that arrived in the meantime."""
         self._limit.mark_busy(self)
-        response = await cached.replay()
+        self._has_waited = False
+        response = await cached.replay(self.wait_for_disconnect)
         if response is None:
             raise Disconnected
         for data in cached.encode(response):
             if (sent := self.transport.send_now(data)) < len(data):
                 await self._send_rest(data, sent)
         self._limit.mark_idle(self)
+        pipelined = self.parser.trailing_data[0] if self._has_waited else b""
+        if pipelined:
+            self.parser = make_server_parser(HEAD_SIZE_MAX)
+        return pipelined
 
     async def _parse(self, data: bytes) -> bool:
         """Serve the requests that begin in `data`, reading more as needed. Return whether to keep the connection."""
@@ -231,6 +252,7 @@ class Connection:
         """
         listener, parser = self._listener, self.parser
         self._limit.mark_busy(self)
+        self._has_waited = False
         framing = {name for name, _ in request.headers} & {b"content-length", b"transfer-encoding"}
         is_cacheable = request.method == b"GET" and not framing and not parser.trailing_data[0]
         exchange = _Exchange(self, request)
@@ -257,8 +279,8 @@ class Connection:
             return False
         parser.start_next_cycle()
         self._limit.mark_idle(self)
-        # A replay does not notice a disconnect, so a request that has waited, and may do so again, is not cached.
-        if is_cacheable and replays and not exchange.has_waited and 0 < len(head) <= CACHED_HEAD_SIZE_MAX:
+        # Blocking queries would only churn the cache, because their index changes.
+        if is_cacheable and replays and not self._has_waited and 0 < len(head) <= CACHED_HEAD_SIZE_MAX:
             listener.heads[self._server[0], head] = _CachedHead(replays[0])
             if len(listener.heads) > CACHED_HEADS_MAX:
                 del listener.heads[next(iter(listener.heads))]
@@ -291,8 +313,6 @@ class _Exchange:
         self._chunk_count = 0
         self.is_complete = False
         """Whether the whole response was sent."""
-        self.has_waited = False
-        """Whether the app has listened for a disconnect."""
         self.body_error: h11.RemoteProtocolError | None = None
 
     async def receive(self) -> dict[str, Any]:
@@ -300,7 +320,7 @@ class _Exchange:
         try:
             if not self._is_body_read:
                 return await self._receive_body()
-            await self._wait_for_disconnect()
+            await self._connection.wait_for_disconnect()
         except Disconnected:
             pass
         except h11.RemoteProtocolError as error:
@@ -322,17 +342,6 @@ class _Exchange:
                 go_on = h11.InformationalResponse(status_code=100, headers=[], reason=b"Continue")
                 await self._connection.send(self._parser.send(go_on) or b"")
             self._parser.receive_data(await self._connection.transport.receive())
-
-    async def _wait_for_disconnect(self) -> None:
-        self.has_waited = True
-        size = len(self._parser.trailing_data[0])
-        while size < PIPELINED_SIZE_MAX:
-            data = await self._connection.transport.receive()
-            self._parser.receive_data(data)
-            size += len(data)
-            if not data:
-                return await trio.sleep(HALF_CLOSED_S)
-        return await trio.sleep(PIPELINED_S)
 
     async def send(self, message: dict[str, Any]) -> None:
         """Send the head together with the first part of the body. Do nothing once the client has disconnected."""

@@ -79,7 +79,7 @@ class _Server:
                 try:
                     await trio.lowlevel.wait_readable(listener)
                     for _ in range(ACCEPTED_AT_ONCE_MAX):
-                        nursery.start_soon(self._run, listener.accept()[0])
+                        self._start(nursery, listener.accept()[0])
                 except (BlockingIOError, ConnectionError):
                     continue
                 except (trio.ClosedResourceError, ValueError):
@@ -91,13 +91,11 @@ class _Server:
                     self.limit.evict()
                     await trio.sleep(ACCEPT_PAUSE_S)
 
-    async def _run(self, accepted: socket) -> None:
+    def _start(self, nursery: trio.Nursery, accepted: socket) -> None:
         try:
-            connection = self._open(accepted)
+            nursery.start_soon(self._open(accepted).run)
         except OSError:  # the client has disconnected already
             accepted.close()
-            return
-        await connection.run()
 
     def _open(self, accepted: socket) -> Connection:
         client, server = accepted.getpeername()[:2], accepted.getsockname()[:2]

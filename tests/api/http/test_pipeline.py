@@ -8,6 +8,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from shoal.api.http.pipeline import CONCURRENCY_MAX, GET, POST, REMOTE_MAX
 from shoal.api.http.responses import Problem, Response, StreamingResponse
+from shoal.scheduler import run_job
 from tests.api.http_client import RawClient, fetch_app, make_app, make_consul_app, serving
 from tests.api.memory_node import MemoryNode
 
@@ -171,3 +172,33 @@ def test_no_url_builders_are_compiled(make) -> None:
     for rule in rules:
         with pytest.raises(NotImplementedError):
             rule.build(dict.fromkeys(rule.arguments, "x"))
+
+
+@pytest.mark.parametrize("is_replayed", [False, True])
+async def test_queued_read_is_dropped_only_if_its_client_disconnects(monkeypatch, is_replayed: bool) -> None:
+    """A request that is pipelined behind a queued one is served too."""
+    monkeypatch.setattr("shoal.api.http.server.connection.HALF_CLOSED_S", 0.0)
+    request, calls, release = b"GET /v1/cluster/test HTTP/1.1\r\nHost: localhost\r\n\r\n", [], trio.Event()
+
+    def long_job(_):
+        while not release.is_set():
+            yield
+
+    app = app_with(lambda request: calls.append(request) or Response(b"ok"))
+    with trio.fail_after(TIMEOUT_S):
+        async with serving(app) as address, trio.open_nursery() as nursery:
+            leaving, staying = await RawClient.connect(address), await RawClient.connect(address)
+            for client in (leaving, staying):
+                await client.fetch("GET", "/v1/cluster/test" if is_replayed else "/livez")
+            calls.clear()
+            nursery.start_soon(run_job, long_job, None)
+            await trio.sleep(0.01)
+            await leaving.send(request)
+            await leaving.stream.send_eof()
+            await staying.send(request)
+            assert await leaving.read_until(b"never") == b""
+            await staying.send(request)
+            await trio.sleep(0.05)
+            release.set()
+            assert [(await staying.read_answer()).body for _ in range(2)] == [b"ok", b"ok"]
+    assert len(calls) == 2
