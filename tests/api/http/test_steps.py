@@ -15,15 +15,14 @@ import pytest
 import trio
 from hypothesis import given
 from hypothesis import strategies as st
-from shoal.node.agent.view import AgentView
 from trio.testing import MockClock
 
 from shoal import Config, open_node, scheduler
 from shoal.api.app import build_consul_app, build_http_app
-from shoal.api.facade import service_health
+from shoal.api.facade import Facade, service_health
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
 from shoal.api.native import service
-from shoal.benchmarks.http.server import ANY_PORT, fill
+from shoal.benchmarks.http.server import fill
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import Part
 from shoal.protocol.catalog.service import Service, service_key
@@ -107,7 +106,7 @@ async def _crowd(folder: Path, size: int) -> AsyncIterator[Callable[[], dict[str
                 node.catalog.apply_fact(member.id, Fact(b"", member.id, key, 1, value))
 
         def apps() -> dict[str, Any]:
-            view = AgentView(node, ANY_PORT, lambda: "")
+            view = Facade(node)
             return {"http": build_http_app(view), "consul": build_consul_app(view)}
 
         yield apps

@@ -5,8 +5,8 @@ from urllib.parse import quote
 import pytest
 import trio
 import trio.testing
-from shoal.api.facade.node import JoinReport
 
+from shoal.api.facade.cluster import JoinReport
 from shoal.api.http.pipeline import GET, MustWait
 from shoal.api.http.server import connection, connection_limit, malformed
 from tests.api.http_client import RawClient, fetch_app, make_app, serving
