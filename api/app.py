@@ -1,4 +1,4 @@
-"""The apps: the routes of each listener, and its refusals."""
+"""Builds the app of each listener from the dialects that it serves."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ from shoal.api.http.auth import (
     consul_token,
     nomad_token,
 )
-from shoal.api.http.not_found import Absence, ListenerKind
+from shoal.api.http.not_found import ListenerKind, UnknownPaths
 from shoal.api.http.pipeline import HttpApp, RequestCounter
 from shoal.api.http.validation import PathCleaner, RequestValidator
 from shoal.api.native.routes import add_native_routes
@@ -31,20 +31,21 @@ from shoal.api.ui.routes import add_root_route, add_ui_routes
 
 @dataclass(frozen=True, slots=True)
 class HttpSettings:
-    """The operator's settings of the HTTP API."""
+    """Settings that both listeners share."""
 
     allowed_hosts: frozenset[str] = frozenset()
     """Host names, without port, that requests may use besides IP addresses and localhost; `*.` is any one label."""
     acl: bool = False
-    """Whether all routes but the open ones require a token with their scope; some always do (`api.http.auth`)."""
+    """Whether routes require a token with their scope. Some always do; see `api.http.auth`."""
     join_requires_token: bool = False
     """Whether `acl` also covers Nomad's join. It always covers Consul's."""
 
 
 class MatchedRule(QuartRule):
-    """A route that is only matched, never built into a URL: nothing here links to another route.
+    """A route that is only matched, never used to build a URL.
 
-    werkzeug compiles two functions per route for building: nine tenths of the time that making an app takes.
+    Compiling werkzeug's URL builders would take nine tenths of the time needed to create an app. If werkzeug renames
+    the method, startup is merely slower.
     """
 
     def _compile_builder(self, append_unknown: bool = True) -> Callable[..., tuple[str, str]]:
@@ -52,22 +53,22 @@ class MatchedRule(QuartRule):
 
 
 class AnyPath(PathConverter):
-    """A name of any characters. werkzeug's own converter rejects line breaks and a leading slash."""
+    """Matches any characters. werkzeug's own converter rejects line breaks and a leading slash."""
 
     regex = "(?s:.+)"
     part_isolating = False
 
 
 def _refuse_to_build(*_: object, **__: object) -> tuple[str, str]:
-    raise NotImplementedError("routes are matched alone: write the URL")
+    raise NotImplementedError("these routes cannot build URLs")
 
 
 def build_http_app(
     view: Facade, settings: HttpSettings | None = None, counter: RequestCounter | None = None
 ) -> HttpApp:
-    """Build the app of --http: the Nomad dialect, the Peers API and the native routes.
+    """Build the app for --http: the Nomad dialect, the Peers API and the native routes.
 
-    Several listeners of one node may share a `counter`, whose counts are part of `/metrics`.
+    A node's listeners share one `counter`, which `/metrics` reports.
     """
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
@@ -88,7 +89,7 @@ def build_consul_app(
     settings: HttpSettings | None = None,
     counter: RequestCounter | None = None,
 ) -> HttpApp:
-    """Build the app of --consul-http: the Consul dialect and the native routes."""
+    """Build the app for --consul-http: the Consul dialect and the native routes."""
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
     app = _new_app(counter)
@@ -114,10 +115,10 @@ def _finish(app: HttpApp, view: Facade, settings: HttpSettings, listener: Listen
     cleaner = PathCleaner((prefix for prefix, _ in with_id), partial(_is_registered, view))
     writes_by_get = (prefix for prefix, methods in with_id if methods == set(GET_PUT))
     app.validator = RequestValidator(settings.allowed_hosts, cleaner, writes_by_get)
-    absence = Absence((rule.rule for rule in rules), listener)
-    app.unmatched = absence.respond
+    unknown_paths = UnknownPaths((rule.rule for rule in rules), listener)
+    app.unmatched = unknown_paths.respond
     if listener is ListenerKind.CONSUL:
-        app.unmatched = ConsulUnmatched(app, view, absence).respond
+        app.unmatched = ConsulUnmatched(app, view, unknown_paths).respond
 
 
 def _is_registered(view: Facade, name: str) -> bool:

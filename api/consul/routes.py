@@ -22,7 +22,7 @@ from shoal.api.consul.stubs import Stubs
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.http.auth import Access
-from shoal.api.http.not_found import Absence
+from shoal.api.http.not_found import UnknownPaths
 from shoal.api.http.pipeline import GET, PUT, HttpApp, RequestCounter, Route
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response, is_native
@@ -119,10 +119,10 @@ class ConsulUnmatched:
     Consul's 404 has no body. This one points to the right route, because the `consul` CLI prints the body.
     """
 
-    def __init__(self, app: HttpApp, view: Facade, absence: Absence) -> None:
+    def __init__(self, app: HttpApp, view: Facade, unknown_paths: UnknownPaths) -> None:
         """`app` must already have all its routes."""
         self._view = view
-        self._absence = absence
+        self._unknown_paths = unknown_paths
         self._prefixes = frozenset(
             rule.rule.partition("<")[0] for rule in app.url_map.iter_rules() if "/<rest" in rule.rule
         )
@@ -130,16 +130,16 @@ class ConsulUnmatched:
     def respond(self, request: Request, allowed: Sequence[str]) -> Response:
         """Respond to a request without a route; `allowed` are the methods that its path has."""
         if is_native(request.path):
-            return self._absence.respond(request, allowed)
+            return self._unknown_paths.respond(request, allowed)
         if allowed:
             allow = (("Allow", ",".join(dict.fromkeys(("OPTIONS", *allowed)))),)
             if request.method == "OPTIONS":
                 return Response(b"", 200, TEXT_TYPE, allow)
             return Response(f"method {request.method} not allowed".encode(), 405, TEXT_TYPE, allow)
         if request.path + "/" in self._prefixes:
-            body = self._absence.explain_other(request.path).encode()  # for Nomad's clients, which do not follow
+            body = self._unknown_paths.explain_other(request.path).encode()  # for Nomad's clients, which do not follow
             return Response(body, 301, TEXT_TYPE, (("Location", request.with_query(f"{request.path}/")),))
         # clients read the index of every 404, and fail without it
         index = str(max(1, self._view.catalog.index(TopicWatch("nodes"))))
-        message = self._absence.explain(request.path).encode(errors="replace")
+        message = self._unknown_paths.explain(request.path).encode(errors="replace")
         return Response(message, 404, TEXT_TYPE, (("X-Consul-Index", index),))

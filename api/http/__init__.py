@@ -1,1 +1,7 @@
-"""The HTTP machinery that all dialects share."""
+"""The HTTP machinery that all dialects share.
+
+Reading order: `pipeline` takes a request from `validation` to its handler. A handler reads a `request`, checks its
+token with `auth` and returns one of the `responses`, or raises one of the `errors`. `encoding` writes JSON, `body`
+reads it, `cache` keeps responses, and `blocking` implements blocking queries. `not_found` explains a 404.
+`server/` is the HTTP/1.1 server. Load control is in `shoal.scheduler`.
+"""

@@ -1,4 +1,4 @@
-"""JSON in the body of a request, whatever its Content-Type, and of its response."""
+"""JSON request and response bodies for Shoal's own routes. The request's Content-Type is ignored."""
 
 import re
 from typing import Final, TypeVar
@@ -11,7 +11,7 @@ from shoal.api.http.responses import Response
 from shoal.decoding import EncodingError, decode_text
 from shoal.protocol.error import InvalidRequest
 
-Wanted = TypeVar("Wanted", bound=msgspec.Struct)
+T = TypeVar("T", bound=msgspec.Struct)
 
 JSON_TYPES: Final = {
     "str": "string",
@@ -22,22 +22,22 @@ JSON_TYPES: Final = {
     "list": "array",
     "None": "null",
 }
-"""Python's names of types, as the decoder uses them."""
+"""The JSON names of the Python types that msgspec's errors mention."""
 
 _TYPES: Final = re.compile(r"\A(Expected `)([^`]*)(`, got `)([^`]*)(`)")
 
 
-def use_json_types(sentence: str) -> str:
-    """Replace Python's names of types by JSON's in an error of the decoder, but not in what it quotes of a body."""
+def use_json_types(message: str) -> str:
+    """Replace Python type names with JSON ones in a msgspec error, leaving quoted input alone."""
 
     def name(types: str) -> str:
         return " | ".join(dict.fromkeys(JSON_TYPES.get(one, one) for one in types.split(" | ")))
 
-    return _TYPES.sub(lambda found: found[1] + name(found[2]) + found[3] + name(found[4]) + found[5], sentence)
+    return _TYPES.sub(lambda found: found[1] + name(found[2]) + found[3] + name(found[4]) + found[5], message)
 
 
 def read_text_body(request: Request) -> str:
-    """Return the body of the request as text.
+    """Return the body as text.
 
     Raises:
         InvalidRequest: it is not UTF-8.
@@ -49,11 +49,11 @@ def read_text_body(request: Request) -> str:
         raise InvalidRequest(f"the body is not UTF-8{actual}") from None
 
 
-def read_body(request: Request, wanted: type[Wanted], empty: Wanted | None = None) -> Wanted:
-    """Decode the body of the request; an empty one is `empty`, where that is given.
+def read_body(request: Request, wanted: type[T], empty: T | None = None) -> T:
+    """Decode the body. An empty body yields `empty`, if that is given.
 
     Raises:
-        InvalidRequest: not JSON, not UTF-8, nested too deeply, or of another shape.
+        InvalidRequest: not JSON, not UTF-8, nested too deeply, or of the wrong shape.
     """
     body = read_text_body(request)
     if not body.strip():
@@ -72,10 +72,10 @@ def read_body(request: Request, wanted: type[Wanted], empty: Wanted | None = Non
 
 
 def secret_response(request: Request, value: object) -> Response:
-    """Return a 201 with a secret in it, which no cache may keep."""
+    """Return a 201 that contains a secret and must not be cached."""
     return Response(encode_json(value, request.query().is_pretty), 201, extra=(("Cache-Control", "no-store"),))
 
 
 def json_response(request: Request, value: object, status: int = 200) -> Response:
-    """Return a value as JSON, indented if the request wants that."""
+    """Return a value as JSON, indented if the request has `?pretty`."""
     return Response(encode_json(value, request.query().is_pretty), status)

@@ -1,43 +1,92 @@
-"""A cache of answers by request, each valid while its version stands."""
+"""Caches for responses that many clients request. An entry is valid only for the version it was built from."""
 
 from collections import OrderedDict
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import Final, Generic, TypeVar
 
-KEPT_COUNT_MAX: Final = 512
-"""Different answers cached: a monitoring system sends the same request for each service every time."""
-KEPT_SIZE_MAX: Final = 8 << 20
-"""Bytes of all of them."""
+import trio
 
-Kept = TypeVar("Kept")
+from shoal.api.http.responses import Response, write_response
+from shoal.scheduler import Steps
+
+ENTRIES_MAX: Final = 512
+"""A monitoring system repeats one request per service."""
+TOTAL_SIZE_MAX: Final = 8 << 20
+
+RECENT_S: Final = 0.1
+"""How stale a response may be if its content changes constantly."""
+
+T = TypeVar("T")
 
 
-class AnswerCache(Generic[Kept]):
-    """Answers with their versions; the least recently used is dropped first."""
+class ResponseCache(Generic[T]):
+    """An LRU cache that holds one version per key."""
 
     def __init__(self) -> None:
-        self._answers: OrderedDict[Hashable, tuple[object, Kept, int]] = OrderedDict()
+        self._entries: OrderedDict[Hashable, tuple[object, T, int]] = OrderedDict()
         self._size = 0
 
-    def find(self, key: Hashable, version: object) -> Kept | None:
-        """Return the answer of exactly this version; None: there is none."""
-        held = self._answers.get(key)
-        if held is None or held[0] != version:
+    def find(self, key: Hashable, version: object) -> T | None:
+        """Return the value of exactly this version, or None."""
+        entry = self._entries.get(key)
+        if entry is None or entry[0] != version:
             return None
-        self._answers.move_to_end(key)
-        return held[1]
+        self._entries.move_to_end(key)
+        return entry[1]
 
-    def keep(self, key: Hashable, version: object, answer: Kept, size: int) -> None:
-        """Cache an answer of `size` bytes in place of an earlier version's, unless it is larger than all may be."""
+    def keep(self, key: Hashable, version: object, value: T, size: int) -> None:
+        """Replace the key's entry with a value of `size` bytes. A value larger than the cache is not stored."""
         self._drop(key)
-        if size > KEPT_SIZE_MAX:
+        if size > TOTAL_SIZE_MAX:
             return
-        self._answers[key] = (version, answer, size)
+        self._entries[key] = (version, value, size)
         self._size += size
-        while len(self._answers) > KEPT_COUNT_MAX or self._size > KEPT_SIZE_MAX:
-            self._drop(next(iter(self._answers)))
+        while len(self._entries) > ENTRIES_MAX or self._size > TOTAL_SIZE_MAX:
+            self._drop(next(iter(self._entries)))
 
     def _drop(self, key: Hashable) -> None:
-        held = self._answers.pop(key, None)
-        if held is not None:
-            self._size -= held[2]
+        entry = self._entries.pop(key, None)
+        if entry is not None:
+            self._size -= entry[2]
+
+
+class CachedListing:
+    """Caches a listing, plain and pretty, until its version changes."""
+
+    def __init__(self, version: Callable[[], object], build: Callable[[], object]) -> None:
+        """`build` returns a value for `write_json`."""
+        self._version = version
+        self._build = build
+        self._cached: dict[bool, tuple[object, Response]] = {}
+
+    def response(self, is_pretty: bool) -> Response | Steps[Response]:
+        """Return the cached response, or the steps that build the current one."""
+        version, cached = self._version(), self._cached.get(is_pretty)
+        return cached[1] if cached is not None and cached[0] == version else self._write(version, is_pretty)
+
+    def _write(self, version: object, is_pretty: bool) -> Steps[Response]:
+        response = yield from write_response(self._build(), is_pretty)
+        self._cached[is_pretty] = (version, response)
+        return response
+
+
+class RecentResponse:
+    """Caches a constantly changing response for `RECENT_S`, or until its version changes.
+
+    A thousand requests a second then cost no more than ten, and a client still reads its own writes.
+    """
+
+    def __init__(self, version: Callable[[], object], build: Callable[[], Response]) -> None:
+        self._version = version
+        self._build = build
+        self._built_version: object = None
+        self._response: Response | None = None
+        self._built_at = 0.0
+
+    def response(self) -> Response:
+        """Return the response, rebuilding it if it is stale."""
+        version, now = self._version(), trio.current_time()
+        if self._response is None or now >= self._built_at + RECENT_S or version != self._built_version:
+            self._response = self._build()
+            self._built_at, self._built_version = now, version
+        return self._response

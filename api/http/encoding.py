@@ -12,19 +12,18 @@ from msgspec import Meta
 from shoal.scheduler import Steps
 
 PRETTY_INDENT: Final = 4
-"""As Nomad and Consul indent."""
 
 Moment = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
 
 LAST_MOMENT: Final = 253_402_300_799.0
-"""The end of the year 9999, the last that has a date: an id can contain a later time, and is shown with this."""
+"""The end of the year 9999. A later time, which an ID can encode, is shown as this one."""
 
 Keep: TypeAlias = Callable[[Mapping[str, Any]], bool]
 
 
 @dataclass(frozen=True, slots=True)
 class JsonList:
-    """A list that `write_json` writes an entry a step. It reads `entries` once, and leaves out what `keep` refuses."""
+    """A lazy list that `write_json` encodes one entry per step. `keep` filters the entries."""
 
     entries: Iterable[Any]
     keep: Keep | None = None
@@ -32,7 +31,7 @@ class JsonList:
 
 @dataclass(frozen=True, slots=True)
 class JsonObject:
-    """An object that is written as a `JsonList` is; `keep` judges the values."""
+    """Like `JsonList`, for an object. `keep` filters by value."""
 
     entries: Iterable[tuple[str, Any]]
     keep: Keep | None = None
@@ -55,9 +54,9 @@ def prettify(plain: bytes) -> bytes:
 
 
 def write_json(value: object, is_pretty: bool = False) -> Steps[bytes]:
-    """Return the bytes that `encode_json` returns for the plain lists and objects.
+    """Like `encode_json`, in steps.
 
-    A `JsonList` or `JsonObject` may stand at the top, or directly inside another.
+    A `JsonList` or `JsonObject` must be at the top level or directly inside another one.
     """
     out = BytesIO()
     margin = b"\n" if is_pretty else b""
@@ -70,7 +69,7 @@ def write_json(value: object, is_pretty: bool = False) -> Steps[bytes]:
 
 
 def _write_entries(out: BytesIO, whole: JsonList | JsonObject, margin: bytes) -> Steps[None]:
-    """`margin` begins the line of the closing bracket; it is empty in plain JSON."""
+    """`margin` is the newline and indentation before the closing bracket; empty for compact JSON."""
     is_object, keep = isinstance(whole, JsonObject), whole.keep
     inner = margin and margin + b" " * PRETTY_INDENT
     colon = b": " if margin else b":"
@@ -95,16 +94,16 @@ def _encode(value: object, margin: bytes) -> bytes:
     plain = msgspec.json.encode(value)
     if not margin:
         return plain
-    return msgspec.json.format(plain, indent=PRETTY_INDENT).replace(b"\n", margin)  # a text has no bare line break
+    return msgspec.json.format(plain, indent=PRETTY_INDENT).replace(b"\n", margin)  # newlines in strings are escaped
 
 
 def format_moment(at: float) -> str:
-    """Format unix seconds with milliseconds: 2026-11-21T02:28:23.369Z."""
+    """Format a Unix time with milliseconds: 2026-11-21T02:28:23.369Z."""
     return _format(at, "milliseconds")
 
 
 def format_second(at: float) -> str:
-    """Format unix seconds in whole seconds, as the Peers API does: 2026-11-21T02:28:23Z."""
+    """Format a Unix time in whole seconds, as the Peers API does: 2026-11-21T02:28:23Z."""
     return _format(at, "seconds")
 
 

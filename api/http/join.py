@@ -14,10 +14,10 @@ JOIN_S: Final = 4.5
 
 
 async def join(request: Request, view: Facade, addresses: Sequence[str]) -> JoinReport:
-    """Join through some addresses before clients hang up.
+    """Join through the addresses, and report within `JOIN_S`.
 
     Raises:
-        Problem: 429, too many such operations are under way.
+        Problem: 429, too many requests are waiting for other nodes.
     """
     with request.waiting_for_nodes():
         with trio.move_on_after(JOIN_S):

@@ -1,7 +1,7 @@
-"""The answer to a path without a route: one sentence, what there is instead.
+"""404 responses that point to the right listener or route.
 
-In order: the other listener serves it; it belongs to a part of Consul or Nomad that Shoal does not have; it has a slash
-too many; else the names under its parent.
+The first explanation that applies is used: the other listener serves the path; it belongs to a feature of Consul or
+Nomad that Shoal does not have; it has a trailing slash. Otherwise the response lists the routes under its parent.
 """
 
 from collections.abc import Iterable, Sequence
@@ -13,7 +13,7 @@ from shoal.api.http.responses import Problem, Response, quote_input
 
 
 class ListenerKind(Enum):
-    """The two listeners of a node, by the flags that turn them on."""
+    """A node's two listeners, by the flag that enables each."""
 
     HTTP = "--http"
     """Nomad's dialect, the Peers API and the native routes."""
@@ -51,7 +51,7 @@ ELSEWHERE: Final[dict[ListenerKind, dict[str, str]]] = {
         CONSUL_API,
     ),
 }
-"""Paths that the other listener serves, by prefix, for each listener."""
+"""For each listener, the path prefixes that the other one serves."""
 
 _OTHER: Final = {ListenerKind.HTTP: ListenerKind.CONSUL, ListenerKind.CONSUL: ListenerKind.HTTP}
 
@@ -110,17 +110,17 @@ ABSENT: Final = {
     "/v1/volume": _NO_JOBS,
     "/v1/volumes": _NO_JOBS,
 }
-"""Parts of Consul and Nomad that Shoal does not have, by prefix, with what there is instead."""
+"""Path prefixes of Consul and Nomad features that Shoal does not have, and what to use instead."""
 
 DEPTH_MAX: Final = 12
-"""Segments of a path that are searched for: twice as many as any route has."""
+"""Path segments that are searched: twice as many as any route has."""
 
 
-class Absence:
-    """The sentences for unknown paths on one listener."""
+class UnknownPaths:
+    """Explains unknown paths on one listener."""
 
     def __init__(self, rules: Iterable[str], listener: ListenerKind) -> None:
-        """Keep the paths of all routes; each is a rule of werkzeug's, whose parameters begin with `<`."""
+        """`rules` are the werkzeug patterns of the listener's routes."""
         self._listener = listener
         self._paths = frozenset(rule.partition("<")[0].rstrip("/") for rule in rules)
 
@@ -133,18 +133,18 @@ class Absence:
         return Problem(404, "NOT_FOUND", self.explain(request.path)).response(request.path)
 
     def explain(self, path: str) -> str:
-        """Return the sentence for a path that no route takes."""
-        if sentence := self.explain_other(path):
-            return sentence
-        if sentence := _find(ABSENT, path):
-            return sentence
+        """Return the message for a path that matches no route."""
+        if message := self.explain_other(path):
+            return message
+        if message := _find(ABSENT, path):
+            return message
         bare = path.rstrip("/")
         if bare in self._paths and bare != path:
             return f"there is no such path here: leave out the slash at the end of {quote_input(path)}"
         return self._list_names(bare)
 
     def explain_other(self, path: str) -> str:
-        """Return the sentence for a path that the other listener serves; empty: it does not."""
+        """Return the message for a path that the other listener serves; empty for any other path."""
         api = _find(ELSEWHERE[self._listener], path)
         return f"this is {api}, which this port has not: ask the port of {_OTHER[self._listener].value}" if api else ""
 
@@ -163,12 +163,12 @@ class Absence:
 
 
 def _shorten(path: str) -> str:
-    """Return a path's first segments: each further one would cost a search, and find nothing."""
+    """Truncate a path to `DEPTH_MAX` segments, so that the search takes linear time."""
     return "/".join(path.split("/", DEPTH_MAX + 1)[: DEPTH_MAX + 1])
 
 
 def _find(table: dict[str, str], path: str) -> str:
-    """Return the entry of the longest prefix that ends at a slash; empty: there is none."""
+    """Return the entry for the longest prefix of whole segments; empty if there is none."""
     prefix = _shorten(path).rstrip("/")
     while prefix:
         if prefix in table:

@@ -26,7 +26,7 @@ CLOSING: Final = "shoal.closing"
 """An optional key in the ASGI scope's `state`: a `trio.Event` that the server sets when it begins to shut down."""
 
 PARAMETER_COUNT_MAX: Final = 256
-"""More than a join through 64 addresses with every option needs."""
+"""Enough for a join through 64 addresses with every option."""
 
 _NO_ESCAPE: Final = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 _ESCAPE_SIZE: Final = 3
@@ -38,10 +38,10 @@ _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
 def parse_bool(text: str) -> bool:
-    """Return a boolean, written as Go's strconv.ParseBool accepts it; not the empty text.
+    """Parse a boolean as Go's strconv.ParseBool does.
 
     Raises:
-        ValueError: anything else.
+        ValueError: the text is malformed.
     """
     if text in _TRUE:
         return True
@@ -51,10 +51,10 @@ def parse_bool(text: str) -> bool:
 
 
 def parse_index(text: str) -> int:
-    """Return a whole number of 64 bits without sign.
+    """Parse an unsigned 64-bit integer.
 
     Raises:
-        ValueError: anything else.
+        ValueError: the text is malformed.
     """
     if not (text.isascii() and text.isdigit() and len(text) <= len(str(INDEX_MAX))) or int(text) > INDEX_MAX:
         raise ValueError(f"{quote_input(text)} is no index")
@@ -62,27 +62,27 @@ def parse_index(text: str) -> int:
 
 
 def find_bad_escape(raw: bytes) -> str:
-    """Return the first `%` that begins no escape, with the two characters behind it; empty: there is none."""
+    """Return the first invalid percent escape; empty if there is none."""
     found = _NO_ESCAPE.search(raw)
     return "" if found is None else raw[found.start() : found.start() + _ESCAPE_SIZE].decode("latin-1")
 
 
 class Query:
-    """The parameters of one request; where one is repeated, the first counts, unless `every` reads all.
+    """The query parameters of a request. If one is repeated, its first value counts, except in `every`.
 
-    Methods that read values raise InvalidRequest where one is not UTF-8 or not well escaped; `words` never does.
+    Reading a value that is not valid percent-encoded UTF-8 raises `InvalidRequest`, except in `text`.
     """
 
     __slots__ = ("_dropped", "_values")
 
     def __init__(self, values: Mapping[str, list[str]], dropped: frozenset[str] = frozenset()) -> None:
-        """Values have a surrogate for each byte that is not UTF-8; `dropped` are the names of badly escaped values."""
+        """Invalid UTF-8 in `values` is surrogate-escaped. `dropped` names the parameters with invalid escapes."""
         self._values = values
         self._dropped = dropped
 
     @classmethod
     def parse(cls, raw: bytes) -> "Query":
-        """Parse the bytes of a query; a pair with a `%` that begins no escape is dropped, as Go does.
+        """Parse a query string. A pair with an invalid escape is dropped, as in Go.
 
         Raises:
             InvalidRequest: too many parameters.
@@ -106,16 +106,16 @@ class Query:
 
     @property
     def names(self) -> frozenset[str]:
-        """The parameters that were given, also those whose value cannot be read."""
+        """The names of all parameters, including those with an invalid value."""
         return self._dropped.union(self._values)
 
     def first(self, name: str) -> str | None:
-        """Return the first value, which may be empty; None: not given."""
+        """Return the first value, which may be empty, or None if the parameter is missing."""
         values = self.every(name)
         return values[0] if values else None
 
     def every(self, name: str) -> list[str]:
-        """Return all values in their order."""
+        """Return all values, in order."""
         if name in self._dropped:
             raise InvalidRequest(f"the query has a % that is no escape in {name}")
         values = self._values.get(name, [])
@@ -124,7 +124,7 @@ class Query:
         return values
 
     def text(self, name: str) -> str:
-        """Return text for people, empty if missing: each byte that is not UTF-8 becomes U+FFFD."""
+        """Return free-form text such as a note, with U+FFFD for invalid UTF-8; empty if it is missing."""
         values = self._values.get(name)
         return replace_surrogates(values[0]) if values else ""
 
@@ -149,7 +149,7 @@ class Query:
         return text is not None and text != "0"
 
     def check_options(self) -> None:
-        """Check `stale`, `wait` and `index` as a Nomad does; nothing waits here.
+        """Check `stale`, `wait` and `index` as Nomad does.
 
         Raises:
             InvalidRequest: one of them is malformed.
@@ -184,7 +184,15 @@ class Request:
     """An HTTP request, as handlers see it. Its query, headers and token are parsed at most once."""
 
     __slots__ = (
-        *("_parsed", "body", "called_at", "has_backed_off", "parameters", "remote_slots", "rule", "scope", "waited_s"),
+        "_parsed",
+        "body",
+        "called_at",
+        "has_backed_off",
+        "parameters",
+        "remote_slots",
+        "rule",
+        "scope",
+        "waited_s",
     )
 
     remote_slots: trio.Semaphore

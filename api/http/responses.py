@@ -1,9 +1,7 @@
-"""Responses and errors, and caches for responses that many clients request."""
+"""What a handler returns or raises: complete responses, streams and errors."""
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final
-
-import trio
 
 from shoal.api.http.encoding import encode_json, write_json
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
@@ -14,9 +12,6 @@ TEXT_TYPE: Final = "text/plain; charset=utf-8"
 HTML_TYPE: Final = "text/html; charset=utf-8"
 
 INTERNAL_ERROR: Final = "this node failed to answer: its log has the reason"
-
-RECENT_S: Final = 0.1
-"""How stale a response may be if its content changes constantly."""
 
 _NATIVE_PREFIXES: Final = ("/v1/cluster", "/v1/peers", "/livez", "/readyz", "/metrics")
 
@@ -59,19 +54,19 @@ class StreamingResponse(Response):
 class Problem(Exception):
     """An error response: a status, a code for programs and a message for people."""
 
-    def __init__(self, status: int, code: str, sentence: str, headers: dict[str, str] | None = None) -> None:
-        super().__init__(sentence)
+    def __init__(self, status: int, code: str, message: str, headers: dict[str, str] | None = None) -> None:
+        super().__init__(message)
         self.status = status
         self.code = code
-        self.sentence = sentence
+        self.message = message
         self.headers = headers or {}
 
     def response(self, path: str) -> Response:
         """Format the error as JSON for a native route, and as plain text for Consul's and Nomad's."""
         headers = tuple(self.headers.items())
         if is_native(path):
-            return Response(encode_json({"error": self.sentence, "code": self.code}), self.status, JSON_TYPE, headers)
-        return Response(self.sentence.encode(errors="replace"), self.status, TEXT_TYPE, headers)
+            return Response(encode_json({"error": self.message, "code": self.code}), self.status, JSON_TYPE, headers)
+        return Response(self.message.encode(errors="replace"), self.status, TEXT_TYPE, headers)
 
 
 def quote_input(text: str) -> str:
@@ -79,7 +74,7 @@ def quote_input(text: str) -> str:
     return ascii(text if len(text) <= QUOTED_LENGTH_MAX else text[:QUOTED_LENGTH_MAX] + "...")
 
 
-def empty_answer() -> Response:
+def empty_response() -> Response:
     """Return a 200 without a body, as Nomad does when there is no result."""
     return Response(b"", 200, TEXT_TYPE)
 
@@ -117,45 +112,3 @@ class OpenStreams:
             end()
 
         return StreamingResponse(body, content_type, release)
-
-
-class ReadyJson:
-    """Caches a listing, plain and pretty, until its version changes."""
-
-    def __init__(self, version: Callable[[], object], build: Callable[[], object]) -> None:
-        """`build` returns a value for `write_json`."""
-        self._version = version
-        self._build = build
-        self._cached: dict[bool, tuple[object, Response]] = {}
-
-    def response(self, is_pretty: bool) -> Response | Steps[Response]:
-        """Return the cached response, or the steps that build the current one."""
-        version, cached = self._version(), self._cached.get(is_pretty)
-        return cached[1] if cached is not None and cached[0] == version else self._write(version, is_pretty)
-
-    def _write(self, version: object, is_pretty: bool) -> Steps[Response]:
-        response = yield from write_response(self._build(), is_pretty)
-        self._cached[is_pretty] = (version, response)
-        return response
-
-
-class RecentAnswer:
-    """Caches a constantly changing response for `RECENT_S`, or until its version changes.
-
-    A thousand requests a second then cost no more than ten, and a client still reads its own writes.
-    """
-
-    def __init__(self, version: Callable[[], object], build: Callable[[], Response]) -> None:
-        self._version = version
-        self._build = build
-        self._built_version: object = None
-        self._response: Response | None = None
-        self._built_at = 0.0
-
-    def response(self) -> Response:
-        """Return the response, rebuilding it if it is stale."""
-        version, now = self._version(), trio.current_time()
-        if self._response is None or now >= self._built_at + RECENT_S or version != self._built_version:
-            self._response = self._build()
-            self._built_at, self._built_version = now, version
-        return self._response

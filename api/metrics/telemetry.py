@@ -8,9 +8,10 @@ from typing import Final, TypedDict
 
 from shoal.api.facade import Facade
 from shoal.api.facade.metrics import Histogram, Metric, Sample
+from shoal.api.http.cache import RecentResponse
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.pipeline import RequestCounter
-from shoal.api.http.responses import RecentAnswer, Response
+from shoal.api.http.responses import Response
 from shoal.api.metrics.prometheus import exposition_answer, http_metrics
 
 PROMETHEUS: Final = "prometheus"
@@ -61,15 +62,15 @@ class Telemetry:
         self, view: Facade, counter: RequestCounter, more: Callable[[], tuple[Metric, ...]] = lambda: ()
     ) -> None:
         """`more` adds the dialect's own metrics, to the JSON format only."""
-        self._text = RecentAnswer(partial(metrics_version, view), lambda: exposition_answer(view, counter))
+        self._text = RecentResponse(partial(metrics_version, view), lambda: exposition_answer(view, counter))
 
         def measure(is_pretty: bool) -> Response:
             now = time.time()
             metrics = (*view.metrics(), *http_metrics(counter), *more())
             return Response(encode_json(metrics_answer(metrics, now, now - view.started_at), is_pretty))
 
-        self._plain = RecentAnswer(partial(metrics_version, view), lambda: measure(False))
-        self._pretty = RecentAnswer(partial(metrics_version, view), lambda: measure(True))
+        self._plain = RecentResponse(partial(metrics_version, view), lambda: measure(False))
+        self._pretty = RecentResponse(partial(metrics_version, view), lambda: measure(True))
 
     def response(self, format: str | None, is_pretty: bool) -> Response:
         """Return all metrics in the requested format."""

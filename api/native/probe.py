@@ -6,10 +6,11 @@ from shoal.api.facade import Facade
 from shoal.api.facade.facade import Health
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
+from shoal.api.http.cache import RecentResponse
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.pipeline import GET_HEAD, HttpApp, RequestCounter
 from shoal.api.http.request import Request
-from shoal.api.http.responses import TEXT_TYPE, RecentAnswer, Response
+from shoal.api.http.responses import TEXT_TYPE, Response
 from shoal.api.metrics.prometheus import exposition_answer, wants_openmetrics
 from shoal.api.metrics.telemetry import metrics_version
 from shoal.api.native.answers import HealthAnswer
@@ -31,7 +32,7 @@ def add_probe_routes(app: HttpApp, view: Facade, access: Access, counter: Reques
         return _health_answer(view.health(), "NOT_READY", request)
 
     plain, openmetrics = (
-        RecentAnswer(partial(metrics_version, view), partial(exposition_answer, view, counter, is_open=is_open))
+        RecentResponse(partial(metrics_version, view), partial(exposition_answer, view, counter, is_open=is_open))
         for is_open in (False, True)
     )
 

@@ -13,12 +13,12 @@ from shoal.api.facade.facade import Health
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, require_join
 from shoal.api.http.blocking import require_sync
-from shoal.api.http.cache import AnswerCache
+from shoal.api.http.cache import CachedListing, RecentResponse, ResponseCache
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.join import JOIN_S, join
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.request import Query, Request, parse_bool
-from shoal.api.http.responses import ReadyJson, RecentAnswer, Response, empty_answer, write_response
+from shoal.api.http.responses import Response, empty_response, write_response
 from shoal.api.metrics.telemetry import GoMetrics, Telemetry
 from shoal.api.nomad.answers import NomadHalf, NomadHealth, NomadJoin, NomadMembers, NomadSelf, Texts
 from shoal.api.nomad.config import config_answer
@@ -52,8 +52,8 @@ class AgentRoutes:
         self._access = access
         self._telemetry = Telemetry(view, counter)
         self._self = {is_pretty: self._recent_self(is_pretty) for is_pretty in (False, True)}
-        self._members = ReadyJson(lambda: view.generation, lambda: members_answer(view))
-        self._peers: AnswerCache[Response] = AnswerCache()
+        self._members = CachedListing(lambda: view.generation, lambda: members_answer(view))
+        self._peers: ResponseCache[Response] = ResponseCache()
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=NomadSelf)
     def self(self, request: Request) -> Response:
@@ -62,7 +62,7 @@ class AgentRoutes:
         query = self._read_query(request)
         return self._self[query.is_pretty].response()
 
-    def _recent_self(self, is_pretty: bool) -> RecentAnswer:
+    def _recent_self(self, is_pretty: bool) -> RecentResponse:
         view = self._view
 
         def build() -> Response:
@@ -73,7 +73,7 @@ class AgentRoutes:
             }
             return Response(encode_json(answer, is_pretty))
 
-        return RecentAnswer(lambda: (view.generation, view.cluster.servers(), view.config_view()), build)
+        return RecentResponse(lambda: (view.generation, view.cluster.servers(), view.config_view()), build)
 
     @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers)
     def members(self, request: Request) -> Response | Steps[Response]:
@@ -99,7 +99,7 @@ class AgentRoutes:
         check_region(self._view, request.query())
         with request.waiting_for_nodes():
             await self._view.cluster.replace_servers(addresses, JOIN_S)
-        return empty_answer()
+        return empty_response()
 
     @operation(None, ADDRESS, *NOMAD_READ, answer=NomadJoin)
     async def join(self, request: Request) -> Response:
@@ -139,7 +139,7 @@ class AgentRoutes:
         check_region(self._view, query)
         with trio.CancelScope(shield=True):
             await self._view.cluster.force_leave(node, is_prune)
-        return empty_answer()
+        return empty_response()
 
     @operation(None, HEALTH_TYPE, *NOMAD_READ, answer=NomadHealth, also=(500,))
     def health(self, request: Request) -> Response:

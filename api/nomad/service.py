@@ -16,7 +16,7 @@ from shoal.api.facade.service_health import TagsByService
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_sync
-from shoal.api.http.cache import AnswerCache
+from shoal.api.http.cache import ResponseCache
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
 from shoal.api.http.request import Query, Request, parse_index
 from shoal.api.http.responses import Response
@@ -58,7 +58,7 @@ class ServiceRoutes:
     def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
         self._access = access
-        self._cache: AnswerCache[Response] = AnswerCache()
+        self._cache: ResponseCache[Response] = ResponseCache()
         self._backoff = Backoff()
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadServicesList)

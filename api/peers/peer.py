@@ -14,10 +14,11 @@ from shoal.api.facade.peers import PeerView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
+from shoal.api.http.cache import CachedListing
 from shoal.api.http.encoding import JsonList, Keep, Moment, encode_json, format_second
 from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, HttpApp
 from shoal.api.http.request import Request, parse_bool
-from shoal.api.http.responses import Problem, ReadyJson, Response
+from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import IS_LOCAL, PRETTY
 from shoal.protocol.error import InvalidRequest
@@ -92,9 +93,9 @@ class PeerRoutes:
         self._local = self._listing(lambda peer: peer["is_local"])
         self._remote = self._listing(lambda peer: not peer["is_local"])
 
-    def _listing(self, shows: Keep | None) -> ReadyJson:
+    def _listing(self, shows: Keep | None) -> CachedListing:
         peers = self._view.peers
-        return ReadyJson(lambda: peers.version, lambda: JsonList(map(peer_answer, peers.list()), shows))
+        return CachedListing(lambda: peers.version, lambda: JsonList(map(peer_answer, peers.list()), shows))
 
     @operation(Scope.PEERS_READ, IS_LOCAL, PRETTY, answer=PeerListAnswer)
     def list(self, request: Request) -> Response | Steps[Response]:

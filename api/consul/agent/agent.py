@@ -20,12 +20,13 @@ from shoal.api.facade.log import LOG_LEVELS, LogFollower, stream_record
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.filter import keep_all
 from shoal.api.http.auth import CONSUL_WORDING, Access, describe_caller
+from shoal.api.http.cache import CachedListing, RecentResponse
 from shoal.api.http.encoding import JsonList, encode_json
 from shoal.api.http.join import join
 from shoal.api.http.log_stream import LogStreams
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.request import Query, Request, parse_bool
-from shoal.api.http.responses import TEXT_TYPE, Problem, ReadyJson, RecentAnswer, Response, empty_answer, write_response
+from shoal.api.http.responses import TEXT_TYPE, Problem, Response, empty_response, write_response
 from shoal.api.metrics.runtime import runtime_metrics
 from shoal.api.metrics.telemetry import PROMETHEUS, GoMetrics, Telemetry
 from shoal.api.openapi.operation import operation
@@ -62,9 +63,9 @@ class AgentRoutes(Handlers):
 
     def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
         super().__init__(view, access)
-        self._self_cache: dict[tuple[Address | None, bool], RecentAnswer] = {}
-        self._lan = ReadyJson(lambda: view.generation, lambda: JsonList(members_answer(view)))
-        self._wan = ReadyJson(lambda: view.generation, lambda: JsonList(members_answer(view, is_wan=True)))
+        self._self_cache: dict[tuple[Address | None, bool], RecentResponse] = {}
+        self._lan = CachedListing(lambda: view.generation, lambda: JsonList(members_answer(view)))
+        self._wan = CachedListing(lambda: view.generation, lambda: JsonList(members_answer(view, is_wan=True)))
         self._telemetry = Telemetry(view, counter, runtime_metrics)
         self._logs = LogStreams(access)
 
@@ -85,7 +86,7 @@ class AgentRoutes(Handlers):
             recent = self._self_cache[key] = self._recent_self(*key)
         return recent.response()
 
-    def _recent_self(self, own_address: Address | None, pretty: bool) -> RecentAnswer:
+    def _recent_self(self, own_address: Address | None, pretty: bool) -> RecentResponse:
         view, catalog = self._view, self._view.catalog
 
         def build() -> Response:
@@ -106,7 +107,7 @@ class AgentRoutes(Handlers):
             indexes = (catalog.index(TopicWatch("services")), catalog.index(TopicWatch("checks")))
             return view.generation, indexes, view.config_view()
 
-        return RecentAnswer(version, build)
+        return RecentResponse(version, build)
 
     @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members)
     def members(self, request: Request) -> Response | Steps[Response]:
@@ -130,7 +131,7 @@ class AgentRoutes(Handlers):
         path_parameter(address, request)
         report = await join(request, self._view, [address])
         if report.answered:
-            return empty_answer()
+            return empty_response()
         reasons = escape("; ".join(report.errors) or "no answer")[:REASON_LENGTH_MAX]
         raise failed(f"1 error occurred: * Failed to join {escape(address[:80])}: {reasons}")
 
@@ -145,7 +146,7 @@ class AgentRoutes(Handlers):
             name = node if found is None else found.name
         with trio.CancelScope(shield=True):
             await self._view.cluster.force_leave(name, _is_pruned(request, query))
-        return empty_answer()
+        return empty_response()
 
     @operation(Scope.ADMIN)
     async def leave(self, request: Request) -> Response:
@@ -159,7 +160,7 @@ class AgentRoutes(Handlers):
         by = describe_caller(request, token_id)
         with request.waiting_for_nodes():
             await self._view.cluster.leave(False, by)
-        return empty_answer()
+        return empty_response()
 
     @operation(Scope.AGENT_READ, FORMAT, PRETTY, answer=GoMetrics)
     def metrics(self, request: Request) -> Response:
@@ -191,7 +192,7 @@ class AgentRoutes(Handlers):
                 await self._view.reload()
         except InvalidRequest as error:
             raise failed(str(error)) from None
-        return empty_answer()
+        return empty_response()
 
     @operation(Scope.AGENT_WRITE, status=404, also=(401,))
     async def set_token(self, request: Request, kind: str) -> Response:

@@ -11,7 +11,7 @@ from shoal.api.consul.serialize import check_shape
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonObject
 from shoal.api.http.request import Request
-from shoal.api.http.responses import Response, empty_answer, write_response
+from shoal.api.http.responses import Response, empty_response, write_response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EXPRESSION, NOTE, PRETTY
 from shoal.protocol.catalog.check import CheckStatus
@@ -47,7 +47,7 @@ class CheckRoutes(Handlers):
                 await self._view.services.register_check(check, token_id=token_id)
             except NoSuchService:
                 raise failed(f"ServiceID {quote(check.service_id)} does not exist") from None
-        return empty_answer()
+        return empty_response()
 
     @operation(Scope.SERVICE_WRITE)
     async def deregister(self, request: Request, check_id: str) -> Response:
@@ -57,7 +57,7 @@ class CheckRoutes(Handlers):
             raise failed("CheckID missing")
         with trio.CancelScope(shield=True):
             await self._view.services.deregister_check(check_id)
-        return empty_answer()
+        return empty_response()
 
     @operation(Scope.SERVICE_WRITE, NOTE)
     async def set_passing(self, request: Request, check_id: str) -> Response:
@@ -97,4 +97,4 @@ class CheckRoutes(Handlers):
                 await self._view.services.update_ttl(check_id, status, output)
             except NotTtl:
                 raise failed(f"CheckID {quote(check_id)} does not have associated TTL") from None
-        return empty_answer()
+        return empty_response()

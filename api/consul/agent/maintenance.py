@@ -6,7 +6,7 @@ from shoal.api.consul.handlers import Handlers
 from shoal.api.consul.request import path_parameter
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.request import Query, Request, parse_bool
-from shoal.api.http.responses import Problem, Response, empty_answer
+from shoal.api.http.responses import Problem, Response, empty_response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import ENABLE, REASON
 from shoal.protocol.catalog.service import NoSuchService
@@ -42,7 +42,7 @@ class MaintenanceRoutes(Handlers):
         services = self._view.services
         with trio.CancelScope(shield=True):
             await services.set_maintenance(service_id, enabled=is_enabled, reason=reason, token_id=token_id)
-        return empty_answer()
+        return empty_response()
 
 
 def _read_enable(query: Query) -> bool:

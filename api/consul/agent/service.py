@@ -18,7 +18,7 @@ from shoal.api.http.blocking import index_of, require_change
 from shoal.api.http.encoding import JsonObject, encode_json
 from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request, parse_bool
-from shoal.api.http.responses import Problem, Response, empty_answer, write_response
+from shoal.api.http.responses import Problem, Response, empty_response, write_response
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
 from shoal.protocol.catalog.registration import OWN_SERVICE, read_service, reject_connect
@@ -94,7 +94,7 @@ class ServiceRoutes(Handlers):
             await self._view.services.register_service(
                 service, checks, replace_checks=replace_checks, token_id=token_id
             )
-        return empty_answer()
+        return empty_response()
 
     @operation(Scope.SERVICE_WRITE)
     async def deregister(self, request: Request, service_id: str) -> Response:
@@ -106,4 +106,4 @@ class ServiceRoutes(Handlers):
             raise failed("Deregistering the consul service is not allowed")
         with trio.CancelScope(shield=True):
             await self._view.services.deregister_service(service_id)
-        return empty_answer()
+        return empty_response()

@@ -24,11 +24,11 @@ from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_delay, require_sync
-from shoal.api.http.cache import AnswerCache
+from shoal.api.http.cache import RECENT_S, ResponseCache
 from shoal.api.http.encoding import write_json
 from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request
-from shoal.api.http.responses import JSON_TYPE, RECENT_S, TEXT_TYPE, Problem, Response
+from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, Problem, Response
 from shoal.scheduler import Backoff, Steps
 
 COORDINATES: Final = TopicWatch("coordinates")
@@ -117,7 +117,7 @@ class Lister(Handlers):
 
     def __init__(self, view: Facade, access: Access) -> None:
         super().__init__(view, access)
-        self._cache: AnswerCache[Content] = AnswerCache()
+        self._cache: ResponseCache[Content] = ResponseCache()
         self._backoff = Backoff()
         self._leader_header: tuple[int, str] = (-1, "")
 

@@ -80,7 +80,7 @@ def test_filter_out_of_bounds_is_refused(text: str, sentence: str) -> None:
     """A filter that is too long or too deeply nested is refused with the limit."""
     with pytest.raises(Problem) as refused:
         read_filter(text, NODE)
-    assert (refused.value.status, refused.value.sentence) == (500, PREFIX + sentence)
+    assert (refused.value.status, refused.value.message) == (500, PREFIX + sentence)
 
 
 @pytest.mark.parametrize(
@@ -133,8 +133,8 @@ def test_filter_is_read_or_refused(text: str, schema: Schema) -> None:
         kept = read_filter(text, schema)
     except Problem as refused:
         assert refused.status == 500
-        assert refused.sentence.startswith(PREFIX)
-        assert "\n" not in refused.sentence
+        assert refused.message.startswith(PREFIX)
+        assert "\n" not in refused.message
     else:
         assert kept({}) in (True, False)
 

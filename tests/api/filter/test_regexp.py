@@ -21,7 +21,7 @@ def test_matches_without_the_package_is_refused(monkeypatch: pytest.MonkeyPatch)
     for text in ("Node matches n", "Node not matches n", "Node == n1 or Meta.rack matches `(`"):
         with pytest.raises(Problem) as refused:
             read_filter(text, NODE)
-        assert refused.value.sentence.endswith(PACKAGE_MISSING)
+        assert refused.value.message.endswith(PACKAGE_MISSING)
     assert read_filter("Node contains n", NODE)({"Node": "n1"})
 
 
@@ -59,7 +59,7 @@ def test_regexp_has_so_much_time_in_one_listing(monkeypatch: pytest.MonkeyPatch)
     with pytest.raises(Problem) as refused:
         keep({"Node": "n2"})
     assert refused.value.status == 500
-    assert f"more than {LISTING_S_MAX} s" in refused.value.sentence
+    assert f"more than {LISTING_S_MAX} s" in refused.value.message
     assert read_filter("Node matches n", NODE)({"Node": "n2"})
 
 

@@ -122,7 +122,7 @@ async def test_answer_changes_only_with_a_larger_index(
     monkeypatch: pytest.MonkeyPatch, acts: list[tuple[Any, ...]], paths: list[str]
 ) -> None:
     """On each route an answer changes only with a larger index, and an index never falls."""
-    monkeypatch.setattr(response_cache, "KEPT_COUNT_MAX", 0)
+    monkeypatch.setattr(response_cache, "ENTRIES_MAX", 0)
     harness = begun()
     apps = harness.apps()
     before: dict[str, tuple[int, Any]] = {}

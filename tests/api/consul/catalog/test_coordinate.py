@@ -3,7 +3,7 @@
 import pytest
 from trio.testing import MockClock
 
-from shoal.api.http.responses import RECENT_S
+from shoal.api.http.cache import RECENT_S
 from shoal.protocol.catalog.external import ExternalNode
 from tests.api.http_client import fetch_app, fetch_consul, make_consul_app
 from tests.api.memory_node import (

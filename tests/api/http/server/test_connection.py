@@ -37,7 +37,7 @@ async def test_connection_in_service_is_not_idle(monkeypatch: pytest.MonkeyPatch
         await trio.sleep(0.3)
         return JoinReport(1)
 
-    monkeypatch.setattr(view, "join", slow_join)
+    monkeypatch.setattr(view.cluster, "join", slow_join)
     async with serving(make_app(view)) as address:
         client = await RawClient.connect(address)
         assert (await client.fetch("POST", "/v1/agent/join?address=a")).json["num_joined"] == 1

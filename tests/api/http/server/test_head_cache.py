@@ -3,6 +3,8 @@
 import os
 import random
 import re
+import time
+from functools import partial
 from typing import Final
 
 import pytest
@@ -125,6 +127,7 @@ async def test_replay_sends_the_same_bytes_as_the_route(name: str, acl: bool, mo
     """A head sent three times gets the same bytes each time as without the cache."""
     rng = random.Random(f"{SEED}{name}{acl}")
     heads = [make_head(name, rng, acl) for _ in range(ROUNDS)]
+    monkeypatch.setattr(time, "time", partial(float, time.time()))  # some responses include the time
     view = await make_view()
     got: dict[bool, dict[bytes, set[bytes]]] = {}
     for is_on in (True, False):
