@@ -24,10 +24,8 @@ from shoal.node.cluster.invitation import Inviter
 from shoal.node.cluster.keyring import ClusterKeys
 from shoal.node.cluster.license import ClusterLicense
 from shoal.node.cluster.operator_key import operator_key
-from shoal.node.cluster.presence import JOIN_TIMEOUT_S as JOIN_TIMEOUT_S  # noqa: PLC0414
-from shoal.node.cluster.presence import Presence
+from shoal.node.cluster.presence import JOIN_TIMEOUT_S, Presence
 from shoal.node.cluster.revoker import Revoker
-from shoal.node.cluster.tags import RESERVED_TAGS as RESERVED_TAGS  # noqa: PLC0414
 from shoal.node.cluster.tags import Tags
 from shoal.node.config.config import Config
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from typing import Literal
 from uuid import UUID
 
-from shoal.node.node import RESERVED_TAGS, Node
+from shoal.node.cluster.tags import RESERVED_TAGS
+from shoal.node.node import Node
 from shoal.node.services.listings import NodeFacts
 from shoal.node.services.node_list import datacenter_of
 from shoal.node.services.topic_index import Topic

@@ -5,7 +5,8 @@ from dataclasses import dataclass
 
 from shoal.api.facade.catalog import Coordinate, show_coordinate
 from shoal.api.facade.explain import Explanation, explain
-from shoal.node.node import RESERVED_TAGS, Node
+from shoal.node.cluster.tags import RESERVED_TAGS
+from shoal.node.node import Node
 from shoal.node.services.node_list import datacenter_of
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status

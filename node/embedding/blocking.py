@@ -13,11 +13,12 @@ from contextlib import suppress
 from typing import Any, Generic, Self, TypeVar, cast, overload
 
 from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.presence import JOIN_TIMEOUT_S
 from shoal.node.embedding.change import Lost, MemberChange, Watched
 from shoal.node.embedding.cluster import BaseCluster, Instance, Raised, join, list_instances
 from shoal.node.embedding.view import MembersView
 from shoal.node.events.event import MEMBERS, Kinds, parse_kinds
-from shoal.node.node import JOIN_TIMEOUT_S, Node, NodeEnded
+from shoal.node.node import Node, NodeEnded
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 

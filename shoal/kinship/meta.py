@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from types import MappingProxyType
 
-from shoal.node.node import RESERVED_TAGS
+from shoal.node.cluster.tags import RESERVED_TAGS
 
 TAG_BY_KEY = {key: f"kinship.{key}" for key in RESERVED_TAGS}
 """Shoal reserves `region` and `dc`, which are ordinary keys in kinship."""

@@ -60,7 +60,7 @@ async def test_stream_that_breaks_in_both_directions_raises_one_error() -> None:
 
         nursery.start_soon(reset)
         with pytest.raises(ConnectionEnded, match="broke the protocol"):
-            await link._converse(machine.channel, cast(PeerHello, machine.peer), 5.0)
+            await link._exchange_messages(machine.channel, cast(PeerHello, machine.peer), 5.0)
 
 
 class Flood:

@@ -45,11 +45,11 @@ async def test_outsider_that_holds_every_stream_open_stops_no_join(tmp_path: Pat
 async def test_node_without_members_does_not_exit_when_another_cluster_refuses_it(tmp_path: Path) -> None:
     """A node whose only other member failed does not exit if another cluster at the seed's address refuses it."""
     async with open_node(Config.local(name="a", bind="127.0.0.1:0", data_dir=tmp_path / "a")) as node:
-        assert not node._knows_members()
+        assert len(node.membership) == 1
         record = author(2).record()
         node.driver.perform(node.engine.handle_packet(node.driver.now, record.id, Packet((), (Claim(record),))))
         member = node.membership.get(record.id)
         assert member is not None
         node.membership.mark_failed(node.driver.now, member)
         assert node.membership.live_count == 1
-        assert node._knows_members()
+        assert len(node.membership) > 1

@@ -145,3 +145,18 @@ def test_interrupt_amid_the_imports_is_no_traceback(monkeypatch: pytest.MonkeyPa
     with pytest.raises(SystemExit) as ended:
         main()
     assert ended.value.code == 130
+
+
+def test_monitor_shows_service_and_check_events(agent: FakeAgent, run: Run) -> None:
+    """--kind reaches the agent, and each event is one line that names its node, service and status."""
+    common = {"time": "2023-11-14T22:13:20.253Z", "node": "n3", "service": "web", "service_id": "web-1"}
+    events = {
+        b"service-register": common | {"port": 8080, "tags": ["v1"]},
+        b"check-status": common | {"check_id": "up", "previous": "passing", "status": "critical"},
+    }
+    pieces = [b"event: %b\ndata: %b\n\n" % (name, msgspec.json.encode(data)) for name, data in events.items()]
+    agent.routes[EVENTS] = stream(OPENING, *pieces, holds=True)
+    service, check = run("monitor", "--kind", "service", "--kind", "check", "--count", "2").stdout.splitlines()
+    assert all(word in service for word in ("n3", "web-1", "8080", "v1"))
+    assert all(word in check for word in ("n3", "web", "up", "passing", "critical"))
+    assert ("kind", "service,check") in agent.asked[0].params

@@ -1,5 +1,7 @@
 """The event bus: indexes, gaps, kinds and subscribers."""
 
+from contextlib import aclosing
+
 import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
@@ -20,6 +22,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.ulid import MemberId
+from tests.api.memory_node import MemoryNode
 
 FIRST = 1_000
 
@@ -225,3 +228,18 @@ def test_kinds_are_parsed():
     for wrong in ("services", "", "member,", []):
         with pytest.raises(InvalidRequest):
             parse_kinds(wrong)
+
+
+async def test_node_changes_yields_the_kinds_that_were_asked_for(nursery):
+    """A failed member is one member event for the default reader, and a serfHealth event for a reader of checks."""
+    view = MemoryNode(2)
+    nursery.start_soon(view.node.catalog.run)
+    await wait_all_tasks_blocked()
+    start = view.events.last_index(MEMBERS | CATALOG)
+    view.set_status(2, Status.FAILED)
+    async with aclosing(view.node.changes(start, kinds="check")) as checks:
+        [entry] = (await anext(checks)).entries
+    assert (entry.change.node, entry.change.check.id, entry.change.status.value) == ("n2", "serfHealth", "critical")
+    async with aclosing(view.node.changes(start)) as members:
+        kinds = [entry.change.kind for entry in (await anext(members)).entries]
+    assert kinds == [ChangeKind.SUSPECT, ChangeKind.FAILED]
