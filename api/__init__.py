@@ -1,8 +1,7 @@
-"""The HTTP API: one app per dialect over a view that the node satisfies.
+"""A node's interfaces for other programs.
 
-Reading order: `view` (what a node offers here), `access` (tokens and rights), `middleware` and `validator` (what every
-request passes), `duration` and `query` (what clients write into URLs), `responses` and `prometheus` (bytes out),
-`consul/` and `nomad/` (the dialects), `native/` and `peers/` (our own routes), `app` (the apps), `server/` (listening).
-
-Nothing here imports `node`; `node.agent` joins the two.
+Reading order: `facade/` is what any front end may ask of a node, and the only part that imports `node`. `http/` has the
+request pipeline and the server. `native/`, `peers/`, `consul/` and `nomad/` are the dialects, which do not import each
+other; `filter/`, `metrics/` and `openapi/` are shared by them, and `ui/` is the dashboard. `app` assembles a Quart-Trio
+app for each listener.
 """
