@@ -6,9 +6,13 @@ raise the exceptions in `errors`. Where a component of the node needs no transla
 Times are Unix seconds and IDs are ULID strings unless stated otherwise.
 
 Reading order: `facade`, then one module per subject: `members` (with `explain`), `cluster`, `keys`, `peers`, `catalog`
-(with `service_health` and `distance`), `external`, `tokens`, `license`, `status`, `metrics` and `log`.
+(with `service_health` and `distance`), `external`, `tokens`, `license`, `events`, `stats`, `metrics` and `log`.
 """
 
 from shoal.api.facade.facade import Facade
+from shoal.node.config.config import Config
+from shoal.node.storage.tokens import HeldToken
+from shoal.protocol.license.license import License
+from shoal.protocol.wire.statement import Revocation
 
-__all__ = ["Facade"]
+__all__ = ["Config", "Facade", "HeldToken", "License", "Revocation"]

@@ -1,10 +1,9 @@
 """The `Facade` class, which gathers the subjects and reports on the node itself."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
-from shoal.api.facade import status
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.cluster import ClusterOperations
 from shoal.api.facade.external import ExternalNodes
@@ -13,7 +12,9 @@ from shoal.api.facade.license import Licensing
 from shoal.api.facade.members import Members
 from shoal.api.facade.metrics import Metric, measure, measure_certificate
 from shoal.api.facade.peers import Peers
+from shoal.api.facade.stats import read_stats
 from shoal.api.facade.tokens import Tokens
+from shoal.node.config.config import Config
 from shoal.node.node import Node
 from shoal.node.version import VERSION
 from shoal.protocol.error import InvalidRequest
@@ -51,6 +52,7 @@ class Facade:
     def __init__(self, node: Node, reload: Callable[[], Awaitable[ReloadReport]] | None = None) -> None:
         self._node = node
         self._reload = reload
+        self._config: tuple[object, Config] | None = None
         self.members = Members(node)
         self.cluster = ClusterOperations(node)
         self.keys = Keys(node)
@@ -98,13 +100,19 @@ class Facade:
             return Health(True)
         return Health(False, "the engine's timers have not run for some seconds")
 
-    def config_view(self) -> status.ConfigView:
-        """Return the running configuration."""
-        return status.read_config(self._node, self.http)
+    @property
+    def config(self) -> Config:
+        """The running configuration, with the addresses that are actually bound and advertised."""
+        node = self._node
+        source = (node.config, node.address, self.http)
+        if self._config is None or self._config[0] != source:
+            bind = node.driver.datagrams.address
+            self._config = (source, replace(node.config, bind=bind, advertise=node.address, http=self.http))
+        return self._config[1]
 
     def stats(self) -> dict[str, dict[str, str]]:
         """Return the statistics that `shoal info` shows, by group."""
-        return status.read_stats(self._node)
+        return read_stats(self._node)
 
     def metrics(self) -> tuple[Metric, ...]:
         """Collect the node's metrics."""

@@ -73,7 +73,7 @@ def _counter(name: str, help: str, value: float) -> Metric:
     return Metric(name, help, "counter", (Sample(float(value)),))
 
 
-def _labelled(name: str, help: str, label: str, values: Mapping[str, float]) -> Metric:
+def _counter_by(name: str, help: str, label: str, values: Mapping[str, float]) -> Metric:
     return Metric(name, help, "counter", tuple(Sample(float(v), {label: k}) for k, v in values.items()))
 
 
@@ -81,7 +81,7 @@ def _information(name: str, help: str, labels: Mapping[str, str]) -> Metric:
     return Metric(name, help, "gauge", (Sample(1.0, labels),))
 
 
-def _by_label(name: str, help: str, label: str, values: Mapping[str, int]) -> Metric:
+def _gauge_by(name: str, help: str, label: str, values: Mapping[str, int]) -> Metric:
     return Metric(name, help, "gauge", tuple(Sample(float(count), {label: key}) for key, count in values.items()))
 
 
@@ -125,7 +125,7 @@ def _services(node: Node) -> tuple[Metric, ...]:
         checks[check.status.value] += 1
     return (
         _gauge("shoal_services", "Services registered on this node.", len(node.services.services())),
-        _by_label("shoal_checks", "Health checks registered on this node, by status.", "status", checks),
+        _gauge_by("shoal_checks", "Health checks registered on this node, by status.", "status", checks),
     )
 
 
@@ -134,7 +134,7 @@ def _membership(node: Node) -> tuple[Metric, ...]:
     for member in node.membership:
         counts[member.status.value] += 1
     return (
-        _by_label("shoal_members", "Members known to this node, by status.", "status", counts),
+        _gauge_by("shoal_members", "Members known to this node, by status.", "status", counts),
         _gauge(
             "shoal_members_agreeing",
             "Live members, including this node, whose view of the cluster is not known to differ from this node's.",
@@ -215,7 +215,7 @@ def _engine(node: Node) -> tuple[Metric, ...]:
             "Gossip messages rejected because they concern a revoked member or exceed a limit.",
             counters.claims_refused,
         ),
-        _labelled(
+        _counter_by(
             "shoal_claims_over_budget_total",
             "Gossip messages that exceeded their author's rate limit, by kind.",
             "kind",
@@ -228,7 +228,7 @@ def _engine(node: Node) -> tuple[Metric, ...]:
         ),
         _counter("shoal_probes_total", "Probes started by this node.", counters.probes),
         _counter("shoal_probe_failures_total", "Probes that ended without an acknowledgment.", counters.probe_failures),
-        _labelled(
+        _counter_by(
             "shoal_probes_answered_otherwise_total",
             "Probes first acknowledged through another member (relay) or over TCP (stream), by way.",
             "way",
@@ -285,26 +285,26 @@ def _traffic(node: Node) -> tuple[Metric, ...]:
     traffic = node.driver.datagrams.traffic
     drops = {reason.value: float(count) for reason, count in node.driver.drops.items()}
     return (
-        _labelled(
+        _counter_by(
             "shoal_datagrams_total",
             "UDP datagrams sent and received, by direction.",
             "direction",
             {"in": traffic.datagrams_in, "out": traffic.datagrams_out},
         ),
-        _labelled(
+        _counter_by(
             "shoal_bytes_total",
             "Bytes sent and received in UDP datagrams, by direction.",
             "direction",
             {"in": traffic.bytes_in, "out": traffic.bytes_out},
         ),
-        _labelled(
+        _counter_by(
             "shoal_unknown_messages_total",
             "Messages and signed statements of a type that this version does not know, by kind.",
             "kind",
             {str(kind): float(count) for kind, count in node.engine.context.counters.unknown_messages.items()}
             | {"statement": float(node.driver.verifier.unknown_count)},
         ),
-        _labelled(
+        _counter_by(
             "shoal_datagrams_dropped_total", "Received datagrams that this node rejected, by reason.", "reason", drops
         ),
         _counter(
@@ -317,7 +317,7 @@ def _traffic(node: Node) -> tuple[Metric, ...]:
             "Datagrams that the kernel dropped because the receive buffer was full. Always 0 outside Linux.",
             node.driver.datagrams.kernel_drops or 0,
         ),
-        _labelled(
+        _counter_by(
             "shoal_stream_bytes_total",
             "Bytes transferred over gossip TCP connections that have closed, by direction.",
             "direction",
@@ -328,7 +328,7 @@ def _traffic(node: Node) -> tuple[Metric, ...]:
             "Bytes sent and received in each state sync that this node started.",
             node.streams.sync_sizes,
         ),
-        _labelled(
+        _counter_by(
             "shoal_handshakes_total",
             "Handshakes on gossip TCP connections, by result.",
             "result",

@@ -29,28 +29,6 @@ class PeerView:
     """The timestamp in the ID."""
 
 
-@dataclass(frozen=True, slots=True)
-class Departure:
-    """This node's leave."""
-
-    peer_id: str
-    version: int
-    """The incarnation of its last record."""
-    deactivated_at: float
-
-
-@dataclass(frozen=True, slots=True)
-class RevocationView:
-    """A signed revocation or reinstatement of a member ID."""
-
-    id: str
-    revoked: bool
-    version: int
-    """The time of signing in Unix ms, or one more than the previous version if that is larger."""
-    issuer: str
-    """The ID of the signing member or of the operator key."""
-
-
 class Peers:
     """Invites, renames and revokes peers.
 
@@ -134,29 +112,23 @@ class Peers:
             raise CannotDeleteLocal("this is the local peer")
         return await self._node.revoker.delete(member_id)
 
-    async def leave(self, by: str) -> Departure:
-        """Leave the cluster but keep running. A second call returns the same departure."""
-        await self._node.leave(stay=True, why=by)
-        local = self._node.local
-        return Departure(format_ulid(local.id), local.record.incarnation, self._node.unix_time(local.since))
-
-    def revocations(self) -> Sequence[RevocationView]:
+    def revocations(self) -> Sequence[Revocation]:
         """Return the revocations and reinstatements in ID order."""
-        return [_revocation_view(revocation) for revocation in self._node.membership.revocations.listing()]
+        return self._node.membership.revocations.listing()
 
-    async def revoke(self, id: str, *, revoked: bool) -> RevocationView:
+    async def revoke(self, id: str, *, revoked: bool) -> Revocation:
         """Revoke or reinstate an ID, which need not be a member's."""
         member_id = _parse(id)
         if member_id is None:
             raise InvalidRequest("this is no id: 26 letters, as `shoal peers list` shows them")
-        return _revocation_view(await self._node.revoker.revoke(member_id, revoked=revoked))
+        return await self._node.revoker.revoke(member_id, revoked=revoked)
 
-    async def apply_statement(self, raw: bytes) -> RevocationView:
+    async def apply_statement(self, raw: bytes) -> Revocation:
         """Apply a revocation that was signed with the operator key."""
         held = await self._node.revoker.apply_statement(raw)
         if held.raw != raw:
             raise InvalidRequest(f"the revocation is older than what is held about {format_ulid(held.subject)}")
-        return _revocation_view(held)
+        return held
 
 
 def _failure(address: str, invitation: Invitation) -> InvitationFailed:
@@ -169,9 +141,3 @@ def _parse(text: str) -> MemberId | None:
         return MemberId(parse_ulid(text))
     except ValueError:
         return None
-
-
-def _revocation_view(revocation: Revocation) -> RevocationView:
-    return RevocationView(
-        format_ulid(revocation.subject), revocation.revoked, revocation.version, format_ulid(revocation.issuer)
-    )

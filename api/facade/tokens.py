@@ -1,7 +1,6 @@
 """Tokens, scopes and the access check that all listeners share."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
@@ -32,26 +31,6 @@ ALWAYS_ENFORCED: Final = frozenset({Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_W
 """Scopes that need a token even without `--acl`: they guard the node's lifecycle, keys, tokens and peers."""
 
 
-@dataclass(frozen=True, slots=True)
-class TokenView:
-    """One token, without its secret."""
-
-    id: str
-    name: str
-    scopes: tuple[str, ...]
-    created_at: float
-    expires_at: float | None
-    last_used_at: float | None
-
-
-@dataclass(frozen=True, slots=True)
-class NewToken:
-    """A token that was just created."""
-
-    secret: str = field(repr=False)
-    token: TokenView
-
-
 class Tokens:
     """The tokens of this node. A secret is returned once, when its token is created."""
 
@@ -73,18 +52,17 @@ class Tokens:
             raise MissingScope(f"the token lacks the scope {scope.value}")
         return token.id
 
-    def list(self) -> tuple[TokenView, ...]:
+    def list(self) -> tuple[HeldToken, ...]:
         """Return all tokens, including expired ones, oldest first."""
-        return tuple(map(_view, self._store.list()))
+        return self._store.list()
 
-    async def create(self, name: str, scopes: Sequence[str], expires_in_s: float | None) -> NewToken:
-        """Create a token, and return it with its secret."""
+    async def create(self, name: str, scopes: Sequence[str], expires_in_s: float | None) -> tuple[str, HeldToken]:
+        """Create a token, and return its secret and the token."""
         for scope in scopes:
             if scope not in SCOPE_NAMES:
                 known = ", ".join(SCOPE_NAMES)
                 raise InvalidRequest(f"{describe_unknown('scope', scope, SCOPE_NAMES)} (there are {known})")
-        secret, held = await self._store.create(name, scopes, expires_in_s)
-        return NewToken(secret, _view(held))
+        return await self._store.create(name, scopes, expires_in_s)
 
     async def revoke(self, id: str) -> bool:
         """Revoke a token; False if it does not exist.
@@ -93,8 +71,3 @@ class Tokens:
             LastAdminToken: it is the only admin token that never expires.
         """
         return await self._store.revoke(id)
-
-
-def _view(held: HeldToken) -> TokenView:
-    token = held.stored
-    return TokenView(held.id, token.name, token.scopes, token.created_at, token.expires_at, held.last_used_at)

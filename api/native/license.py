@@ -1,10 +1,9 @@
 """Routes that show and renew the license."""
 
-from collections.abc import Sequence
-
 import trio
 
-from shoal.api.facade.license import LicenseView
+from shoal.api.facade import License
+from shoal.api.facade.license import Licensing
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_text_body
 from shoal.api.http.encoding import format_moment
@@ -37,20 +36,20 @@ class LicenseRoutes(Handlers):
             license = await self._view.licensing.apply(text)
         return self._answer(license, request)
 
-    def _answer(self, license: LicenseView | None, request: Request) -> Response:
-        shown = None if license is None else license_answer(license, self._view.licensing.warnings())
+    def _answer(self, license: License | None, request: Request) -> Response:
+        shown = None if license is None else license_answer(license, self._view.licensing)
         return json_response(request, {"license": shown})
 
 
-def license_answer(license: LicenseView, warnings: Sequence[str]) -> LicenseTermsAnswer:
+def license_answer(license: License, licensing: Licensing) -> LicenseTermsAnswer:
     """Return a license with its warnings."""
     return {
         "license_id": license.license_id,
         "identity": license.identity,
         "issuer": license.issuer,
         "max_nodes": license.max_nodes,
-        "issued_at": format_moment(license.issued_at),
-        "expires_at": None if license.expires_at is None else format_moment(license.expires_at),
-        "seats_taken": license.seats_taken,
-        "warnings": warnings,
+        "issued_at": format_moment(license.issued_at_ms / 1000),
+        "expires_at": None if license.expires_at_ms is None else format_moment(license.expires_at_ms / 1000),
+        "seats_taken": licensing.seats_taken,
+        "warnings": licensing.warnings(),
     }

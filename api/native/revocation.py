@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 import trio
 
-from shoal.api.facade.peers import RevocationView
+from shoal.api.facade import Revocation
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.encoding import format_moment
@@ -23,6 +23,7 @@ from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.ulid import format_ulid
 
 STATEMENT_TEXT_MAX: Final = 1_024
 """Base64 characters. A revocation has about 170 bytes, and a key change at most 570."""
@@ -90,13 +91,13 @@ class RevocationRoutes(Handlers):
         return json_response(request, answer)
 
 
-def revocation_answer(revocation: RevocationView) -> RevocationAnswer:
+def revocation_answer(revocation: Revocation) -> RevocationAnswer:
     """Return one revocation."""
     return {
-        "id": revocation.id,
+        "id": format_ulid(revocation.subject),
         "revoked": revocation.revoked,
         "version": revocation.version,
-        "issuer": revocation.issuer,
+        "issuer": format_ulid(revocation.issuer),
         "at": format_moment(revocation.version / 1000),
     }
 

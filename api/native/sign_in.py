@@ -62,8 +62,8 @@ class SignInRoutes(Handlers):
             sentence = "this code was used already, or is older than a minute: `shoal ui` makes another"
             raise Problem(401, "UNAUTHORIZED", sentence, {"WWW-Authenticate": "Bearer"})
         with trio.CancelScope(shield=True):
-            made = await self._view.tokens.create(TOKEN_NAME, TOKEN_SCOPES, TOKEN_LASTS_S)
-        return secret_response(request, {"token": made.secret, "expires_in_s": TOKEN_LASTS_S})
+            secret, _ = await self._view.tokens.create(TOKEN_NAME, TOKEN_SCOPES, TOKEN_LASTS_S)
+        return secret_response(request, {"token": secret, "expires_in_s": TOKEN_LASTS_S})
 
 
 def _hash(code: str) -> bytes:

@@ -5,7 +5,8 @@ import time
 import msgspec
 import trio
 
-from shoal.api.facade.tokens import Scope, TokenView
+from shoal.api.facade import HeldToken
+from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body, secret_response
 from shoal.api.http.encoding import format_moment
 from shoal.api.http.request import Request
@@ -47,11 +48,11 @@ class TokenRoutes(Handlers):
         except ValueError as error:
             raise InvalidRequest(f"expires_in: {error}") from None
         with trio.CancelScope(shield=True):
-            made = await self._view.tokens.create(body.name, body.scopes, expires_in_s)
-        token = made.token
+            secret, held = await self._view.tokens.create(body.name, body.scopes, expires_in_s)
+        token = held.stored
         answer: NewTokenAnswer = {
-            "token": made.secret,
-            "id": token.id,
+            "token": secret,
+            "id": held.id,
             "name": token.name,
             "scopes": token.scopes,
             "created_at": format_moment(token.created_at),
@@ -71,16 +72,17 @@ class TokenRoutes(Handlers):
         return json_response(request, {"revoked": token_id})
 
 
-def token_answer(token: TokenView, now: float) -> TokenAnswer:
+def token_answer(held: HeldToken, now: float) -> TokenAnswer:
     """Return one token; `now` in unix seconds."""
+    token = held.stored
     return {
-        "id": token.id,
+        "id": held.id,
         "name": token.name,
         "scopes": token.scopes,
         "created_at": format_moment(token.created_at),
         "expires_at": _moment_or_none(token.expires_at),
-        "last_used_at": _moment_or_none(token.last_used_at),
-        "expired": token.expires_at is not None and token.expires_at <= now,
+        "last_used_at": _moment_or_none(held.last_used_at),
+        "expired": held.has_expired(now),
     }
 
 

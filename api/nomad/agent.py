@@ -67,13 +67,13 @@ class AgentRoutes:
 
         def build() -> Response:
             answer: NomadSelf = {
-                "config": config_answer(view.config_view(), view.version, view.cluster.servers()),
+                "config": config_answer(view.config, view.version, view.cluster.servers()),
                 "member": local_answer(view),
                 "stats": stats_answer(view),
             }
             return Response(encode_json(answer, is_pretty))
 
-        return RecentResponse(lambda: (view.generation, view.cluster.servers(), view.config_view()), build)
+        return RecentResponse(lambda: (view.generation, view.cluster.servers(), view.config), build)
 
     @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers)
     def members(self, request: Request) -> Response | Steps[Response]:

@@ -5,16 +5,16 @@ A key for a feature that Shoal lacks has a zero value. So do the Vault and Consu
 
 from typing import Any, Final
 
+from shoal.api.facade import Config
 from shoal.api.facade.facade import OWN_VERSION_KEY
-from shoal.api.facade.status import ConfigView
 
 API_VERSION: Final = "1.0.18"
 """The Nomad version that this dialect implements. Clients check it."""
 
 
-def config_answer(config: ConfigView, version: str, servers: tuple[str, ...]) -> dict[str, Any]:
+def config_answer(config: Config, version: str, servers: tuple[str, ...]) -> dict[str, Any]:
     """Return the `config` section of /v1/agent/self; `version` is Shoal's own."""
-    gossip = config.advertise
+    gossip = config.advertise or config.bind
     http = config.http
     return {
         "Addresses": {"HTTP": http.host if http else "", "RPC": config.bind.host, "Serf": config.bind.host},
@@ -22,19 +22,19 @@ def config_answer(config: ConfigView, version: str, servers: tuple[str, ...]) ->
         "BindAddr": config.bind.host,
         "Client": _client(servers, version),
         "Consul": _consul(),
-        "DataDir": config.data_dir,
+        "DataDir": str(config.data_dir),
         "Datacenter": config.datacenter,
-        "DevMode": config.dev_mode,
+        "DevMode": False,
         "DisableAnonymousSignature": True,
         "DisableUpdateCheck": True,
         "EnableDebug": False,
         "EnableSyslog": False,
-        "Files": list(config.config_files),
+        "Files": list(map(str, config.files)),
         "HTTPAPIResponseHeaders": {},
-        "LeaveOnInt": config.leave_on_interrupt,
+        "LeaveOnInt": True,
         "LeaveOnTerm": config.leave_on_terminate,
         "LogLevel": config.log_level.upper(),
-        "NodeName": config.node_name,
+        "NodeName": config.name,
         "Ports": {"HTTP": http.port if http else 0, "RPC": gossip.port, "Serf": gossip.port},
         "Profile": config.profile,
         "Region": config.region,
@@ -42,11 +42,11 @@ def config_answer(config: ConfigView, version: str, servers: tuple[str, ...]) ->
         "Server": _server(config),
         "SyslogFacility": "",
         "TLSConfig": {
-            "CAFile": config.client_authorities,
-            "CertFile": config.certificate,
-            "EnableHTTP": bool(config.certificate),
+            "CAFile": str(config.http_tls_client_ca or ""),
+            "CertFile": str(config.http_tls_cert or ""),
+            "EnableHTTP": bool(config.http_tls_cert),
             "EnableRPC": True,
-            "KeyFile": config.certificate_key,
+            "KeyFile": str(config.http_tls_key or ""),
             "VerifyServerHostname": False,
         },
         "Telemetry": _telemetry(),
@@ -98,7 +98,7 @@ def _consul() -> dict[str, Any]:
     }
 
 
-def _server(config: ConfigView) -> dict[str, Any]:
+def _server(config: Config) -> dict[str, Any]:
     return {
         "BootstrapExpect": 0,
         "DataDir": "",
@@ -109,7 +109,7 @@ def _server(config: ConfigView) -> dict[str, Any]:
         "NumSchedulers": 0,
         "ProtocolVersion": 0,
         "RejoinAfterLeave": config.rejoin_after_leave,
-        "RetryInterval": f"{config.retry_interval_s:g}s",
+        "RetryInterval": "30s",
         "RetryJoin": list(config.join),
         "RetryMaxAttempts": 0,
         "StartJoin": list(config.join),

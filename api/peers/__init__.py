@@ -1,7 +1,6 @@
-"""The Peers API: the members of the cluster, added and removed by their addresses and ids.
+"""The Peers API, which adds members by address and removes them by ID. `peer` has the routes.
 
-`peer` has the routes. Tokens are read from `Authorization: Bearer` alone and always required; errors are JSON:
-{"error": sentence, "code": CODE}.
+Every route needs a token in `Authorization: Bearer`. Errors are JSON: {"error": message, "code": CODE}.
 """
 
 from shoal.api.peers.peer import add_peer_routes

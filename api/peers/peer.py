@@ -1,7 +1,7 @@
-"""The routes under /v1/peers: list, get, add, rename, delete, and leave.
+"""The routes under /v1/peers.
 
-The right is checked before the peer's existence, and before the body is read. A change, once begun, is finished though
-the client hangs up.
+Access is checked before the peer's existence and before the body is read. Short writes are shielded, so that a shutdown
+cannot interrupt them.
 """
 
 from typing import TypedDict
@@ -84,7 +84,7 @@ class PeerChange(msgspec.Struct, frozen=True):
 
 
 class PeerRoutes:
-    """Handlers over one node."""
+    """The handlers for /v1/peers."""
 
     def __init__(self, view: Facade, access: Access) -> None:
         self._view = view
@@ -161,18 +161,19 @@ class PeerRoutes:
         """Leave the cluster but keep running. A join or POST /v1/peers brings the node back."""
         by = describe_caller(request, self._access.require(Scope.ADMIN, request))
         with request.waiting_for_nodes():
-            departure = await self._view.peers.leave(by)
+            await self._view.cluster.leave(True, by)
+        local = self._view.members.local()
         answer: DepartureAnswer = {
-            "peer_id": departure.peer_id,
-            "version": departure.version,
+            "peer_id": local.id,
+            "version": local.incarnation,
             "is_active": False,
-            "deactivated_at": format_second(departure.deactivated_at),
+            "deactivated_at": format_second(local.since),
         }
         return json_response(request, answer)
 
 
 def peer_answer(peer: PeerView) -> PeerAnswer:
-    """Return one peer."""
+    """Serialize a peer."""
     return {
         "id": peer.id,
         "name": peer.name,

@@ -94,8 +94,8 @@ class AgentRoutes(Handlers):
             node = catalog.node(local.name)
             node_id = "" if node is None or node.member_id != local.id else node.id
             answer: ConsulSelf = {
-                "Config": config_answer(view.config_view(), node_id, view.version, own_address),
-                "DebugConfig": debug_config_answer(view.config_view(), own_address),
+                "Config": config_answer(view.config, node_id, view.version, own_address),
+                "DebugConfig": debug_config_answer(view.config, own_address),
                 "Coord": coordinate_shape(node.coordinate) if node and node.coordinate else None,
                 "Member": local_answer(view, node_id),
                 "Stats": stats_answer(view),
@@ -105,7 +105,7 @@ class AgentRoutes(Handlers):
 
         def version() -> object:
             indexes = (catalog.index(TopicWatch("services")), catalog.index(TopicWatch("checks")))
-            return view.generation, indexes, view.config_view()
+            return view.generation, indexes, view.config
 
         return RecentResponse(version, build)
 

@@ -5,7 +5,7 @@ A key for a feature that Shoal lacks has a zero value. Consul's keys for tokens 
 
 from typing import Any, Final
 
-from shoal.api.facade.status import ConfigView
+from shoal.api.facade import Config
 from shoal.protocol.address import Address
 
 OFF: Final = -1
@@ -18,30 +18,30 @@ API_VERSION: Final = "1.8.7"
 """The Consul version that this dialect implements. Clients check it; Nomad requires 1.8.0."""
 
 
-def config_answer(config: ConfigView, node_id: str, version: str, http: Address | None) -> dict[str, Any]:
+def config_answer(config: Config, node_id: str, version: str, http: Address | None) -> dict[str, Any]:
     """Return the `Config` section of /v1/agent/self; `http` is where this dialect listens, `version` is Shoal's own."""
-    gossip = config.advertise
+    gossip = config.advertise or config.bind
     plain, encrypted = _http_ports(config, http)
     return {
         "AdvertiseAddr": gossip.host,
         "Bootstrap": False,
         "BindAddr": config.bind.host,
-        "CAFile": config.client_authorities,
-        "CertFile": config.certificate,
+        "CAFile": str(config.http_tls_client_ca or ""),
+        "CertFile": str(config.http_tls_cert or ""),
         "ClientAddr": http.host if http else "",
         "DNSRecursor": "",
         "DNSRecursors": [],
-        "DataDir": config.data_dir,
+        "DataDir": str(config.data_dir),
         "Datacenter": config.datacenter,
-        "DevMode": config.dev_mode,
+        "DevMode": False,
         "Domain": "consul.",
         "EnableDebug": False,
         "EnableSyslog": False,
-        "KeyFile": config.certificate_key,
+        "KeyFile": str(config.http_tls_key or ""),
         "LeaveOnTerm": config.leave_on_terminate,
         "LogLevel": config.log_level.upper(),
         "NodeID": node_id,
-        "NodeName": config.node_name,
+        "NodeName": config.name,
         "PidFile": "",
         "Ports": {
             "DNS": OFF,
@@ -57,7 +57,7 @@ def config_answer(config: ConfigView, node_id: str, version: str, http: Address 
         "Revision": version,
         "RetryJoin": list(config.join),
         "Server": True,
-        "SkipLeaveOnInt": not config.leave_on_interrupt,
+        "SkipLeaveOnInt": False,
         "StartJoin": list(config.join),
         "StatsiteAddr": "",
         "SyslogFacility": "",
@@ -69,9 +69,9 @@ def config_answer(config: ConfigView, node_id: str, version: str, http: Address 
     }
 
 
-def debug_config_answer(config: ConfigView, http: Address | None) -> dict[str, Any]:
+def debug_config_answer(config: Config, http: Address | None) -> dict[str, Any]:
     """Return the `DebugConfig` section of /v1/agent/self, limited to the keys that clients read."""
-    gossip = config.advertise
+    gossip = config.advertise or config.bind
     plain, encrypted = _http_ports(config, http)
     return {
         "AdvertiseAddrLAN": gossip.host,
@@ -87,10 +87,10 @@ def debug_config_answer(config: ConfigView, http: Address | None) -> dict[str, A
     }
 
 
-def _http_ports(config: ConfigView, http: Address | None) -> tuple[int, int]:
+def _http_ports(config: Config, http: Address | None) -> tuple[int, int]:
     """Return the HTTP and HTTPS ports; one of them is `OFF`."""
     port = http.port if http else OFF
-    return (OFF, port) if config.certificate else (port, OFF)
+    return (OFF, port) if config.http_tls_cert else (port, OFF)
 
 
 def _url(address: Address) -> str:

@@ -105,16 +105,16 @@ async def test_token_of_the_admin_carries_every_right(node: Node, tmp_path: Path
 async def test_token_carries_its_scopes_alone(node: Node, scope: Scope) -> None:
     """A token has the scopes that it was created with, and no other: write does not include read."""
     tokens = Facade(node).tokens
-    made = await tokens.create("ci", [scope.value], None)
-    assert made.secret not in repr(made)
-    assert tokens.authorize(made.secret, scope) == made.token.id
+    secret, made = await tokens.create("ci", [scope.value], None)
+    assert secret not in repr(made)
+    assert tokens.authorize(secret, scope) == made.id
     for other in set(Scope) - {scope}:
         with pytest.raises(MissingScope):
-            tokens.authorize(made.secret, other)
-    assert [token.name for token in tokens.list()] == ["admin.token", "ci"]
-    assert await tokens.revoke(made.token.id)
+            tokens.authorize(secret, other)
+    assert [token.stored.name for token in tokens.list()] == ["admin.token", "ci"]
+    assert await tokens.revoke(made.id)
     with pytest.raises(UnknownToken):
-        tokens.authorize(made.secret, scope)
+        tokens.authorize(secret, scope)
 
 
 async def test_token_with_an_unknown_scope_is_refused(node: Node) -> None:
@@ -131,10 +131,10 @@ async def test_last_admin_token_is_a_conflict(node: Node, monkeypatch: pytest.Mo
     (admin,) = tokens.list()
     with pytest.raises(LastAdminToken):
         await tokens.revoke(admin.id)
-    made = await tokens.create("other", ["admin"], None)
+    _, made = await tokens.create("other", ["admin"], None)
     with monkeypatch.context() as broken:
         broken.setattr(Store, "_commit", _refuse_commit)
-        for change in (tokens.revoke(made.token.id), tokens.create("more", ["admin"], None)):
+        for change in (tokens.revoke(made.id), tokens.create("more", ["admin"], None)):
             with pytest.raises(StoreError, match="the disk is full"):
                 await change
     assert len(tokens.list()) == 2

@@ -41,24 +41,6 @@ def store(tmp_path: Path) -> Store:
     return Store.open(tmp_path / "data")
 
 
-def test_licensing_shows_the_license(store: Store) -> None:
-    """The license is shown with times in unix seconds and the seats taken."""
-    licensing: Licensing = licensing_of(make_license(), store)
-    shown = licensing.current()
-    assert shown is not None
-    assert (shown.license_id, shown.identity, shown.issuer) == ("acme", make_license().identity, ISSUER.public_key)
-    assert (shown.max_nodes, shown.seats_taken) == (5, 7)
-    assert (shown.issued_at, shown.expires_at) == (START_MS / 1000, EXPIRY_S)
-    assert licensing_of(None, store).current() is None
-
-
-def test_licensing_without_expiry(store: Store) -> None:
-    """A license that never expires has no time of expiry."""
-    shown = licensing_of(make_license(expires_at_ms=None), store).current()
-    assert shown is not None
-    assert shown.expires_at is None
-
-
 def test_licensing_warns_by_its_clock_and_seats(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     """The warnings depend on the time and the seats at the moment of the call."""
     monkeypatch.setattr(time, "time", lambda: EXPIRY_S - 3 * DAY_S)
@@ -81,9 +63,7 @@ async def test_licensing_applies(store: Store) -> None:
 async def test_view_has_license_and_warnings(node: Node) -> None:
     """The license's warnings are part of the node's health, which stays ok."""
     view = Facade(node)
-    shown = view.licensing.current()
-    assert shown is not None
-    assert shown.seats_taken == 1
+    assert (view.licensing.current(), view.licensing.seats_taken) == (make_license(), 1)
     assert view.health().warnings == node.licensing.warnings(time.time(), 1)
     node.licensing = cluster_license_of(
         make_license(-1_000, expires_at_ms=START_MS - 999 * int(DAY_S) * 1000), node_store(node)

@@ -76,8 +76,9 @@ async def test_self_shows_tls(monkeypatch: pytest.MonkeyPatch) -> None:
     view = MemoryNode()
     tls = (await fetch(view, "GET", "/v1/agent/self")).json["config"]["TLSConfig"]
     assert (tls["EnableHTTP"], tls["CertFile"], tls["KeyFile"], tls["CAFile"]) == (False, "", "", "")
-    shown = replace(view.config_view(), certificate="a.pem", certificate_key="a.key", client_authorities="ca.pem")
-    monkeypatch.setattr(view, "config_view", lambda: shown)
+    view.node.config = replace(
+        view.node.config, http_tls_cert=Path("a.pem"), http_tls_key=Path("a.key"), http_tls_client_ca=Path("ca.pem")
+    )
     tls = (await fetch(view, "GET", "/v1/agent/self")).json["config"]["TLSConfig"]
     assert (tls["EnableHTTP"], tls["CertFile"], tls["KeyFile"], tls["CAFile"]) == (True, "a.pem", "a.key", "ca.pem")
 

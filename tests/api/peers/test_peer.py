@@ -219,7 +219,7 @@ async def test_peer_is_deleted_once() -> None:
     local = await fetch_app(app, "DELETE", f"{PEERS}/{member_id(1)}", ADMIN)
     assert _code(local) == (422, "CANNOT_DELETE_LOCAL")
     assert "/v1/peers/self" in local.json["error"]
-    assert [(one.id, one.revoked) for one in view.peers.revocations()] == [(member_id(2), True)]
+    assert [(one.subject, one.revoked) for one in view.peers.revocations()] == [(identity(2).id, True)]
 
 
 async def test_self_leaves() -> None:

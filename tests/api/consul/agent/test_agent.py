@@ -4,6 +4,7 @@ import json
 import re
 from collections import defaultdict
 from dataclasses import replace
+from pathlib import Path
 from unittest.mock import DEFAULT, AsyncMock
 
 import pytest
@@ -325,7 +326,7 @@ async def test_self_lets_consul_debug_begin() -> None:
 async def test_self_has_the_addresses_of_its_ports() -> None:
     """DebugConfig has the addresses of gossip and HTTP, which Go programs read."""
     view = MemoryNode()
-    config = view.config_view()
+    config = view.config
     debug = (await fetch_consul(view, "GET", "/v1/agent/self")).json["DebugConfig"]
     assert debug["SerfAdvertiseAddrLAN"] == f"tcp://{config.advertise}"
     assert debug["SerfBindAddrLAN"] == f"tcp://{config.bind}"
@@ -337,8 +338,7 @@ async def test_self_has_the_addresses_of_its_ports() -> None:
 async def test_self_shows_tls(monkeypatch: pytest.MonkeyPatch) -> None:
     """With a certificate the port is one of HTTPS, and there is none of HTTP."""
     view = MemoryNode()
-    shown = replace(view.config_view(), certificate="a.pem", certificate_key="a.key")
-    monkeypatch.setattr(view, "config_view", lambda: shown)
+    view.node.config = replace(view.node.config, http_tls_cert=Path("a.pem"), http_tls_key=Path("a.key"))
     answer = (await fetch_consul(view, "GET", "/v1/agent/self")).json
     config, debug = answer["Config"], answer["DebugConfig"]
     assert (config["Ports"]["HTTP"], config["Ports"]["HTTPS"]) == (debug["HTTPPort"], debug["HTTPSPort"]) == (-1, 4646)

@@ -1,65 +1,13 @@
-"""The running configuration and the statistics that the agent reports about itself."""
+"""The statistics that the agent reports about itself."""
 
 import platform
-from dataclasses import dataclass
 
 from shoal.node.node import Node
-from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.version import common_version
 
 OUTDATED_SHOWN = 5
 """How many members with an older protocol version are listed by name."""
-
-
-@dataclass(frozen=True, slots=True)
-class ConfigView:
-    """The running configuration, with addresses as bound and without secrets."""
-
-    node_name: str
-    region: str
-    datacenter: str
-    bind: Address
-    advertise: Address
-    http: Address | None
-    data_dir: str
-    log_level: str
-    profile: str
-    join: tuple[str, ...] = ()
-    config_files: tuple[str, ...] = ()
-    certificate: str = ""
-    """This and the next two are paths, empty if not set."""
-    certificate_key: str = ""
-    client_authorities: str = ""
-    leave_on_interrupt: bool = True
-    leave_on_terminate: bool = False
-    rejoin_after_leave: bool = False
-    dev_mode: bool = False
-    retry_interval_s: float = 30.0
-    """The longest pause between attempts to reach a seed."""
-
-
-def read_config(node: Node, http: Address | None) -> ConfigView:
-    """Return the running configuration."""
-    config = node.config
-    return ConfigView(
-        node_name=config.name,
-        region=config.region,
-        datacenter=config.datacenter,
-        bind=node.driver.datagrams.address,
-        advertise=node.address,
-        http=http,
-        data_dir=str(config.data_dir),
-        log_level=config.log_level,
-        profile=config.profile,
-        join=config.join,
-        config_files=tuple(map(str, config.files)),
-        certificate=str(config.http_tls_cert or ""),
-        certificate_key=str(config.http_tls_key or ""),
-        client_authorities=str(config.http_tls_client_ca or ""),
-        leave_on_terminate=config.leave_on_terminate,
-        rejoin_after_leave=config.rejoin_after_leave,
-    )
 
 
 def read_stats(node: Node) -> dict[str, dict[str, str]]:
