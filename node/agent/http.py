@@ -54,6 +54,7 @@ async def start_http(nursery: trio.Nursery, facade: Facade, config: Config, shut
                 tls,
                 beyond_loopback=config.acl or config.http_allow_open,
                 connections_max=WAITING_CONNECTIONS_MAX,
+                uses_hypercorn=config.http_server == "hypercorn",
             )
             bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
             if tls is None and config.acl and not ip_address(bound.host).is_loopback:

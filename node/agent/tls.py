@@ -31,7 +31,13 @@ def open_tls(config: Config) -> ssl.SSLContext | None:
         raise ConfigError(f"{setting}: {error}") from None
     try:
         client_ca = None if authorities is None else str(authorities)
-        return load_tls(str(certificate), str(key), client_ca, VERSIONS[config.http_tls_min_version])
+        return load_tls(
+            str(certificate),
+            str(key),
+            client_ca,
+            VERSIONS[config.http_tls_min_version],
+            offers_http2=config.http_server == "hypercorn",
+        )
     except ListenFailed as error:
         raise ConfigError(str(error)) from None
 

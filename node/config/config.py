@@ -27,6 +27,7 @@ from shoal.protocol.version import PROTOCOL
 from shoal.protocol.wire.statement import NAME_LENGTH_MAX, NAME_PATTERN
 
 LogLevel = Literal["debug", "info", "warning", "error"]
+HttpServer = Literal["h11", "hypercorn"]
 TlsVersion = Literal["1.2", "1.3"]
 
 DEFAULT_BIND = Address("0.0.0.0", DEFAULT_GOSSIP_PORT)
@@ -97,6 +98,7 @@ class Given(TypedDict, total=False):
     http_tls_key: str | Path | None
     http_tls_client_ca: str | Path | None
     http_tls_min_version: TlsVersion
+    http_server: HttpServer
     offer_metrics: bool
     metrics_per_member: bool
     enable_script_checks: bool
@@ -190,6 +192,8 @@ class Config:
         is_reloaded=True)] = None
     http_tls_min_version: Annotated[TlsVersion, Setting(Kind.TLS_VERSION,
         "Minimum TLS version for HTTPS.", is_reloaded=True)] = "1.2"
+    http_server: Annotated[HttpServer, Setting(Kind.HTTP_SERVER,
+        "HTTP server to use. h11 is the faster one; hypercorn also speaks HTTP/2.")] = "h11"
     offer_metrics: Annotated[bool, Setting(Kind.FLAG,
         "Register the node's HTTP port as the service `shoal`, so that Prometheus can discover all nodes from any "
         "one of them.")] = False

@@ -85,6 +85,7 @@ _METAVARS = {
     Kind.KEYS: "PUBLICKEY",
     Kind.PROFILE: "lan|wan|local",
     Kind.PROTOCOL: "VERSION",
+    Kind.HTTP_SERVER: "h11|hypercorn",
     Kind.TLS_VERSION: "1.2|1.3",
     Kind.LEVEL: "LEVEL",
     Kind.TAGS: "KEY=VALUE",

@@ -49,6 +49,7 @@ _FALSE = frozenset({"0", "f", "false", "no", "off"})
 _PATTERNS = {
     Kind.PLACE: re.compile(r"[A-Za-z0-9_-]{1,64}\Z"),
     Kind.PROFILE: re.compile(r"(lan|wan|local)\Z"),
+    Kind.HTTP_SERVER: re.compile(r"(h11|hypercorn)\Z"),
     Kind.TLS_VERSION: re.compile(r"1\.[23]\Z"),
 }
 _HOST = re.compile(r"(\*\.)?[A-Za-z0-9]([A-Za-z0-9.-]{0,252})\Z")
@@ -280,6 +281,7 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.KEYS: (_is_texts, lambda _, texts: _read_many(texts, _read_key, "public keys", ISSUERS_MAX)),
     Kind.PATH: (_is_text, lambda _, text: read_path(text)),
     Kind.PROFILE: (_is_text, _read_matching),
+    Kind.HTTP_SERVER: (_is_text, _read_matching),
     Kind.TLS_VERSION: (_is_text, _read_matching),
     Kind.PROTOCOL: (_is_whole, _read_protocol),
     Kind.LEVEL: (_is_text, _read_level),

@@ -37,6 +37,7 @@ class Kind(Enum):
     PATH = "a path"
     PROFILE = "lan, wan or local"
     PROTOCOL = f"a protocol version of this release: {SUPPORTED_VERSIONS}"
+    HTTP_SERVER = "h11 or hypercorn"
     TLS_VERSION = "1.2 or 1.3"
     LEVEL = "debug, info, warning or error"
     TAGS = "key=value, once or more"

@@ -19,6 +19,9 @@ from tests.api.memory_node import ADMIN_TOKEN
 
 ADMIN = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
 
+server = "asgi"
+"""What `fetch` goes through: "asgi" calls the app directly; "h11" and "hypercorn" serve it on a socket."""
+
 
 class KnownRule(MatchedRule):
     """A route whose pattern is parsed once for all apps: the tests make thousands, and parsing is most of the cost."""
@@ -97,12 +100,19 @@ async def fetch_consul(
 async def fetch_app(
     app: QuartTrio, method: str, target: str, headers: dict[str, str] | None = None, body: bytes = b""
 ) -> HttpResponse:
-    """Send one request to an app, without a socket; the target is sent as it is written."""
+    """Send one request to an app, through the selected `server`. The target is sent as it is written."""
     path, _, query = target.partition("?")
     sent: list[dict[str, Any]] = []
     all_headers = {"Host": "127.0.0.1:4646", **(headers or {})}
     if body:
         all_headers["Content-Length"] = str(len(body))
+    if server != "asgi":
+        async with serving(app) as address, (client := await RawClient.connect(address)).stream:
+            lines = "".join(f"{name}: {value}\r\n" for name, value in all_headers.items())
+            await client.send(f"{method} {target} HTTP/1.1\r\n".encode() + f"{lines}\r\n".encode("latin-1") + body)
+            response = await client.read_answer(has_body=method != "HEAD")
+        response.headers.pop("date")
+        return response
     scope = {
         "type": "http",
         "asgi": {"spec_version": "2.1", "version": "3.0"},
@@ -146,7 +156,9 @@ async def serving(
 ) -> AsyncIterator[Address]:
     """Serve an app on a free port of loopback; it is stopped in order."""
     shutdown = trio.Event() if shutdown is None else shutdown
-    config = ListenConfig(Address("127.0.0.1", 0), connections_max=connections_max)
+    config = ListenConfig(
+        Address("127.0.0.1", 0), connections_max=connections_max, uses_hypercorn=server == "hypercorn"
+    )
     async with trio.open_nursery() as nursery:
         address: Address = await nursery.start(serve, app, config, shutdown)
         try:
@@ -185,16 +197,26 @@ class RawClient:
         taken, self._held = self._held[:end], self._held[end:]
         return taken
 
-    async def read_answer(self) -> HttpResponse:
-        """Read one answer that has a Content-Length."""
+    async def read_answer(self, has_body: bool = True) -> HttpResponse:
+        """Read one response."""
         head = (await self.read_until(b"\r\n\r\n")).decode()
         first, *lines = head.strip().split("\r\n")
         headers = {line.partition(":")[0].lower(): line.partition(":")[2].strip() for line in lines}
-        size = int(headers["content-length"])
-        while len(self._held) < size:
-            self._held += await self.stream.receive_some(65_536)
-        body, self._held = self._held[:size], self._held[size:]
+        body = b""
+        if has_body and "transfer-encoding" in headers:
+            while chunk := (await self._read(int(await self.read_until(b"\r\n"), 16) + 2))[:-2]:
+                body += chunk
+        elif has_body:
+            body = await self._read(int(headers.get("content-length", 0)))
         return HttpResponse(int(first.split()[1]), headers, body)
+
+    async def _read(self, size: int) -> bytes:
+        while len(self._held) < size:
+            received = await self.stream.receive_some(65_536)
+            assert received, "the connection was closed"
+            self._held += received
+        data, self._held = self._held[:size], self._held[size:]
+        return data
 
     async def fetch(self, method: str, target: str, extra: str = "") -> HttpResponse:
         """Send one request without a body and read its answer."""

@@ -38,6 +38,7 @@ class ListenConfig:
     """Whether a non-loopback address is allowed, which requires access control or an explicit flag."""
     connections_max: int = CONNECTIONS_MAX
     """Lowered if the process may not open that many files."""
+    uses_hypercorn: bool = False
 
 
 def load_tls(
@@ -45,6 +46,8 @@ def load_tls(
     key_file: str,
     client_ca_file: str | None = None,
     version_min: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2,
+    *,
+    offers_http2: bool = False,
 ) -> ssl.SSLContext:
     """Read a certificate chain and its key.
 
@@ -57,7 +60,7 @@ def load_tls(
         context = tls_context(is_server=True)
         context.minimum_version = version_min
         context.load_cert_chain(certificate_file, key_file)
-        context.set_alpn_protocols(["http/1.1"])
+        context.set_alpn_protocols(["h2", "http/1.1"] if offers_http2 else ["http/1.1"])
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
         if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
             reason = "the key does not belong to the certificate"

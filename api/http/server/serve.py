@@ -1,8 +1,9 @@
 """The accept loop and graceful shutdown."""
 
 import logging
+from collections.abc import Callable
 from socket import socket
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
@@ -13,6 +14,9 @@ from shoal.api.http.server.listener import ListenConfig, listen
 from shoal.api.http.server.transport import PlainTransport, TlsTransport, Transport
 from shoal.protocol.address import Address
 from shoal.sockets import bound_address
+
+if TYPE_CHECKING:
+    from shoal.api.http.server.hypercorn_connection import HypercornConnection
 
 GRACE_S: Final = 2.0
 """How long running requests may take to finish at shutdown."""
@@ -38,8 +42,8 @@ async def serve(
         ListenFailed: the socket cannot be bound.
     """
     shutdown = trio.Event() if shutdown is None else shutdown
-    listener = listen(config)
     server = _Server(app, config)
+    listener = listen(config)
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.accept, listener)
@@ -68,7 +72,14 @@ class _Server:
     def __init__(self, app: App, config: ListenConfig) -> None:
         self._tls = config.tls
         self._closing = trio.Event()
-        self.limit = ConnectionLimit(allowed_connections(config.connections_max))
+        self._connection_type: Callable[..., Connection | HypercornConnection] = Connection
+        if config.uses_hypercorn:
+            from shoal.api.http.server.hypercorn_connection import HypercornConnections
+
+            hypercorn = HypercornConnections(config.connections_max)
+            self._connection_type, self.limit = hypercorn.open, ConnectionLimit(hypercorn.connections_max)
+        else:
+            self.limit = ConnectionLimit(allowed_connections(config.connections_max))
         scheme = "http" if config.tls is None else "https"
         self._listener = Listener(app, scheme, {CLOSING: self._closing}, self.limit)
 
@@ -97,12 +108,12 @@ class _Server:
         except OSError:  # the client has disconnected already
             accepted.close()
 
-    def _open(self, accepted: socket) -> Connection:
+    def _open(self, accepted: socket) -> "Connection | HypercornConnection":
         client, server = accepted.getpeername()[:2], accepted.getsockname()[:2]
         transport: Transport = (
             PlainTransport(accepted) if self._tls is None else TlsTransport(accepted, self._tls.context)
         )
-        return Connection(transport, self._listener, client, server)
+        return self._connection_type(transport, self._listener, client, server)
 
     async def finish(self) -> None:
         """Close idle connections, end blocking queries and streams, and give other requests `GRACE_S` to finish."""

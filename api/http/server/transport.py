@@ -7,7 +7,7 @@ loop iteration.
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from socket import IPPROTO_TCP, SHUT_WR, TCP_NODELAY, socket
+from socket import AF_UNIX, IPPROTO_TCP, SHUT_WR, TCP_NODELAY, socket
 from typing import Final, Protocol
 
 import trio
@@ -55,7 +55,8 @@ class PlainTransport:
 
     def __init__(self, connection: socket) -> None:
         connection.setblocking(False)
-        connection.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
+        if connection.family != AF_UNIX:
+            connection.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
         self._socket = connection
         self._is_new = True
 

@@ -1,63 +1,145 @@
-"""The apps under hypercorn: they are ordinary ASGI apps that need nothing of Shoal's own server."""
+"""HTTP/2 under Hypercorn. test_serve.py and the dialects' tests cover HTTP/1.1 on both servers."""
 
-from collections.abc import AsyncIterator, Callable
+import ssl
+import tempfile
 from contextlib import asynccontextmanager
-from functools import partial
-from typing import Any, cast
 
-import hypercorn
-import hypercorn.trio
+import h2.connection
+import h2.events
 import pytest
 import trio
-from hypercorn.typing import ASGIFramework
-from quart_trio import QuartTrio
 
+from shoal.api.http.pipeline import GET
+from shoal.api.http.responses import Response
+from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, load_tls, serve
+from shoal.api.http.validation import BODY_SIZE_MAX
 from shoal.protocol.address import Address
-from tests.api.http_client import RawClient, make_app, make_consul_app
-from tests.api.memory_node import MemoryNode
+from tests.api.http_client import HttpResponse, make_app, make_consul_app, serving
+from tests.api.memory_node import ADMIN_TOKEN, MemoryNode
+from tests.certificate import Authority
+
+pytestmark = pytest.mark.parametrize("http_server", ["hypercorn"], indirect=True)
+
+
+class Http2Client:
+    """Sends requests on one connection, and reads their responses in any order."""
+
+    def __init__(self, stream):
+        self.stream, self._h2 = stream, h2.connection.H2Connection()
+        self._h2.initiate_connection()
+        self._headers, self._bodies, self._ended = {}, {}, set()
+
+    async def send(self, method, path, body=b"", host="localhost", headers=()):
+        number = self._h2.get_next_available_stream_id()
+        head = [(":method", method), (":path", path), (":scheme", "http"), (":authority", host), *headers]
+        self._h2.send_headers(number, head, end_stream=not body)
+        while body and number not in self._ended:
+            if size := min(self._h2.local_flow_control_window(number), 16_384):
+                self._h2.send_data(number, body[:size], end_stream=len(body) <= size)
+                body = body[size:]
+            else:
+                await self._receive()
+        await self.stream.send_all(self._h2.data_to_send())
+        return number
+
+    async def response(self, number):
+        while number not in self._ended:
+            await self._receive()
+        headers = self._headers[number]
+        return HttpResponse(int(headers[":status"]), headers, self._bodies.get(number, b""))
+
+    async def fetch(self, *arguments, **options):
+        with trio.fail_after(20):
+            return await self.response(await self.send(*arguments, **options))
+
+    async def _receive(self):
+        await self.stream.send_all(self._h2.data_to_send())
+        if not (data := await self.stream.receive_some()):
+            raise trio.BrokenResourceError
+        for event in self._h2.receive_data(data):
+            if isinstance(event, h2.events.ResponseReceived):
+                self._headers[event.stream_id] = {name.decode(): value.decode() for name, value in event.headers}
+            elif isinstance(event, h2.events.DataReceived):
+                self._bodies[event.stream_id] = self._bodies.get(event.stream_id, b"") + event.data
+                self._h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
+            elif isinstance(event, h2.events.StreamEnded):
+                self._ended.add(event.stream_id)
 
 
 @asynccontextmanager
-async def under_hypercorn(app: QuartTrio) -> AsyncIterator[Address]:
-    """Serve an app on a free port, by hypercorn with its defaults."""
-    config = hypercorn.Config()
-    config.bind = ["127.0.0.1:0"]
-    config.errorlog = None
+async def connect(address):
+    async with await trio.open_tcp_stream(address.host, address.port) as stream:
+        yield Http2Client(stream)
+
+
+async def test_blocking_queries_share_a_connection_with_the_write_that_wakes_them():
+    async with serving(make_consul_app(MemoryNode())) as address, connect(address) as client:
+        index = (await client.fetch("GET", "/v1/catalog/services")).headers["x-consul-index"]
+        waiting = [await client.send("GET", f"/v1/catalog/services?index={index}") for _ in range(20)]
+        assert (await client.fetch("PUT", "/v1/agent/service/register", b'{"Name": "web"}')).status == 200
+        with trio.fail_after(20):
+            assert all(["web" in (await client.response(number)).json for number in waiting])
+
+
+async def test_tokens_hosts_and_body_sizes_are_checked():
+    async with serving(make_consul_app(MemoryNode(), acl=True)) as address, connect(address) as client:
+        token = [("x-consul-token", ADMIN_TOKEN)]
+        assert (await client.fetch("GET", "/v1/agent/self")).status == 403
+        assert (await client.fetch("GET", "/v1/agent/self", headers=token)).status == 200
+        assert (await client.fetch("GET", "/v1/agent/self", host="other.example", headers=token)).status == 403
+        oversized = bytes(BODY_SIZE_MAX + 1)
+        assert (await client.fetch("PUT", "/v1/agent/service/register", oversized, headers=token)).status == 413
+
+
+async def test_streams_count_against_the_limit_but_health_probes_do_not():
+    async with serving(make_consul_app(MemoryNode()), connections_max=2) as address, connect(address) as client:
+        index = (await client.fetch("GET", "/v1/catalog/services")).headers["x-consul-index"]
+        for _ in range(2):
+            await client.send("GET", f"/v1/catalog/services?index={index}")
+        assert (await client.fetch("GET", "/livez")).status == 200
+        assert (await client.fetch("GET", "/v1/catalog/services")).status == 503
+
+
+async def test_large_responses_arrive_whole():
+    app, body = make_app(MemoryNode()), bytes(range(256)) * 1_000
+    app.add_routes([("/large", GET, lambda _: Response(body))])
+    async with serving(app) as address, connect(address) as client:
+        numbers = [await client.send("GET", "/large") for _ in range(3)]
+        assert [(await client.response(number)).body == body for number in numbers] == [True] * 3
+
+
+async def test_request_that_hypercorn_cannot_decode_closes_only_its_connection():
+    async with serving(make_app(MemoryNode())) as address, connect(address) as good, connect(address) as bad:
+        assert (await good.fetch("GET", "/livez")).status == 200
+        with pytest.raises(trio.BrokenResourceError):
+            await bad.fetch("GET", "/\N{SNOWMAN}")
+        assert (await good.fetch("GET", "/livez")).status == 200
+
+
+async def test_tls_negotiates_http2_and_requires_the_client_certificate(tmp_path):
+    authority = Authority.make(tmp_path / "ca")
+    files = [str(path) for path in authority.issue("agent")]
+    tls = TlsSlot(load_tls(*files, str(authority.certificate), offers_http2=True))
+
+    async def livez(address, *identity):
+        context = ssl.create_default_context(cafile=authority.certificate)
+        context.set_alpn_protocols(["h2"])
+        if identity:
+            context.load_cert_chain(*identity)
+        async with await trio.open_ssl_over_tcp_stream(*address, ssl_context=context, https_compatible=True) as stream:
+            return (await Http2Client(stream).fetch("GET", "/livez")).status, stream.selected_alpn_protocol()
+
     async with trio.open_nursery() as nursery:
-        served: Any = partial(hypercorn.trio.serve, cast(ASGIFramework, app), config)
-        binds = await nursery.start(served)
-        yield Address("127.0.0.1", int(binds[0].rsplit(":", 1)[1]))
+        config = ListenConfig(Address("127.0.0.1", 0), tls, uses_hypercorn=True)
+        address = await nursery.start(serve, make_app(MemoryNode()), config)
+        assert await livez(address, *files) == (200, "h2")
+        with pytest.raises(trio.BrokenResourceError):
+            await livez(address)
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("make", [make_app, make_consul_app])
-async def test_app_is_served_by_hypercorn(make: Callable[[MemoryNode], QuartTrio]) -> None:
-    """Under hypercorn reads, routes, refusals, redirections and bodies work, twice on one connection."""
-    async with under_hypercorn(make(MemoryNode())) as address:
-        client = await RawClient.connect(address)
-        for _ in range(2):
-            for method, target, status in (
-                ("GET", "/livez", 200),
-                ("GET", "/v1/agent/members", 200),
-                ("GET", "/v1/status/peers", 200),
-                ("GET", "/metrics", 200),
-                ("GET", "/v1//agent/self", 301),
-                ("GET", "/%zz", 400),
-                ("GET", "/nothing", 404),
-            ):
-                answer = await client.fetch(method, target)
-                assert (answer.status, answer.headers["x-content-type-options"]) == (status, "nosniff"), target
-            body = b'{"address": 1}'
-            head = f"POST /v1/cluster/tokens HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n"
-            await client.send(head.encode() + body)
-            assert (await client.read_answer()).status == 401
-
-
-async def test_blocking_query_under_hypercorn_ends_with_its_wait() -> None:
-    """Under hypercorn a blocking query ends when its wait is over."""
-    async with under_hypercorn(make_consul_app(MemoryNode())) as address:
-        client = await RawClient.connect(address)
-        index = (await client.fetch("GET", "/v1/catalog/services")).headers["x-consul-index"]
-        with trio.fail_after(10):
-            answer = await client.fetch("GET", f"/v1/catalog/services?index={index}&wait=10ms")
-        assert (answer.status, answer.headers["x-consul-index"]) == (200, index)
+async def test_unwritable_temporary_directory_stops_the_start(tmp_path, monkeypatch):
+    app = make_app(MemoryNode())
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
+    with pytest.raises(ListenFailed, match="TMPDIR"):
+        await serve(app, ListenConfig(Address("127.0.0.1", 0), uses_hypercorn=True))

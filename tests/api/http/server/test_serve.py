@@ -15,6 +15,8 @@ from shoal.protocol.address import Address
 from tests.api.http_client import RawClient, make_app, serving
 from tests.api.memory_node import MemoryNode
 
+both_servers = pytest.mark.parametrize("http_server", ["h11", "hypercorn"], indirect=True)
+
 
 def large_app():
     """Return an app that serves a megabyte at /large."""
@@ -67,6 +69,7 @@ async def test_serve_address_of_another_machine() -> None:
         await serve(make_app(MemoryNode()), ListenConfig(Address("192.0.2.1", 0), beyond_loopback=True))
 
 
+@both_servers
 async def test_serve_finishes_what_is_in_service() -> None:
     """At an orderly stop a request in service gets its answer, and no new connection is accepted."""
     begun, proceed, shutdown = trio.Event(), trio.Event(), trio.Event()
@@ -91,6 +94,7 @@ async def test_serve_finishes_what_is_in_service() -> None:
         assert (await client.read_answer()).body == b"done"
 
 
+@both_servers
 async def test_serve_ends_streams_and_idle_connections() -> None:
     """An orderly stop waits neither for a stream of events nor for an idle connection."""
     async with serving(make_app(MemoryNode())) as address:
@@ -104,6 +108,7 @@ async def test_serve_ends_streams_and_idle_connections() -> None:
     assert rest.endswith(b"0\r\n\r\n")
 
 
+@both_servers
 async def test_serve_survives_garbage() -> None:
     """Bytes that are not HTTP end their own connection and no other."""
     async with serving(make_app(MemoryNode())) as address:
@@ -130,6 +135,7 @@ async def test_serve_survives_garbage() -> None:
         assert (await other.fetch("GET", "/livez")).status == 200
 
 
+@both_servers
 async def test_serve_cuts_off_client_that_does_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
     """A client that reads nothing for SEND_S loses its connection."""
     monkeypatch.setattr(transport, "SEND_S", 0.2)
@@ -148,6 +154,7 @@ async def test_serve_cuts_off_client_that_does_not_read(monkeypatch: pytest.Monk
         assert received < 20 * 1_000_000
 
 
+@both_servers
 async def test_serve_bounds_connections() -> None:
     """Beyond the limit the connection idle for longest is closed, and the new one is answered at once."""
     async with serving(make_app(MemoryNode()), connections_max=2) as address:
@@ -161,6 +168,7 @@ async def test_serve_bounds_connections() -> None:
         assert (await first.fetch("GET", "/livez")).status == 200
 
 
+@both_servers
 async def test_serve_silent_crowd_stops_no_client() -> None:
     """However many silent connections are opened, a supervisor is answered at once."""
     async with serving(make_app(MemoryNode()), connections_max=50) as address, trio.open_nursery() as nursery:
@@ -182,6 +190,7 @@ async def test_serve_silent_crowd_stops_no_client() -> None:
         nursery.cancel_scope.cancel()
 
 
+@both_servers
 async def test_serve_reserves_connections_for_supervisors() -> None:
     """While all connections are busy, only /livez and /readyz are answered."""
     begun, proceed = [trio.Event() for _ in range(2)], trio.Event()
@@ -219,6 +228,7 @@ async def test_serve_reserves_connections_for_supervisors() -> None:
             await stream.aclose()
 
 
+@both_servers
 async def test_serve_pipelining_reader_that_never_reads_delays_nobody() -> None:
     """Twice as many clients as slots request long lists and read nothing: others are served at once."""
     async with serving(large_app(), connections_max=200) as address:

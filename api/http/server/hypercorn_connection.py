@@ -1,0 +1,217 @@
+"""One connection served by Hypercorn, which adds HTTP/2 (`--http-server hypercorn`).
+
+Hypercorn's public API cannot limit connections, replace a certificate or schedule a TLS handshake, and an exception on
+one connection stops the whole server. So Shoal accepts each connection and terminates TLS as usual, then relays the
+plaintext to a Hypercorn server that has no other client. Hypercorn recognizes HTTP/2 by its connection preface.
+"""
+
+import logging
+import math
+import socket
+import sys
+import tempfile
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import Any, Final
+
+import h11
+import hypercorn.trio
+import trio
+from hypercorn.config import Sockets
+
+from shoal.api.http.server.connection import HEAD_SIZE_MAX, LINGER_S, OVERLOADED, SUPERVISED, Listener
+from shoal.api.http.server.connection_limit import allowed_connections
+from shoal.api.http.server.listener import ListenFailed
+from shoal.api.http.server.transport import SEND_S, Disconnected, PlainTransport, Transport
+from shoal.http_parser import use_linear_patterns
+from shoal.scheduler import yield_if_busy
+
+FILES_PER_CONNECTION: Final = 4
+"""The client's socket, both ends of the relay, and Hypercorn's listener."""
+STREAMS_MAX: Final = 256
+"""Concurrent requests on one HTTP/2 connection. Go's client opens another connection beyond that."""
+STARTUP_S: Final = 0.1
+"""A connection cannot be evicted for this long after its first bytes, while they make their way to the app."""
+CHUNK_SIZE: Final = 64 << 10
+"""Hypercorn copies what it is given, so a large body is passed to it in pieces."""
+
+_log: Final = logging.getLogger("shoal.http")
+
+
+class HypercornConnections:
+    """Creates the connections of one listener, and limits the requests in progress on all of them."""
+
+    def __init__(self, connections_max: int) -> None:
+        """Raises `ListenFailed` if relay sockets cannot be created."""
+        try:
+            for one in _open_relay():
+                one.close()
+        except OSError as error:
+            raise ListenFailed(f"Hypercorn needs a writable temporary directory (TMPDIR): {error}") from None
+        use_linear_patterns(h11)  # Hypercorn uses the installed h11, and only `shoal agent` runs it
+        self.connections_max = allowed_connections(connections_max * FILES_PER_CONNECTION) // FILES_PER_CONNECTION
+        self._requests = trio.Semaphore(connections_max)
+
+    def open(
+        self, transport: Transport, listener: Listener, client: tuple[str, int], server: tuple[str, int]
+    ) -> "HypercornConnection":
+        """Wrap an accepted connection."""
+        scope = {"scheme": listener.scheme, "client": client, "server": server, "state": listener.state}
+        return HypercornConnection(transport, listener, scope, self._requests)
+
+
+class HypercornConnection:
+    """Relays one client's bytes to Hypercorn, and reports its activity to the connection limit."""
+
+    def __init__(
+        self, transport: Transport, listener: Listener, scope: dict[str, Any], requests: trio.Semaphore
+    ) -> None:
+        self._transport = transport
+        self._app = listener.app
+        self._limit = listener.limit
+        self._scope = scope
+        self._requests = requests
+        self._active_count = 0
+        self._has_request = False
+        self._handlers_done = trio.Event()
+        self._handlers_done.set()
+        self._is_reserved = False
+        self._large_body = trio.Lock()
+        self._ending = trio.Event()
+        self._relaying = trio.CancelScope()
+
+    def abort(self) -> None:
+        """Close at once. Handlers that are running still finish."""
+        self._relaying.cancel()
+        self._transport.abort()
+
+    def end_when_idle(self) -> None:
+        """Close once the requests in progress have been answered."""
+        self._ending.set()
+
+    async def run(self) -> None:
+        """Serve the connection. Nothing that the client does makes this raise."""
+        self._is_reserved = self._limit.add(self)
+        try:
+            await self._transport.handshake()
+            self._limit.mark_new(self)
+            if first := await self._transport.receive():  # a silent connection costs no server
+                self._limit.mark_busy(self)
+                listener, relay = _open_relay()
+                with listener, relay:
+                    await self._serve(listener, PlainTransport(relay), first)
+        except Disconnected:
+            pass
+        except Exception as error:  # Hypercorn raises on some malformed requests
+            _log.debug("Hypercorn closed a connection: %r", error)
+        finally:
+            self._limit.remove(self)
+            self._transport.abort()
+
+    async def _serve(self, listener: socket.socket, inner: Transport, first: bytes) -> None:
+        serve = partial(hypercorn.trio.serve, shutdown_trigger=self._ending.wait, mode="asgi")
+        async with trio.open_nursery() as nursery:
+            try:
+                await nursery.start(serve, self._handle, _Config(listener))
+                with self._relaying, suppress(Disconnected):
+                    await inner.send(memoryview(first), lambda: None)
+                    async with trio.open_nursery() as directions:
+                        directions.start_soon(self._copy, self._transport, inner)
+                        directions.start_soon(self._copy, inner, self._transport)
+                        await trio.sleep(STARTUP_S)
+                        if not self._has_request:
+                            self._limit.mark_new(self)
+            finally:
+                inner.abort()
+                self.abort()
+            with trio.move_on_after(SEND_S):
+                await self._handlers_done.wait()
+            nursery.cancel_scope.cancel()
+
+    async def _copy(self, source: Transport, target: Transport) -> None:
+        """Relay one direction. When it ends, the other gets `LINGER_S` more."""
+        with suppress(Disconnected):
+            while data := await source.receive():
+                await target.send(memoryview(data), lambda: None)
+            await target.send_end()
+        self._relaying.deadline = min(self._relaying.deadline, trio.current_time() + LINGER_S)
+
+    async def _handle(self, scope: Any, receive: Any, send: Any) -> None:
+        """The ASGI app that Hypercorn runs: the listener's app, with the real client and the limits."""
+        if scope["type"] == "lifespan":
+            for _ in ("startup", "shutdown"):
+                await send({"type": f"{(await receive())['type']}.complete"})
+            return
+        scope |= self._scope
+        send = partial(self._send, send)
+        if not self._active_count:
+            self._has_request, self._handlers_done = True, trio.Event()
+        self._active_count += 1
+        self._limit.mark_busy(self)
+        try:
+            await yield_if_busy()  # one read can hold many HTTP/2 requests
+            if scope["type"] != "http" or scope["raw_path"] in SUPERVISED:
+                await self._app(scope, receive, send)
+            elif self._is_reserved or not self._requests.value:
+                await send({"type": "http.response.start", "status": 503, "headers": OVERLOADED.header_list()})
+                await send({"type": "http.response.body", "body": OVERLOADED.body})
+            else:
+                async with self._requests:
+                    await self._app(scope, receive, send)
+        finally:
+            self._active_count -= 1
+            if not self._active_count:
+                self._limit.mark_idle(self)
+                self._handlers_done.set()
+            if self._is_reserved:
+                self._ending.set()
+
+    async def _send(self, send: Any, message: dict[str, Any]) -> None:
+        if self._is_reserved and "headers" in message:  # h2 removes this header from an HTTP/2 response
+            message = {**message, "headers": [*message["headers"], (b"connection", b"close")]}
+        body = message.get("body", b"")
+        if len(body) <= CHUNK_SIZE:
+            await send(message)
+            return
+        async with self._large_body:
+            self._limit.begin_sending(self, body)
+            try:
+                for start in range(0, len(body), CHUNK_SIZE):
+                    await yield_if_busy()
+                    self._limit.record_progress(self)
+                    with trio.move_on_after(SEND_S) as sending:
+                        await send({**message, "body": body[start : start + CHUNK_SIZE], "more_body": True})
+                    if sending.cancelled_caught:  # an HTTP/2 client can withhold flow control credit
+                        self.abort()
+                        return
+                await send({**message, "body": b""})
+            finally:
+                self._limit.end_sending(self)
+
+
+class _Config(hypercorn.Config):
+    """Hypercorn's settings. The connection limit has the timeouts, and the listener's shutdown the grace period."""
+
+    errorlog = None
+    include_server_header = False
+    keep_alive_timeout = graceful_timeout = math.inf
+    keep_alive_max_requests = sys.maxsize
+    h11_max_incomplete_size = h2_max_header_list_size = HEAD_SIZE_MAX
+    h2_max_concurrent_streams = STREAMS_MAX
+
+    def __init__(self, listener: socket.socket) -> None:
+        self._listener = listener
+
+    def create_sockets(self) -> Sockets:
+        return Sockets([], [self._listener], [])
+
+
+def _open_relay() -> tuple[socket.socket, socket.socket]:
+    """Return a listening Unix socket and one connected to it. Its path is removed, so nobody else can connect."""
+    with ExitStack() as on_error, tempfile.TemporaryDirectory() as directory:
+        listener, relay = (on_error.enter_context(socket.socket(socket.AF_UNIX)) for _ in range(2))
+        listener.bind(f"{directory}/s")
+        listener.listen()
+        relay.connect(f"{directory}/s")
+        on_error.pop_all()
+    return listener, relay
