@@ -14,11 +14,16 @@ QUICK_SHARE = 16
 
 def pytest_generate_tests(metafunc):
     package = metafunc.module.__name__.split(".")[2]
-    has_mock_clock = {"autojump_clock", "mock_clock"} & set(metafunc.fixturenames)
-    if package in DIALECTS and inspect.iscoroutinefunction(metafunc.function) and not has_mock_clock:
+    is_direct = {"autojump_clock", "mock_clock", "direct_asgi"} & set(metafunc.fixturenames)
+    if package in DIALECTS and inspect.iscoroutinefunction(metafunc.function) and not is_direct:
         marks = [pytest.mark.long] if zlib.crc32(metafunc.function.__name__.encode()) % QUICK_SHARE else []
         servers = [pytest.param(name, marks=marks) for name in ("h11", "hypercorn")]
         metafunc.parametrize("http_server", ["asgi", *servers], indirect=True)
+
+
+@pytest.fixture
+def direct_asgi():
+    """For tests that expect the app's fixed port."""
 
 
 @pytest.fixture(autouse=True)

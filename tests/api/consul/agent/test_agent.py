@@ -33,6 +33,7 @@ MEMBER_KEYS = {
 }
 
 
+@pytest.mark.usefixtures("direct_asgi")
 async def test_self_has_the_keys_of_every_age() -> None:
     """/v1/agent/self has the whole configuration of 0.7, the six keys of later versions, and what clients compare."""
     answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/self")
@@ -323,6 +324,7 @@ async def test_self_lets_consul_debug_begin() -> None:
     assert answer.json["DebugConfig"]["EnableDebug"] is False
 
 
+@pytest.mark.usefixtures("direct_asgi")
 async def test_self_has_the_addresses_of_its_ports() -> None:
     """DebugConfig has the addresses of gossip and HTTP, which Go programs read."""
     view = MemoryNode()
@@ -335,6 +337,7 @@ async def test_self_has_the_addresses_of_its_ports() -> None:
     assert (debug["HTTPSAddrs"], debug["HTTPSPort"]) == ([], -1)
 
 
+@pytest.mark.usefixtures("direct_asgi")
 async def test_self_shows_tls(monkeypatch: pytest.MonkeyPatch) -> None:
     """With a certificate the port is one of HTTPS, and there is none of HTTP."""
     view = MemoryNode()
