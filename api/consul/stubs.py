@@ -18,11 +18,11 @@ from shoal.api.consul.query_options import read_block_options, read_options
 from shoal.api.consul.request import path_parameter
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.schema import Schema
+from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.pipeline import Handler, Route
 from shoal.api.http.request import Query, Request
 from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi import parameters
-from shoal.api.openapi.operation import Parameter, operation
 from shoal.api.openapi.parameters import BLOCKING, CACHED, CHOICE, LISTING
 from shoal.protocol.catalog.external import UUID_LENGTH
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING

@@ -11,6 +11,7 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.encoding import JsonList, JsonObject, format_moment
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import (
@@ -27,7 +28,6 @@ from shoal.api.native.answers import (
 from shoal.api.native.handlers import Handlers
 from shoal.api.native.member import MemberTexts
 from shoal.api.native.member_filter import read_filter
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import MEMBER_TAG, NAME, PRETTY, STATUS, STAY
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status

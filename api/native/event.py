@@ -34,12 +34,12 @@ from shoal.api.facade.events import (
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, format_moment
+from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Request, parse_index
 from shoal.api.http.responses import OpenStreams, Response, quote_input, write_response
 from shoal.api.native.answers import AnyEventAnswer, EventAnswer, EventHeader, HistoryAnswer
 from shoal.api.native.handlers import Handlers
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EVENT_KIND, EVENTS_INDEX, PRETTY, SINCE
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest

@@ -9,11 +9,11 @@ import trio
 from shoal.api.facade.keys import KeyView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input
 from shoal.api.native.answers import KeyAnswer, KeyChangeAnswer, KeysAnswer, RetiredKeyAnswer
 from shoal.api.native.handlers import Handlers
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import FORCE, PRETTY
 from shoal.protocol.error import InvalidRequest
 

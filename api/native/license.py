@@ -7,11 +7,11 @@ from shoal.api.facade.license import Licensing
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_text_body
 from shoal.api.http.encoding import format_moment
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.native.answers import LicenseAnswer, LicenseTermsAnswer
 from shoal.api.native.handlers import Handlers
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.error import InvalidRequest
 

@@ -8,13 +8,13 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.cache import RecentResponse
 from shoal.api.http.encoding import encode_json
+from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import GET_HEAD, HttpApp, RequestCounter
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response
 from shoal.api.metrics.prometheus import exposition_answer, wants_openmetrics
 from shoal.api.metrics.telemetry import metrics_version
 from shoal.api.native.answers import HealthAnswer
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 
 

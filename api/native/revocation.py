@@ -16,11 +16,11 @@ from shoal.api.facade import Revocation
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.encoding import format_moment
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.native.answers import RevocationAnswer, RevocationsAnswer, RotationAnswer
 from shoal.api.native.handlers import Handlers
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import format_ulid

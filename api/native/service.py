@@ -15,11 +15,11 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import bound_wait_s, build_with_backoff, index_of, require_change, require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Query, Request, parse_index
 from shoal.api.http.responses import Response, write_response
 from shoal.api.native.answers import InstanceAnswer, InstancesAnswer, ServicesAnswer
 from shoal.api.native.handlers import Handlers
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.duration import SECOND, parse_duration

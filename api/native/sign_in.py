@@ -12,11 +12,11 @@ from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import read_body, secret_response
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import CodeAnswer, SignedInAnswer
 from shoal.api.native.handlers import Handlers
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 
 CODE_LASTS_S: Final = 60.0

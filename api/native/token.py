@@ -9,11 +9,11 @@ from shoal.api.facade import HeldToken
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body, secret_response
 from shoal.api.http.encoding import format_moment
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import NewTokenAnswer, RevokedTokenAnswer, TokenAnswer, TokensAnswer
 from shoal.api.native.handlers import Handlers
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest

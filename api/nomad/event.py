@@ -19,6 +19,7 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import encode_json
+from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Query, Request, parse_index
 from shoal.api.http.responses import JSON_TYPE, OpenStreams, Response, quote_input
@@ -26,7 +27,6 @@ from shoal.api.nomad.answers import NomadEvents
 from shoal.api.nomad.event_buffer import NODE, SERVICE, Batch, Entry, EventBuffer
 from shoal.api.nomad.region import check_region
 from shoal.api.nomad.service import NAMESPACE, NAMESPACE_ANY
-from shoal.api.openapi.operation import Parameter, operation
 from shoal.api.openapi.parameters import OF_REGION, ONE_NAMESPACE, Index
 from shoal.protocol.error import InvalidRequest
 from shoal.scheduler import yield_if_busy

@@ -18,12 +18,12 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.log_stream import LogStreams
+from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.request import Query, Request
 from shoal.api.http.responses import JSON_TYPE, Response, quote_input
 from shoal.api.nomad.answers import NomadLogFrame
 from shoal.api.nomad.member import leader_address
 from shoal.api.nomad.region import check_region
-from shoal.api.openapi.operation import Parameter, operation
 from shoal.api.openapi.parameters import REGION
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import parse_ulid

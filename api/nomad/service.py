@@ -18,6 +18,7 @@ from shoal.api.http.auth import Access
 from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_sync
 from shoal.api.http.cache import ResponseCache
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Query, Request, parse_index
 from shoal.api.http.responses import Response
 from shoal.api.nomad.answers import (
@@ -29,7 +30,6 @@ from shoal.api.nomad.answers import (
 )
 from shoal.api.nomad.region import check_region
 from shoal.api.nomad.selection import Selection
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.listed import Indexed

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple, TypedDict
 
 from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
+from shoal.api.http.operation import ATTRIBUTE, Operation, Parameter
 from shoal.api.http.pipeline import HttpApp
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, is_native
-from shoal.api.openapi.operation import ATTRIBUTE, Operation, Parameter
 from shoal.api.openapi.parameters import PATH_PARAMETERS
 from shoal.api.openapi.schema import Schema, build_schemas
 

@@ -4,7 +4,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from shoal.api.openapi.operation import Parameter
+from shoal.api.http.operation import Parameter
 
 Index = Annotated[int, Meta(ge=0)]
 

@@ -7,11 +7,11 @@ from typing import Any
 from jinja2 import Environment
 
 from shoal.api.http.encoding import encode_json, prettify
+from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import GET_HEAD, HttpApp
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, Response
 from shoal.api.openapi.document import build_document
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 from shoal.api.openapi.schema import describe_type
 from shoal.api.ui.bundle import load_bundle

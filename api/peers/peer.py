@@ -16,10 +16,10 @@ from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.cache import CachedListing
 from shoal.api.http.encoding import JsonList, Keep, Moment, encode_json, format_second
+from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, HttpApp
 from shoal.api.http.request import Request, parse_bool
 from shoal.api.http.responses import Problem, Response
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import IS_LOCAL, PRETTY
 from shoal.protocol.error import InvalidRequest
 from shoal.scheduler import Steps

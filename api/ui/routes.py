@@ -2,10 +2,10 @@
 
 from typing import Final
 
+from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import GET_HEAD, HttpApp
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, TEXT_TYPE, Problem, Response
-from shoal.api.openapi.operation import operation
 from shoal.api.ui.bundle import PAGE, File, load_bundle
 
 ASSET_RULE: Final = "/ui/<path:name>"

@@ -24,12 +24,12 @@ from shoal.api.http.cache import CachedListing, RecentResponse
 from shoal.api.http.encoding import JsonList, encode_json
 from shoal.api.http.join import join
 from shoal.api.http.log_stream import LogStreams
+from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.http.responses import TEXT_TYPE, Problem, Response, empty_response, write_response
 from shoal.api.metrics.runtime import runtime_metrics
 from shoal.api.metrics.telemetry import PROMETHEUS, GoMetrics, Telemetry
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EXPRESSION, FORMAT, LOG_JSON, LOG_LEVEL, PRETTY, PRUNE, SEGMENT, WAN
 from shoal.api.ui.routes import TO_PAGE, is_browser
 from shoal.protocol.address import Address

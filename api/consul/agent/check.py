@@ -10,9 +10,9 @@ from shoal.api.consul.request import body_fields, path_parameter
 from shoal.api.consul.serialize import check_shape
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonObject
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, empty_response, write_response
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EXPRESSION, NOTE, PRETTY
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import NotTtl

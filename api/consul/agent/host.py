@@ -16,9 +16,9 @@ import trio
 from shoal.api.consul.answers import ConsulHost
 from shoal.api.consul.handlers import Handlers, json_response
 from shoal.api.facade.tokens import Scope
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import PRETTY
 
 READ_SIZE_MAX: Final = 1 << 20

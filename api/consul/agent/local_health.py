@@ -16,9 +16,9 @@ from shoal.api.consul.serialize import local_check_shape, service_shape
 from shoal.api.facade.service_health import NodeChecks, limit_repeats
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import JSON_TYPE, Response
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import HEALTH_FORMAT, PRETTY
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import ListedCheck

@@ -5,9 +5,9 @@ import trio
 from shoal.api.consul.handlers import Handlers
 from shoal.api.consul.request import path_parameter
 from shoal.api.facade.tokens import Scope
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.http.responses import Problem, Response, empty_response
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import ENABLE, REASON
 from shoal.protocol.catalog.service import NoSuchService
 from shoal.protocol.catalog.text import quote

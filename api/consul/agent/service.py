@@ -16,10 +16,10 @@ from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import index_of, require_change
 from shoal.api.http.encoding import JsonObject, encode_json
+from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request, parse_bool
 from shoal.api.http.responses import Problem, Response, empty_response, write_response
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
 from shoal.protocol.catalog.registration import OWN_SERVICE, read_service, reject_connect
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX

@@ -22,9 +22,9 @@ from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import CACHED, LISTING, PRETTY, SERVICE_TAG
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING

@@ -17,9 +17,9 @@ from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, write_response
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import BLOCKING, PRETTY, SEGMENT
 from shoal.scheduler import Steps, gather
 

@@ -18,9 +18,9 @@ from shoal.api.facade.catalog import Coordinate
 from shoal.api.facade.errors import MemberNamed
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, Response
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import DC, PRETTY
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalNode

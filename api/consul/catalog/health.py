@@ -13,8 +13,8 @@ from shoal.api.consul.serialize import check_shape, entry_shape
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Query, Request, parse_bool
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import CACHED, LISTING, PASSING, PEER, SERVICE_TAG
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.registration import OWN_SERVICE, SERVICE_NAME_MISSING

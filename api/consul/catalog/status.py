@@ -4,9 +4,9 @@ from shoal.api.consul.answers import Texts
 from shoal.api.consul.handlers import Handlers, json_response
 from shoal.api.consul.query_options import read_datacenter
 from shoal.api.http.blocking import require_sync
+from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
-from shoal.api.openapi.operation import operation
 from shoal.api.openapi.parameters import DC, PRETTY
 
 

@@ -8,10 +8,10 @@ import msgspec
 import pytest
 
 from shoal.api.facade.facade import ReloadReport
+from shoal.api.http.operation import Operation
 from shoal.api.http.request import Query
 from shoal.api.http.responses import JSON_TYPE
 from shoal.api.openapi.document import build_document, read_routes
-from shoal.api.openapi.operation import Operation
 from shoal.api.openapi.schema import build_schemas
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.fields import Fields
