@@ -186,7 +186,7 @@ CASES = [(name, rule) for name, (_, routes) in APPS.items() for rule in routes]
 ALWAYS_ENFORCED = {Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_WRITE}
 
 ARGUMENTS = {
-    "/v1/agent/servers": "?address=127.0.0.1:4648",
+    "/v1/agent/servers": "?address=127.0.0.1",
     "/v1/agent/force-leave": "?node=n2",
     "/v1/agent/maintenance": "?enable=true",
     "/v1/agent/service/maintenance/<rest:service_id>": "?enable=true",

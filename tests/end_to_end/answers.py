@@ -8,6 +8,7 @@ compared with `diff`.
 import http.client
 import json
 import re
+import socket
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -27,6 +28,10 @@ ENDS = {"/v1/cluster/leave", "/v1/agent/leave", "/v1/peers/self", "/v1/cluster/k
 """Requests made only without a token, because with one they would end the agents or replace their keys."""
 MEASURED = re.compile(r"/metrics$|/host$|/self$|/coordinate/")
 """Routes whose numbers are measurements."""
+
+CLOSED = "<closed address>"
+"""Stands for a port that the recorder holds without listening, so that a join reaches no other program."""
+JOIN = "/v1/agent/join/<rest:address>"
 
 SERVICES: tuple[dict[str, Any], ...] = (
     {"Name": "web", "ID": "web-1", "Port": 8080, "Tags": ["v1", "blue"], "Meta": {"owner": "ops"}},
@@ -49,7 +54,7 @@ BODIES: dict[str, tuple[Any, ...]] = {
     "/v1/cluster/keys": ({}, {"key": "short"}),
     "/v1/cluster/revocations": ({"id": "short"},),
     "/v1/cluster/license": ({"license": "none"},),
-    "/v1/peers": ({"address": "127.0.0.1:1"}, {"address": ""}, {}),
+    "/v1/peers": ({"address": CLOSED}, {"address": ""}, {}),
     "/v1/peers/<path:peer_id>": ({"display_name": "second"}, {"colour": "red"}),
 }
 """The bodies that are sent to a route, in addition to none."""
@@ -70,10 +75,9 @@ def requests(ids: dict[str, str]) -> Iterator[Said]:
 
 
 def _of_route(app: str, method: str, rule: str, ids: dict[str, str]) -> Iterator[Said]:
-    given = {**GIVEN, "/v1/peers/<path:peer_id>": ids["n2"]}
-    there, nowhere = (
-        concrete(rule, segment) + ARGUMENTS.get(rule, "") for segment in (given.get(rule, "web"), "nobody")
-    )
+    given = {**GIVEN, "/v1/peers/<path:peer_id>": ids["n2"], JOIN: CLOSED}
+    query = f"?address={CLOSED}" if rule == "/v1/agent/servers" else ARGUMENTS.get(rule, "")
+    there, nowhere = (concrete(rule, segment) + query for segment in (given.get(rule, "web"), "nobody"))
     yield app, method, there, None, False
     if rule in ENDS:
         return
@@ -81,7 +85,7 @@ def _of_route(app: str, method: str, rule: str, ids: dict[str, str]) -> Iterator
     if method != "GET":
         for body in BODIES.get(rule, ()):
             yield app, method, there, body, True
-    if nowhere != there:
+    if nowhere != there and rule != JOIN:  # it would look up the name
         yield app, method, nowhere, None, True
 
 
@@ -151,7 +155,7 @@ class Names:
         return re.sub(r"(?<![\w.<])\d+(?![\w.>])|<large>", "<n>", text) if is_measured else text
 
 
-def record(cluster: Cluster) -> Iterator[str]:
+def record(cluster: Cluster, closed: str) -> Iterator[str]:
     """Make every request to the first agent; return a line for each answer."""
     first = cluster.seed
     for agent in cluster.agents[:2]:
@@ -159,11 +163,12 @@ def record(cluster: Cluster) -> Iterator[str]:
     wait_until("it knows all services, and has probed all members", lambda: _is_settled(first))
     names = Names(cluster)
     for app, method, target, body, has_token in requests({agent.name: agent.id for agent in cluster.agents}):
-        answer = ask(first, app, method, target, body, has_token=has_token)
+        sent = json.loads(json.dumps(body).replace(CLOSED, closed))
+        answer = ask(first, app, method, target.replace(CLOSED, closed), sent, has_token=has_token)
         headers = [[name, value] for name, value in answer["headers"] if name.lower() != "content-length"]
         line = {"request": [app, method, target, body, has_token], **answer, "headers": headers}
         is_measured = bool(MEASURED.search(target.partition("?")[0]))
-        line["body"] = names.replace(answer["body"], is_measured=is_measured)
+        line["body"] = names.replace(answer["body"].replace(closed, CLOSED), is_measured=is_measured)
         yield names.replace(json.dumps(line), is_measured=False)
 
 
@@ -175,11 +180,12 @@ def _is_settled(agent: AgentProcess) -> bool:
 
 def main() -> None:
     """Write all answers to the file that is named."""
-    with tempfile.TemporaryDirectory() as directory:
+    with tempfile.TemporaryDirectory() as directory, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
         cluster = Cluster(Path(directory), ("--profile", "local", *CONSUL))
         try:
             start(cluster)
-            Path(sys.argv[1]).write_text("\n".join(record(cluster)) + "\n")
+            Path(sys.argv[1]).write_text("\n".join(record(cluster, f"127.0.0.1:{closed.getsockname()[1]}")) + "\n")
         finally:
             cluster.take_down()
 
