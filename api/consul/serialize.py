@@ -16,7 +16,8 @@ from shoal.api.consul.answers import (
     ConsulTaggedAddress,
 )
 from shoal.api.consul.catalog.content_hash import content_hash
-from shoal.api.facade.catalog import CatalogNode, Coordinate
+from shoal.api.facade import Coordinate
+from shoal.api.facade.catalog import CatalogNode
 from shoal.api.facade.service_health import Instance
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
@@ -143,8 +144,12 @@ def instance_shape(node: CatalogNode, instance: Indexed[Service]) -> ConsulInsta
 
 def coordinate_shape(coordinate: Coordinate) -> ConsulCoordinate:
     """Serialize a network coordinate."""
-    vector, error, adjustment, height = coordinate
-    return {"Vec": vector, "Error": error, "Adjustment": adjustment, "Height": height}
+    return {
+        "Vec": coordinate.vec,
+        "Error": coordinate.error,
+        "Adjustment": coordinate.adjustment,
+        "Height": coordinate.height,
+    }
 
 
 def node_coordinate_shape(node: CatalogNode, coordinate: Coordinate) -> ConsulPlace:

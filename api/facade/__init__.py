@@ -6,13 +6,14 @@ raise the exceptions in `errors`. Where a component of the node needs no transla
 Times are Unix seconds and IDs are ULID strings unless stated otherwise.
 
 Reading order: `facade`, then one module per subject: `members` (with `explain`), `cluster`, `keys`, `peers`, `catalog`
-(with `service_health` and `distance`), `external`, `tokens`, `license`, `events`, `stats`, `metrics` and `log`.
+(with `service_health`), `external`, `tokens`, `license`, `events`, `stats`, `metrics` and `log`.
 """
 
 from shoal.api.facade.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.storage.tokens import HeldToken
 from shoal.protocol.license.license import License
+from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.wire.statement import Revocation
 
-__all__ = ["Config", "Facade", "HeldToken", "License", "Revocation"]
+__all__ = ["Config", "Coordinate", "Facade", "HeldToken", "License", "Revocation"]

@@ -6,8 +6,9 @@ and increases whenever the topic's data may have changed.
 Iterators are lazy and survive concurrent changes: they skip nodes that were removed and may miss nodes that were added.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from math import inf
 from typing import Literal
 from uuid import UUID
 
@@ -22,12 +23,9 @@ from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
-from shoal.protocol.swim.facts import vivaldi
+from shoal.protocol.swim.facts.vivaldi import ORIGIN, Coordinate
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid
-
-Coordinate = tuple[tuple[float, ...], float, float, float]
-"""A network coordinate as in Serf: eight dimensions, error, adjustment and height, in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,12 +92,26 @@ class CatalogView:
         id = self._catalog.find(name)
         return None if id is None else self._view_of(id)
 
+    def distance_from(self, name: str) -> Callable[[CatalogNode], float] | None:
+        """Return a sort key for the distance from a node, or None if the node is unknown or has no coordinate."""
+        source = self.node(name)
+        if source is None or source.coordinate is None:
+            return None
+        own_id, origin = source.member_id, source.coordinate
+
+        def measure(node: CatalogNode) -> float:
+            if node.member_id == own_id:  # its height would count twice, and another node could seem nearer
+                return 0.0
+            return inf if node.coordinate is None else origin.distance_s(node.coordinate)
+
+        return measure
+
     def _view(self, member: Member) -> CatalogNode:
         facts = self._catalog.of(member.id)
         is_local = member.id == self._node.membership.own_id
         coordinate = self._node.engine.coordinate
         if not is_local and coordinate is not None:  # without measurements there are no coordinates
-            coordinate = facts.coordinate or vivaldi.ORIGIN
+            coordinate = facts.coordinate or ORIGIN
         return CatalogNode(
             id=str(UUID(bytes=member.id)),
             member_id=format_ulid(member.id),
@@ -108,7 +120,7 @@ class CatalogView:
             datacenter=datacenter_of(member),
             meta={key: value for key, value in member.record.tags if key not in RESERVED_TAGS},
             is_failed=member.serf_status is Status.FAILED,
-            coordinate=show_coordinate(coordinate),
+            coordinate=coordinate,
             create_index=facts.create_index,
             modify_index=facts.modify_index,
         )
@@ -123,7 +135,7 @@ class CatalogView:
             datacenter=node.datacenter,
             meta=dict(node.meta),
             is_failed=False,
-            coordinate=show_coordinate(facts.coordinate),
+            coordinate=facts.coordinate,
             create_index=facts.create_index,
             modify_index=facts.modify_index,
             is_external=True,
@@ -219,8 +231,3 @@ class CatalogView:
 
 def _topic(watch: TopicWatch) -> Topic:
     return (watch.kind, watch.name.lower())
-
-
-def show_coordinate(held: vivaldi.Coordinate | None) -> Coordinate | None:
-    """Convert one of the engine's coordinates."""
-    return None if held is None else (tuple(held.vec), held.error, held.adjustment, held.height)

@@ -6,7 +6,6 @@ it was registered with.
 
 from collections.abc import Sequence
 
-from shoal.api.facade.catalog import Coordinate
 from shoal.api.facade.errors import MemberNamed
 from shoal.node.node import Node
 from shoal.node.services.external_registry import TOMBSTONES_MAX
@@ -15,7 +14,7 @@ from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, ext
 from shoal.protocol.catalog.service import NoSuchService, Service, name_service
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-from shoal.protocol.swim.facts import vivaldi
+from shoal.protocol.swim.facts.vivaldi import DIMENSIONS, Coordinate
 from shoal.protocol.wire.text import fold_name
 
 
@@ -75,15 +74,13 @@ class ExternalNodes:
 
     async def place(self, node: str, coordinate: Coordinate) -> bool:
         """Set the coordinate of an external node; False if it does not exist."""
-        vector, error, adjustment, height = coordinate
-        if len(vector) != vivaldi.DIMENSIONS:
+        if len(coordinate.vec) != DIMENSIONS:
             raise InvalidRequest("incompatible coordinate")
-        wanted = vivaldi.Coordinate(tuple(vector), error, adjustment, height)
-        if not wanted.is_sound:
+        if not coordinate.is_sound:
             raise InvalidRequest("invalid coordinate")
         if not self._entries.has_node(node):
             return False
-        await self._node.external.save({_key(node, Part.COORDINATE): wanted.encode()})
+        await self._node.external.save({_key(node, Part.COORDINATE): coordinate.encode()})
         return True
 
     def _reject_member(self, name: str) -> None:

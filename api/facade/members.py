@@ -3,13 +3,13 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from shoal.api.facade.catalog import Coordinate, show_coordinate
 from shoal.api.facade.explain import Explanation, explain
 from shoal.node.cluster.tags import RESERVED_TAGS
 from shoal.node.node import Node
 from shoal.node.services.node_list import datacenter_of
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
+from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
 
@@ -135,7 +135,7 @@ class Members:
             first_seen=node.unix_time(member.first_seen),
             rtt_s=node.engine.round_trip_s(member.id),
             created_at=ulid_time_ms(member.id),
-            coordinate=show_coordinate(node.catalog.of(member.id).coordinate),
+            coordinate=node.catalog.of(member.id).coordinate,
         )
 
 

@@ -7,8 +7,7 @@ from typing import Final
 import trio
 from msgspec import Raw
 
-from shoal.api.facade import Facade
-from shoal.api.facade.catalog import Coordinate
+from shoal.api.facade import Coordinate, Facade
 from shoal.api.facade.members import MemberView
 from shoal.api.http.encoding import JsonList, encode_json, format_moment
 from shoal.api.native.answers import CoordinateAnswer, MemberAnswer
@@ -75,5 +74,9 @@ def member_answer(member: MemberView) -> MemberAnswer:
 
 def _coordinate_answer(coordinate: Coordinate) -> CoordinateAnswer:
     """Return a coordinate, all in seconds but the error."""
-    vec, error, adjustment, height = coordinate
-    return {"vec": vec, "error": error, "adjustment": adjustment, "height": height}
+    return {
+        "vec": coordinate.vec,
+        "error": coordinate.error,
+        "adjustment": coordinate.adjustment,
+        "height": coordinate.height,
+    }

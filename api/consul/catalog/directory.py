@@ -11,7 +11,6 @@ from typing import TypeVar
 
 from shoal.api.consul.query_options import NEAR_SELF, Options
 from shoal.api.facade.catalog import CatalogNode, CatalogView, Offer, TopicWatch
-from shoal.api.facade.distance import distance_from
 from shoal.api.facade.service_health import Instance, TagsByService, limit_repeats, read_instances
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
@@ -105,7 +104,7 @@ class Directory:
     def _ordered(self, items: list[Listed], node_of: Callable[[Listed], CatalogNode]) -> Steps[list[Listed]]:
         """Sort by distance if `near` names a node with a coordinate. Nodes without one come last."""
         near = self._options.near
-        measure = distance_from(self._catalog, self._local_name if near == NEAR_SELF else near) if near else None
+        measure = self._catalog.distance_from(self._local_name if near == NEAR_SELF else near) if near else None
         return items if measure is None else (yield from sort(items, lambda item: measure(node_of(item))))
 
 

@@ -14,7 +14,7 @@ from shoal.api.consul.bodies import ConsulDeregistrationBody, ConsulPlaceBody, C
 from shoal.api.consul.handlers import Handlers, failed, json_response
 from shoal.api.consul.query_options import check_datacenter, named_datacenter
 from shoal.api.consul.request import body_fields
-from shoal.api.facade.catalog import Coordinate
+from shoal.api.facade import Coordinate
 from shoal.api.facade.errors import MemberNamed
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
@@ -205,4 +205,4 @@ def _read_coordinate(fields: Fields | None) -> Coordinate:
         raise failed("invalid coordinate")
     vector = fields.numbers("vec")
     error, adjustment, height = (fields.number(name) for name in ("error", "adjustment", "height"))
-    return vector, error, adjustment, height
+    return Coordinate(tuple(vector), error, adjustment, height)

@@ -1,5 +1,6 @@
 """The facade over a node with a real data directory: members, evidence, keys, metrics and tokens."""
 
+import socket
 import sqlite3
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -213,8 +214,10 @@ async def test_servers_are_the_seeds_or_the_node_itself(node: Node) -> None:
     assert view.cluster.servers() == (str(node.address),)
     node.seeds.replace(["10.0.0.1", "[::1]:7"])
     assert view.cluster.servers() == ("10.0.0.1:7946", "[::1]:7")
-    with pytest.raises(InvalidRequest):
-        await view.cluster.replace_servers(["127.0.0.1:1"], 2)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        with pytest.raises(InvalidRequest):
+            await view.cluster.replace_servers([f"127.0.0.1:{closed.getsockname()[1]}"], 2)
     assert node.seeds.seeds == ("10.0.0.1", "[::1]:7")
 
 
