@@ -64,7 +64,7 @@ def _refuse_to_build(*_: object, **__: object) -> tuple[str, str]:
 
 
 def build_http_app(
-    view: Facade, settings: HttpSettings | None = None, counter: RequestCounter | None = None
+    facade: Facade, settings: HttpSettings | None = None, counter: RequestCounter | None = None
 ) -> HttpApp:
     """Build the app for --http: the Nomad dialect, the Peers API and the native routes.
 
@@ -73,19 +73,19 @@ def build_http_app(
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
     app = _new_app(counter)
-    nomad_access = Access(view, nomad_token, settings.acl, NOMAD_WORDING, protects_join=settings.join_requires_token)
-    add_nomad_routes(app, view, nomad_access, counter)
-    add_peer_routes(app, view, Access(view, bearer_token, settings.acl, NATIVE_WORDING))
-    add_native_routes(app, view, Access(view, nomad_token, settings.acl, NATIVE_WORDING), counter)
+    nomad_access = Access(facade, nomad_token, settings.acl, NOMAD_WORDING, protects_join=settings.join_requires_token)
+    add_nomad_routes(app, facade, nomad_access, counter)
+    add_peer_routes(app, facade, Access(facade, bearer_token, settings.acl, NATIVE_WORDING))
+    add_native_routes(app, facade, Access(facade, nomad_token, settings.acl, NATIVE_WORDING), counter)
     add_ui_routes(app)
     add_root_route(app)
-    add_documentation_routes(app, "Shoal: Nomad's dialect, the Peers API and the cluster", view.version)
-    _finish(app, view, settings, ListenerKind.HTTP)
+    add_documentation_routes(app, "Shoal: Nomad's dialect, the Peers API and the cluster", facade.version)
+    _finish(app, facade, settings, ListenerKind.HTTP)
     return app
 
 
 def build_consul_app(
-    view: Facade,
+    facade: Facade,
     settings: HttpSettings | None = None,
     counter: RequestCounter | None = None,
 ) -> HttpApp:
@@ -93,11 +93,11 @@ def build_consul_app(
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
     app = _new_app(counter)
-    add_consul_routes(app, view, Access(view, consul_token, settings.acl, CONSUL_WORDING), counter)
-    add_native_routes(app, view, Access(view, consul_header_token, settings.acl, NATIVE_WORDING), counter)
+    add_consul_routes(app, facade, Access(facade, consul_token, settings.acl, CONSUL_WORDING), counter)
+    add_native_routes(app, facade, Access(facade, consul_header_token, settings.acl, NATIVE_WORDING), counter)
     add_ui_routes(app)
-    add_documentation_routes(app, "Shoal: Consul's dialect and the cluster", view.version)
-    _finish(app, view, settings, ListenerKind.CONSUL)
+    add_documentation_routes(app, "Shoal: Consul's dialect and the cluster", facade.version)
+    _finish(app, facade, settings, ListenerKind.CONSUL)
     return app
 
 
@@ -108,21 +108,21 @@ def _new_app(counter: RequestCounter) -> HttpApp:
     return app
 
 
-def _finish(app: HttpApp, view: Facade, settings: HttpSettings, listener: ListenerKind) -> None:
+def _finish(app: HttpApp, facade: Facade, settings: HttpSettings, listener: ListenerKind) -> None:
     """Set up the validation and the 404 and 405 responses, which depend on the routes."""
     rules = list(app.url_map.iter_rules())
     with_id = [(rule.rule.partition("<")[0], rule.methods) for rule in rules if "/<" in rule.rule]
-    cleaner = PathCleaner((prefix for prefix, _ in with_id), partial(_is_registered, view))
+    cleaner = PathCleaner((prefix for prefix, _ in with_id), partial(_is_registered, facade))
     writes_by_get = (prefix for prefix, methods in with_id if methods == set(GET_PUT))
     app.validator = RequestValidator(settings.allowed_hosts, cleaner, writes_by_get)
     unknown_paths = UnknownPaths((rule.rule for rule in rules), listener)
     app.unmatched = unknown_paths.respond
     if listener is ListenerKind.CONSUL:
-        app.unmatched = ConsulUnmatched(app, view, unknown_paths).respond
+        app.unmatched = ConsulUnmatched(app, facade, unknown_paths).respond
 
 
-def _is_registered(view: Facade, name: str) -> bool:
+def _is_registered(facade: Facade, name: str) -> bool:
     """Return whether this is the ID of a local service or check, or the name of a service or node in the catalog."""
-    if view.services.service(name) or name in view.catalog.local_checks() or view.catalog.node(name):
+    if facade.services.service(name) or name in facade.catalog.local_checks() or facade.catalog.node(name):
         return True
-    return any(services for _, services in view.catalog.instances(name))
+    return any(services for _, services in facade.catalog.instances(name))

@@ -14,8 +14,8 @@ NODE_NAME_MISSING: Final = "Missing node name"
 class Handlers:
     """The base class of a group of handlers. `routes` maps paths to their methods."""
 
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
+    def __init__(self, facade: Facade, access: Access) -> None:
+        self._facade = facade
         self._access = access
 
 

@@ -52,18 +52,18 @@ class RestOfIntentions(Rest):
     part_isolating = False  # werkzeug resets it for a regex without a slash
 
 
-def add_consul_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
+def add_consul_routes(app: HttpApp, facade: Facade, access: Access, counter: RequestCounter) -> None:
     """Add the dialect to an app."""
-    agent, maintenance = AgentRoutes(view, access, counter), MaintenanceRoutes(view, access)
-    services, checks = ServiceRoutes(view, access), CheckRoutes(view, access)
-    catalog, external = CatalogRoutes(view, access), ExternalRoutes(view, access)
-    health, local_health = HealthRoutes(view, access), LocalHealthRoutes(view, access)
-    coordinates, status = CoordinateRoutes(view, access), StatusRoutes(view, access)
-    blocking = Lister(view, access).handler
+    agent, maintenance = AgentRoutes(facade, access, counter), MaintenanceRoutes(facade, access)
+    services, checks = ServiceRoutes(facade, access), CheckRoutes(facade, access)
+    catalog, external = CatalogRoutes(facade, access), ExternalRoutes(facade, access)
+    health, local_health = HealthRoutes(facade, access), LocalHealthRoutes(facade, access)
+    coordinates, status = CoordinateRoutes(facade, access), StatusRoutes(facade, access)
+    blocking = Lister(facade, access).handler
     routes: tuple[Route, ...] = (
         ("/", ("GET", "HEAD", "OPTIONS", "PUT", "POST", "DELETE"), agent.root),
         ("/v1/agent/self", GET, agent.self),
-        ("/v1/agent/host", GET, HostRoutes(view, access).show),
+        ("/v1/agent/host", GET, HostRoutes(facade, access).show),
         ("/v1/agent/members", GET, agent.members),
         ("/v1/agent/metrics", GET, agent.metrics),
         ("/v1/agent/monitor", GET, agent.monitor),
@@ -105,7 +105,7 @@ def add_consul_routes(app: HttpApp, view: Facade, access: Access, counter: Reque
         ("/v1/coordinate/update", PUT, external.set_coordinate),
         ("/v1/status/leader", GET, status.leader),
         ("/v1/status/peers", GET, status.peers),
-        *Stubs(view, access).routes(),
+        *Stubs(facade, access).routes(),
     )
     app.url_map.converters.update(rest=Rest, rest_of_service=RestOfService, rest_of_intentions=RestOfIntentions)
     app.add_routes(routes)
@@ -119,9 +119,9 @@ class ConsulUnmatched:
     Consul's 404 has no body. This one points to the right route, because the `consul` CLI prints the body.
     """
 
-    def __init__(self, app: HttpApp, view: Facade, unknown_paths: UnknownPaths) -> None:
+    def __init__(self, app: HttpApp, facade: Facade, unknown_paths: UnknownPaths) -> None:
         """`app` must already have all its routes."""
-        self._view = view
+        self._facade = facade
         self._unknown_paths = unknown_paths
         self._prefixes = frozenset(
             rule.rule.partition("<")[0] for rule in app.url_map.iter_rules() if "/<rest" in rule.rule
@@ -140,6 +140,6 @@ class ConsulUnmatched:
             body = self._unknown_paths.explain_other(request.path).encode()  # for Nomad's clients, which do not follow
             return Response(body, 301, TEXT_TYPE, (("Location", request.with_query(f"{request.path}/")),))
         # clients read the index of every 404, and fail without it
-        index = str(max(1, self._view.catalog.index(TopicWatch("nodes"))))
+        index = str(max(1, self._facade.catalog.index(TopicWatch("nodes"))))
         message = self._unknown_paths.explain(request.path).encode(errors="replace")
         return Response(message, 404, TEXT_TYPE, (("X-Consul-Index", index),))

@@ -144,25 +144,25 @@ class Stubs(Handlers):
 
         @operation(None, *query, answer=Empty)
         def plan(request: Request, name: str = "") -> Plan:
-            catalog, given = self._view.catalog, request.query()
+            catalog, given = self._facade.catalog, request.query()
             options = read_options(catalog, schema, given) if schema else read_block_options(catalog, given)
             result: Any = lookup(path_parameter(name, request), given) or []
             return Listing(None, (), (), lambda _: result, result), options
 
         plan.__doc__ = summary
-        return Lister(self._view, self._access).handler(plan)
+        return Lister(self._facade, self._access).handler(plan)
 
     def _empty_mesh(self, summary: str, schema: Schema | None) -> Handler:
         """Return a blocking query for the proxies of a service. It has the index of that service."""
 
         @operation(Scope.SERVICE_READ, *((CACHED, *LISTING) if schema else CHOICE), answer=Empty)
         def plan(request: Request, name: str) -> Plan:
-            options = read_options(self._view.catalog, schema, request.query())
+            options = read_options(self._facade.catalog, schema, request.query())
             watches = service_watches(path_parameter(name, request, SERVICE_NAME_MISSING))
             return Listing(Scope.SERVICE_READ, watches, (), lambda _: [], [], may_be_cached=bool(schema)), options
 
         plan.__doc__ = summary
-        return Lister(self._view, self._access).handler(plan)
+        return Lister(self._facade, self._access).handler(plan)
 
     @operation(status=401)
     def acl(self, _request: Request, _rest: str) -> NoReturn:
@@ -174,7 +174,7 @@ class Stubs(Handlers):
     @operation(None, *BLOCKING, status=404)
     def prepared_query(self, request: Request, id: str) -> NoReturn:
         """Return 404 immediately, as Consul does for an unknown prepared query."""
-        read_block_options(self._view.catalog, request.query())
+        read_block_options(self._facade.catalog, request.query())
         name, _, verb = path_parameter(id, request).rpartition("/")
         if not (name and verb in ("execute", "explain")):
             _check_uuid(id, "failed prepared query lookup")
@@ -183,14 +183,14 @@ class Stubs(Handlers):
     @operation(None, *BLOCKING, status=404)
     def intention(self, request: Request, id: str) -> NoReturn:
         """Report that the intention does not exist."""
-        read_block_options(self._view.catalog, request.query())
+        read_block_options(self._facade.catalog, request.query())
         _check_uuid(path_parameter(id, request), "Bad request: failed intention lookup", InvalidRequest)
         raise Problem(404, "NOT_FOUND", "Intention not found", INDEX)
 
     @operation(None, parameters.BY, parameters.SERVICES, *BLOCKING, answer=Intentions)
     def match_intentions(self, request: Request) -> Response:
         """Return an empty list of intentions for each service."""
-        query = read_block_options(self._view.catalog, request.query()).query
+        query = read_block_options(self._facade.catalog, request.query()).query
         if _required(query, "by") not in (["source"], ["destination"]):
             raise failed("'by' parameter must be one of 'source' or 'destination'")
         names = _required(query, "name", is_repeatable=True)
@@ -199,7 +199,7 @@ class Stubs(Handlers):
     @operation(None, parameters.SOURCE, parameters.DESTINATION, parameters.SOURCE_KIND, *BLOCKING, answer=ConsulAllowed)
     def check_intention(self, request: Request) -> Response:
         """Report whether one service may connect to another: always true without `--acl`, and always false with it."""
-        query = read_block_options(self._view.catalog, request.query()).query
+        query = read_block_options(self._facade.catalog, request.query()).query
         kind = query.first("source-type") or "consul"
         [source], [destination] = _required(query, "source"), _required(query, "destination")
         if kind != "consul":

@@ -108,13 +108,13 @@ class Access:
     """Access control for the routes of one dialect."""
 
     def __init__(
-        self, view: Facade, read_token: TokenReader, enforces: bool, wording: Wording, *, protects_join: bool = False
+        self, facade: Facade, read_token: TokenReader, enforces: bool, wording: Wording, *, protects_join: bool = False
     ) -> None:
         self.enforces = enforces
         """Whether `--acl` is on."""
         self.protects_join = protects_join
         """Whether `--acl` also covers Nomad's join, which is open by default."""
-        self._tokens = view.tokens
+        self._tokens = facade.tokens
         self._read_token = read_token
         self._wording = wording
 
@@ -153,7 +153,7 @@ class Access:
         return self._tokens.authorize(request.token(self._read_token), scope)
 
 
-def require_join(request: Request, access: Access, view: Facade) -> None:
+def require_join(request: Request, access: Access, facade: Facade) -> None:
     """Check access to Nomad's join, which is open as in Nomad unless it is protected or would reverse a leave."""
-    if access.protects_join or view.is_leaving:
+    if access.protects_join or facade.is_leaving:
         access.require(Scope.AGENT_WRITE, request)

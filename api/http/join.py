@@ -13,7 +13,7 @@ JOIN_S: Final = 4.5
 """python-nomad disconnects after 5 s."""
 
 
-async def join(request: Request, view: Facade, addresses: Sequence[str]) -> JoinReport:
+async def join(request: Request, facade: Facade, addresses: Sequence[str]) -> JoinReport:
     """Join through the addresses, and report within `JOIN_S`.
 
     Raises:
@@ -21,5 +21,5 @@ async def join(request: Request, view: Facade, addresses: Sequence[str]) -> Join
     """
     with request.waiting_for_nodes():
         with trio.move_on_after(JOIN_S):
-            return await view.cluster.join(addresses, JOIN_S)
+            return await facade.cluster.join(addresses, JOIN_S)
     return JoinReport(0, (f"no answer within {JOIN_S} s",))

@@ -51,10 +51,10 @@ def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
     )  # fmt: skip
 
 
-def exposition_answer(view: Facade, counter: RequestCounter, *, is_open: bool = False) -> Response:
+def exposition_answer(facade: Facade, counter: RequestCounter, *, is_open: bool = False) -> Response:
     """Return the current metrics; with `is_open`, as OpenMetrics."""
     registry = CollectorRegistry()
-    registry.register(_NodeCollector((*view.metrics(), *http_metrics(counter))))
+    registry.register(_NodeCollector((*facade.metrics(), *http_metrics(counter))))
     for collector in _PROCESS_COLLECTORS:
         registry.register(collector)
     if is_open:

@@ -20,9 +20,9 @@ _PEAK_UNIT: Final = 1 if sys.platform == "darwin" else 1_024
 """The unit of `ru_maxrss`, in bytes."""
 
 
-def with_node_stats(groups: dict[str, dict[str, str]], view: Facade) -> dict[str, dict[str, str]]:
+def with_node_stats(groups: dict[str, dict[str, str]], facade: Facade) -> dict[str, dict[str, str]]:
     """Merge the node's own statistics into a dialect's groups. Where both have a value, the node's wins."""
-    for name, values in (("shoal", {"version": view.version}), *view.stats().items()):
+    for name, values in (("shoal", {"version": facade.version}), *facade.stats().items()):
         groups.setdefault(name, {}).update(values)
     return groups
 
@@ -50,16 +50,16 @@ def raft_group() -> dict[str, str]:
     return {**dict.fromkeys(zero, "0"), "last_contact": "never", "latest_configuration": "[]", "state": ""}
 
 
-def serf_group(view: Facade) -> dict[str, str]:
+def serf_group(facade: Facade) -> dict[str, str]:
     """Return the member counts, with zeros for the Serf features that Shoal lacks."""
-    counts = view.members.overview().counts
+    counts = facade.members.overview().counts
     return {
         "members": str(sum(counts.values())),
         "failed": str(counts[Status.FAILED]),
         "left": str(counts[Status.LEFT]),
-        "health_score": str(view.awareness),
+        "health_score": str(facade.awareness),
         "encrypted": "true",
-        "member_time": str(view.generation),
+        "member_time": str(facade.generation),
         "event_time": "0",
         "event_queue": "0",
         "intent_queue": "0",

@@ -50,27 +50,27 @@ class GoMetrics(TypedDict):
     Points: Sequence[str]
 
 
-def metrics_version(view: Facade) -> tuple[int, int]:
+def metrics_version(facade: Facade) -> tuple[int, int]:
     """Return the version of the members and services that the metrics count."""
-    return view.generation, view.catalog.newest
+    return facade.generation, facade.catalog.newest
 
 
 class Telemetry:
     """The metrics of one dialect, measured at most every `RECENT_S`."""
 
     def __init__(
-        self, view: Facade, counter: RequestCounter, more: Callable[[], tuple[Metric, ...]] = lambda: ()
+        self, facade: Facade, counter: RequestCounter, more: Callable[[], tuple[Metric, ...]] = lambda: ()
     ) -> None:
         """`more` adds the dialect's own metrics, to the JSON format only."""
-        self._text = RecentResponse(partial(metrics_version, view), lambda: exposition_answer(view, counter))
+        self._text = RecentResponse(partial(metrics_version, facade), lambda: exposition_answer(facade, counter))
 
         def measure(is_pretty: bool) -> Response:
             now = time.time()
-            metrics = (*view.metrics(), *http_metrics(counter), *more())
-            return Response(encode_json(metrics_answer(metrics, now, now - view.started_at), is_pretty))
+            metrics = (*facade.metrics(), *http_metrics(counter), *more())
+            return Response(encode_json(metrics_answer(metrics, now, now - facade.started_at), is_pretty))
 
-        self._plain = RecentResponse(partial(metrics_version, view), lambda: measure(False))
-        self._pretty = RecentResponse(partial(metrics_version, view), lambda: measure(True))
+        self._plain = RecentResponse(partial(metrics_version, facade), lambda: measure(False))
+        self._pretty = RecentResponse(partial(metrics_version, facade), lambda: measure(True))
 
     def response(self, format: str | None, is_pretty: bool) -> Response:
         """Return all metrics in the requested format."""

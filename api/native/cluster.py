@@ -64,20 +64,20 @@ class MaintenanceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
 class ClusterRoutes(Handlers):
     """The handlers directly under /v1/cluster."""
 
-    def __init__(self, view: Facade, access: Access) -> None:
-        super().__init__(view, access)
-        self._members = MemberTexts(view)
+    def __init__(self, facade: Facade, access: Access) -> None:
+        super().__init__(facade, access)
+        self._members = MemberTexts(facade)
 
     @operation(None, PRETTY, answer=IdentityAnswer)
     def identity(self, request: Request) -> Response:
         """Show the node's public identity. No token is needed, so that another node can invite this one."""
-        local = self._view.members.local()
+        local = self._facade.members.local()
         answer: IdentityAnswer = {
             "peer_id": local.id,
             "public_key": local.public_key,
             "license_id": local.license_id,
-            "cluster_id": self._view.cluster_id,
-            "version": self._view.version,
+            "cluster_id": self._facade.cluster_id,
+            "version": self._facade.version,
             "address": str(local.address),
         }
         return json_response(request, answer)
@@ -86,15 +86,15 @@ class ClusterRoutes(Handlers):
     def members(self, request: Request) -> Steps[Response]:
         """List the members. To follow later changes, start an event stream at the returned `index`."""
         self._access.require(Scope.NODE_READ, request)
-        view, query = self._view, request.query()
+        facade, query = self._facade, request.query()
         is_wanted = read_filter(query)
         fields: dict[str, object] = {
-            "cluster_id": view.cluster_id,
-            "local_id": view.members.local().id,
-            "index": view.events.index,
-            "generation": view.generation,
-            "is_leaving": view.is_leaving,
-            "awareness": view.awareness,
+            "cluster_id": facade.cluster_id,
+            "local_id": facade.members.local().id,
+            "index": facade.events.index,
+            "generation": facade.generation,
+            "is_leaving": facade.is_leaving,
+            "awareness": facade.awareness,
         }
         members = yield from self._members.choose(is_wanted, query.is_pretty)
         fields |= {"agreeing": self._members.agreeing, "members": members}
@@ -105,7 +105,7 @@ class ClusterRoutes(Handlers):
     def own_tags(self, request: Request) -> Response:
         """Show this node's tags, both those from its configuration and those set at run time."""
         self._access.require(Scope.NODE_READ, request)
-        return json_response(request, {"tags": dict(self._view.members.local().tags)})
+        return json_response(request, {"tags": dict(self._facade.members.local().tags)})
 
     @operation(Scope.NODE_READ, PRETTY, answer=ExplanationAnswer)
     def explain(self, request: Request, node: str) -> Response:
@@ -114,7 +114,7 @@ class ClusterRoutes(Handlers):
         return json_response(request, log_answer(self._find(node)))
 
     def _find(self, node: str) -> Explanation:
-        log = self._view.members.explain(node) if len(node) <= NODE_TEXT_MAX else None
+        log = self._facade.members.explain(node) if len(node) <= NODE_TEXT_MAX else None
         if log is None:
             sentence = f"no member {quote_input(node)} is known here: GET /v1/cluster/members lists them"
             raise Problem(404, "NOT_FOUND", sentence)
@@ -130,7 +130,7 @@ class ClusterRoutes(Handlers):
             sentence = f"{found.name} is alive and would stay: stop it, or revoke it"
             raise Problem(409, "NOT_FAILED", sentence)
         with trio.CancelScope(shield=True):
-            await self._view.cluster.force_leave(found.member_id, body.prune)
+            await self._facade.cluster.force_leave(found.member_id, body.prune)
         return json_response(request, {"evicted": found.name})
 
     @operation(Scope.NODE_READ, PRETTY, answer=MaintenanceAnswer)
@@ -145,13 +145,13 @@ class ClusterRoutes(Handlers):
         token_id = self._access.require(Scope.ADMIN, request)
         change = read_body(request, MaintenanceChange)
         with trio.CancelScope(shield=True):
-            await self._view.services.set_maintenance(
+            await self._facade.services.set_maintenance(
                 None, enabled=change.enabled, reason=change.reason, token_id=token_id
             )
         return json_response(request, self._maintenance())
 
     def _maintenance(self) -> MaintenanceAnswer:
-        checks = (listed.check for listed in self._view.catalog.local_checks().values())
+        checks = (listed.check for listed in self._facade.catalog.local_checks().values())
         found = next((check for check in checks if check.is_maintenance and not check.service_id), None)
         return {"enabled": found is not None, "reason": "" if found is None else found.notes}
 
@@ -161,7 +161,7 @@ class ClusterRoutes(Handlers):
         by = describe_caller(request, self._access.require(Scope.ADMIN, request))
         stay = request.query().flag("stay")
         with request.waiting_for_nodes():
-            await self._view.cluster.leave(stay, by)
+            await self._facade.cluster.leave(stay, by)
         return json_response(request, {"left": True, "stay": stay})
 
     @operation(Scope.ADMIN, PRETTY, answer=ReloadAnswer)
@@ -170,7 +170,7 @@ class ClusterRoutes(Handlers):
         self._access.require(Scope.ADMIN, request)
         try:
             with trio.CancelScope(shield=True):
-                report = await self._view.reload()
+                report = await self._facade.reload()
         except InvalidRequest as refusal:
             raise Problem(422, "CONFIGURATION_REFUSED", str(refusal)) from None
         return json_response(request, {"changes": list(report.changes), "restart": list(report.restart)})
@@ -183,7 +183,7 @@ class ClusterRoutes(Handlers):
         if both := sorted(change.set.keys() & set(change.delete)):
             raise InvalidRequest(f"the tag {quote_input(both[0])} is both to be set and to be deleted")
         with trio.CancelScope(shield=True):
-            tags = await self._view.cluster.set_tags(change.set, change.delete)
+            tags = await self._facade.cluster.set_tags(change.set, change.delete)
         return json_response(request, {"tags": dict(tags)})
 
 

@@ -62,8 +62,8 @@ END_TEXT: Final = b'event: end\ndata: {"reason": "the right to follow has ended"
 class EventRoutes(Handlers):
     """The handlers for /v1/cluster/events and /v1/cluster/history."""
 
-    def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
-        super().__init__(view, access)
+    def __init__(self, facade: Facade, access: Access, counter: RequestCounter) -> None:
+        super().__init__(facade, access)
         self._counter = counter
         self._streams = OpenStreams("event")
 
@@ -76,13 +76,13 @@ class EventRoutes(Handlers):
             self._access.require(scope, request)
         given = filter(None, (request.query().first("index"), request.headers().get("Last-Event-ID")))
         try:
-            index = max(map(parse_index, given), default=self._view.events.last_index(kinds))
+            index = max(map(parse_index, given), default=self._facade.events.last_index(kinds))
         except ValueError as error:
             raise InvalidRequest(f"index: {error}") from None
         if request.method == "HEAD":
             return Response(b"", 200, EVENTS_TYPE)
         checks = [self._access.follow(scope, request) for scope in scopes]
-        body = follow(self._view.events, index, request.closing, lambda: all(check() for check in checks), kinds)
+        body = follow(self._facade.events, index, request.closing, lambda: all(check() for check in checks), kinds)
         response = self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, self._end)
         self._counter.streams += 1
         return response
@@ -94,7 +94,7 @@ class EventRoutes(Handlers):
     def history(self, request: Request) -> Steps[Response]:
         """List recent membership changes, by default for the last hour. The node retains about 4,000."""
         self._access.require(Scope.NODE_READ, request)
-        query, bus = request.query(), self._view.events
+        query, bus = request.query(), self._facade.events
         events = JsonList(Raw(_event_json(event)) for event in bus.after(read_moment(query.first("since") or "1h")))
         fields = {"whole_since": format_moment(bus.whole_since()), "index": bus.index, "events": events}
         return write_response(JsonObject(fields.items()), query.is_pretty)

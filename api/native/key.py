@@ -36,7 +36,7 @@ class KeyRoutes(Handlers):
     def list(self, request: Request) -> Response:
         """List the cluster keys, and how many members have confirmed each."""
         self._access.require(Scope.ADMIN, request)
-        keys = self._view.keys.list()
+        keys = self._facade.keys.list()
         return json_response(request, {"keys": [key_answer(key) for key in keys]})
 
     @operation(
@@ -53,7 +53,7 @@ class KeyRoutes(Handlers):
         if secret == b"":  # the node would treat it as missing and generate a key
             raise InvalidRequest("key is empty: give base64 of 32 bytes, or leave it out")
         with trio.CancelScope(shield=True):
-            key = await self._view.keys.add(secret)
+            key = await self._facade.keys.add(secret)
         return json_response(request, key_answer(key), 201)
 
     async def _apply_statement(self, request: Request, body: NewKey) -> Response:
@@ -62,7 +62,7 @@ class KeyRoutes(Handlers):
             raise InvalidRequest("give either key or statement")
         statement, force = _read_base64(body.statement, "statement"), request.query().flag("force")
         with trio.CancelScope(shield=True):
-            key = await self._view.keys.apply_statement(statement, force)
+            key = await self._facade.keys.apply_statement(statement, force)
         return json_response(request, {"retired": key} if isinstance(key, str) else key_answer(key))
 
     @operation(Scope.ADMIN, FORCE, PRETTY, answer=KeyAnswer)
@@ -71,7 +71,7 @@ class KeyRoutes(Handlers):
         self._access.require(Scope.ADMIN, request)
         force = request.query().flag("force")
         with trio.CancelScope(shield=True):
-            key = await self._view.keys.use(key_id, force)
+            key = await self._facade.keys.use(key_id, force)
         if key is None:
             raise _no_such_key(key_id)
         return json_response(request, key_answer(key))
@@ -82,7 +82,7 @@ class KeyRoutes(Handlers):
         self._access.require(Scope.ADMIN, request)
         force = request.query().flag("force")
         with trio.CancelScope(shield=True):
-            is_retired = await self._view.keys.retire(key_id, force)
+            is_retired = await self._facade.keys.retire(key_id, force)
         if not is_retired:
             raise _no_such_key(key_id)
         return json_response(request, {"retired": key_id})

@@ -23,7 +23,7 @@ class LicenseRoutes(Handlers):
     def show(self, request: Request) -> Response:
         """Show the current license, or null if the cluster has none."""
         self._access.require(Scope.NODE_READ, request)
-        return self._answer(self._view.licensing.current(), request)
+        return self._answer(self._facade.licensing.current(), request)
 
     @operation(Scope.ADMIN, PRETTY, body=str, answer=LicenseAnswer)
     async def apply(self, request: Request) -> Response:
@@ -33,11 +33,11 @@ class LicenseRoutes(Handlers):
         if not text.strip():
             raise InvalidRequest("the body is empty, and this route takes a license file as it is")
         with trio.CancelScope(shield=True):
-            license = await self._view.licensing.apply(text)
+            license = await self._facade.licensing.apply(text)
         return self._answer(license, request)
 
     def _answer(self, license: License | None, request: Request) -> Response:
-        shown = None if license is None else license_answer(license, self._view.licensing)
+        shown = None if license is None else license_answer(license, self._facade.licensing)
         return json_response(request, {"license": shown})
 
 

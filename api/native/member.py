@@ -20,8 +20,8 @@ AGE_MAX_S: Final = 1.0
 class MemberTexts:
     """Caches the JSON of each member, so that a filtered request only has to select entries."""
 
-    def __init__(self, view: Facade) -> None:
-        self._view = view
+    def __init__(self, facade: Facade) -> None:
+        self._facade = facade
         self._members: list[tuple[MemberView, Raw]] = []
         self._whole = Raw(b"[]")
         self._generation = -1
@@ -31,10 +31,12 @@ class MemberTexts:
 
     def choose(self, is_wanted: Callable[[MemberView], bool] | None, is_pretty: bool) -> Steps[Raw | JsonList]:
         """Return the JSON list of the members that match, or of all members if `is_wanted` is None."""
-        generation = self._view.generation
+        generation = self._facade.generation
         if generation != self._generation or trio.current_time() - self._made_at > AGE_MAX_S:
-            agreeing = self._view.members.agreeing
-            members = yield from gather((one, Raw(encode_json(member_answer(one)))) for one in self._view.members.all())
+            agreeing = self._facade.members.agreeing
+            members = yield from gather(
+                (one, Raw(encode_json(member_answer(one)))) for one in self._facade.members.all()
+            )
             self._members, self._whole = members, Raw(b"[%b]" % b",".join([text for _, text in members]))
             self._generation, self._made_at, self.agreeing = generation, trio.current_time(), agreeing
         if is_wanted is None and not is_pretty:
@@ -65,7 +67,7 @@ def member_answer(member: MemberView) -> MemberAnswer:
         "first_seen_at": format_moment(member.first_seen),
         "created_at": format_moment(member.created_at / 1000),
         "rtt_s": member.rtt_s,
-        "coordinate": member.coordinate and _coordinate_answer(member.coordinate),
+        "coordinate": None if member.coordinate is None else _coordinate_answer(member.coordinate),
         "since": member.since,
         "first_seen": member.first_seen,
         "created_at_ms": member.created_at,

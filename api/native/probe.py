@@ -18,21 +18,21 @@ from shoal.api.native.answers import HealthAnswer
 from shoal.api.openapi.parameters import PRETTY
 
 
-def add_probe_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
+def add_probe_routes(app: HttpApp, facade: Facade, access: Access, counter: RequestCounter) -> None:
     """Add /livez, /readyz and /metrics."""
 
     @operation(None, PRETTY, answer=HealthAnswer, also=(503,))
     def livez(request: Request) -> Response:
         """Liveness probe: return 200 while the gossip engine is running."""
-        return _health_answer(view.live(), "NOT_LIVE", request)
+        return _health_answer(facade.live(), "NOT_LIVE", request)
 
     @operation(None, PRETTY, answer=HealthAnswer, also=(503,))
     def readyz(request: Request) -> Response:
         """Readiness probe: 200 if the node has joined, serves its catalog, can write to disk and is not leaving."""
-        return _health_answer(view.health(), "NOT_READY", request)
+        return _health_answer(facade.health(), "NOT_READY", request)
 
     plain, openmetrics = (
-        RecentResponse(partial(metrics_version, view), partial(exposition_answer, view, counter, is_open=is_open))
+        RecentResponse(partial(metrics_version, facade), partial(exposition_answer, facade, counter, is_open=is_open))
         for is_open in (False, True)
     )
 

@@ -52,7 +52,7 @@ class RevocationRoutes(Handlers):
     def list(self, request: Request) -> Response:
         """List revocations and reinstatements, sorted by ID."""
         self._access.require(Scope.NODE_READ, request)
-        revocations = [revocation_answer(one) for one in self._view.peers.revocations()]
+        revocations = [revocation_answer(one) for one in self._facade.peers.revocations()]
         return json_response(request, {"revocations": revocations})
 
     @operation(Scope.ADMIN, PRETTY, body=SignedRevocation, answer=RevocationAnswer)
@@ -60,7 +60,7 @@ class RevocationRoutes(Handlers):
         """Revoke or reinstate an ID, and return its resulting revocation record."""
         self._access.require(Scope.ADMIN, request)
         body = read_body(request, SignedRevocation)
-        peers = self._view.peers
+        peers = self._facade.peers
         with trio.CancelScope(shield=True):
             if body.statement is not None and body.id is None and body.revoked is None:
                 held = await peers.apply_statement(_read_statement(body.statement))
@@ -79,7 +79,7 @@ class RevocationRoutes(Handlers):
             raise InvalidRequest(f"{len(body.statements)} statements, at most {STATEMENTS_MAX}")
         statements = [_read_statement(text) for text in body.statements]
         with request.waiting_for_nodes():
-            done = await self._view.keys.rotate(statements)
+            done = await self._facade.keys.rotate(statements)
         answer: RotationAnswer = {
             "key": done.key_id,
             "retired": done.retired,

@@ -14,11 +14,19 @@ from shoal.api.native.sign_in import SignInRoutes
 from shoal.api.native.token import TokenRoutes
 
 
-def add_native_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
+def add_native_routes(app: HttpApp, facade: Facade, access: Access, counter: RequestCounter) -> None:
     """Add the native routes to an app. `access` reads tokens in the way of that app's dialect."""
-    cluster, events, keys = ClusterRoutes(view, access), EventRoutes(view, access, counter), KeyRoutes(view, access)
-    revocations, license = RevocationRoutes(view, access), LicenseRoutes(view, access)
-    tokens, sign_in, services = TokenRoutes(view, access), SignInRoutes(view, access), ServiceListRoutes(view, access)
+    cluster, events, keys = (
+        ClusterRoutes(facade, access),
+        EventRoutes(facade, access, counter),
+        KeyRoutes(facade, access),
+    )
+    revocations, license = RevocationRoutes(facade, access), LicenseRoutes(facade, access)
+    tokens, sign_in, services = (
+        TokenRoutes(facade, access),
+        SignInRoutes(facade, access),
+        ServiceListRoutes(facade, access),
+    )
     routes = (
         ("/v1/cluster/identity", GET_HEAD, cluster.identity),
         ("/v1/cluster/members", GET_HEAD, cluster.members),
@@ -50,4 +58,4 @@ def add_native_routes(app: HttpApp, view: Facade, access: Access, counter: Reque
         ("/v1/cluster/services/<path:name>", GET_HEAD, services.instances),
     )
     app.add_routes(routes)
-    add_probe_routes(app, view, access, counter)
+    add_probe_routes(app, facade, access, counter)

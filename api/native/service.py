@@ -36,8 +36,8 @@ Fields = dict[str, object]
 class ServiceListRoutes(Handlers):
     """The handlers for /v1/cluster/services."""
 
-    def __init__(self, view: Facade, access: Access) -> None:
-        super().__init__(view, access)
+    def __init__(self, facade: Facade, access: Access) -> None:
+        super().__init__(facade, access)
         self._backoff = Backoff()
         self._lists: dict[bool, tuple[int, Response]] = {}
         """The last list with its index, by whether it is pretty."""
@@ -48,7 +48,7 @@ class ServiceListRoutes(Handlers):
         self._access.require(Scope.SERVICE_READ, request)
         index, is_pretty = self._index_when_due(request, LIST_WATCHES), request.query().is_pretty
         if is_pretty not in self._lists or self._lists[is_pretty][0] != index:
-            response = yield from self._build(request, LIST_WATCHES, index, list_services(self._view.catalog))
+            response = yield from self._build(request, LIST_WATCHES, index, list_services(self._facade.catalog))
             self._lists[is_pretty] = (index, response)
         return self._lists[is_pretty][1]
 
@@ -65,7 +65,7 @@ class ServiceListRoutes(Handlers):
         wanted = frozenset(query.every("tag"))
         watches = (TopicWatch("service", name),)
         index = self._index_when_due(request, watches)
-        return self._build(request, watches, index, list_instances(self._view.catalog, name, wanted, is_passing))
+        return self._build(request, watches, index, list_instances(self._facade.catalog, name, wanted, is_passing))
 
     def _index_when_due(self, request: Request, watches: tuple[TopicWatch, ...]) -> int:
         """Return the index of an answer.
@@ -75,9 +75,9 @@ class ServiceListRoutes(Handlers):
             Problem: 503, the catalog cannot be read.
         """
         index, wait_s = _read_wait(request.query())
-        require_sync(request, self._view.catalog)
-        require_change(request, self._view.catalog, watches, index, wait_s)
-        return index_of(self._view.catalog, watches)
+        require_sync(request, self._facade.catalog)
+        require_change(request, self._facade.catalog, watches, index, wait_s)
+        return index_of(self._facade.catalog, watches)
 
     def _build(
         self, request: Request, watches: tuple[TopicWatch, ...], index: int, build: Steps[Fields]
@@ -88,7 +88,7 @@ class ServiceListRoutes(Handlers):
             MustWait: it was slow to build a short while ago.
         """
         known, wait_s = _read_wait(request.query())
-        steps = _write(index, build, self._view.catalog.sync.is_partial, request.query().is_pretty)
+        steps = _write(index, build, self._facade.catalog.sync.is_partial, request.query().is_pretty)
         return build_with_backoff(request, self._backoff, watches, index, wait_s if known else 0.0, steps)
 
 

@@ -39,8 +39,8 @@ class CodeExchange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class SignInRoutes(Handlers):
     """The handlers for /v1/cluster/sign-in. Codes are kept hashed in memory, and work only on their own listener."""
 
-    def __init__(self, view: Facade, access: Access) -> None:
-        super().__init__(view, access)
+    def __init__(self, facade: Facade, access: Access) -> None:
+        super().__init__(facade, access)
         self._codes: dict[bytes, float] = {}
         """Hash to the monotonic time at which it expires, the oldest first."""
 
@@ -62,7 +62,7 @@ class SignInRoutes(Handlers):
             sentence = "this code was used already, or is older than a minute: `shoal ui` makes another"
             raise Problem(401, "UNAUTHORIZED", sentence, {"WWW-Authenticate": "Bearer"})
         with trio.CancelScope(shield=True):
-            secret, _ = await self._view.tokens.create(TOKEN_NAME, TOKEN_SCOPES, TOKEN_LASTS_S)
+            secret, _ = await self._facade.tokens.create(TOKEN_NAME, TOKEN_SCOPES, TOKEN_LASTS_S)
         return secret_response(request, {"token": secret, "expires_in_s": TOKEN_LASTS_S})
 
 

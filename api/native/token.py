@@ -35,7 +35,7 @@ class TokenRoutes(Handlers):
         """List all tokens, including expired ones, oldest first. Secrets are not included."""
         self._access.require(Scope.ADMIN, request)
         now = time.time()
-        tokens = [token_answer(token, now) for token in self._view.tokens.list()]
+        tokens = [token_answer(token, now) for token in self._facade.tokens.list()]
         return json_response(request, {"tokens": tokens})
 
     @operation(Scope.ADMIN, PRETTY, body=TokenRequest, answer=NewTokenAnswer, status=201)
@@ -48,7 +48,7 @@ class TokenRoutes(Handlers):
         except ValueError as error:
             raise InvalidRequest(f"expires_in: {error}") from None
         with trio.CancelScope(shield=True):
-            secret, held = await self._view.tokens.create(body.name, body.scopes, expires_in_s)
+            secret, held = await self._facade.tokens.create(body.name, body.scopes, expires_in_s)
         token = held.stored
         answer: NewTokenAnswer = {
             "token": secret,
@@ -65,7 +65,7 @@ class TokenRoutes(Handlers):
         """Revoke a token."""
         self._access.require(Scope.ADMIN, request)
         with trio.CancelScope(shield=True):
-            is_revoked = await self._view.tokens.revoke(token_id)
+            is_revoked = await self._facade.tokens.revoke(token_id)
         if not is_revoked:
             # the id is not quoted: by mistake it may be a secret
             raise Problem(404, "NOT_FOUND", "there is no token of this id: GET /v1/cluster/tokens lists them")

@@ -47,12 +47,12 @@ ADDRESS_COUNT_MAX: Final = 64
 class AgentRoutes:
     """/v1/agent, /v1/status, /v1/regions and /v1/metrics."""
 
-    def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
-        self._view = view
+    def __init__(self, facade: Facade, access: Access, counter: RequestCounter) -> None:
+        self._facade = facade
         self._access = access
-        self._telemetry = Telemetry(view, counter)
+        self._telemetry = Telemetry(facade, counter)
         self._self = {is_pretty: self._recent_self(is_pretty) for is_pretty in (False, True)}
-        self._members = CachedListing(lambda: view.generation, lambda: members_answer(view))
+        self._members = CachedListing(lambda: facade.generation, lambda: members_answer(facade))
         self._peers: ResponseCache[Response] = ResponseCache()
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=NomadSelf)
@@ -63,17 +63,17 @@ class AgentRoutes:
         return self._self[query.is_pretty].response()
 
     def _recent_self(self, is_pretty: bool) -> RecentResponse:
-        view = self._view
+        facade = self._facade
 
         def build() -> Response:
             answer: NomadSelf = {
-                "config": config_answer(view.config, view.version, view.cluster.servers()),
-                "member": local_answer(view),
-                "stats": stats_answer(view),
+                "config": config_answer(facade.config, facade.version, facade.cluster.servers()),
+                "member": local_answer(facade),
+                "stats": stats_answer(facade),
             }
             return Response(encode_json(answer, is_pretty))
 
-        return RecentResponse(lambda: (view.generation, view.cluster.servers(), view.config), build)
+        return RecentResponse(lambda: (facade.generation, facade.cluster.servers(), facade.config), build)
 
     @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers)
     def members(self, request: Request) -> Response | Steps[Response]:
@@ -81,7 +81,7 @@ class AgentRoutes:
         self._access.require(Scope.NODE_READ, request)
         query = request.query()
         query.check_options()
-        check_region(self._view, query)
+        check_region(self._facade, query)
         return self._members.response(query.is_pretty)
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=Texts)
@@ -89,16 +89,16 @@ class AgentRoutes:
         """List the addresses that this node uses to join the cluster and to recover from partitions."""
         self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
-        return Response(encode_json(sorted(self._view.cluster.servers()), query.is_pretty))
+        return Response(encode_json(sorted(self._facade.cluster.servers()), query.is_pretty))
 
     @operation(Scope.AGENT_WRITE, ADDRESS, REGION)
     async def replace_servers(self, request: Request) -> Response:
         """Replace the list of addresses that this node joins through."""
         addresses = _addresses(request, "missing server address")
         self._access.require(Scope.AGENT_WRITE, request)
-        check_region(self._view, request.query())
+        check_region(self._facade, request.query())
         with request.waiting_for_nodes():
-            await self._view.cluster.replace_servers(addresses, JOIN_S)
+            await self._facade.cluster.replace_servers(addresses, JOIN_S)
         return empty_response()
 
     @operation(None, ADDRESS, *NOMAD_READ, answer=NomadJoin)
@@ -108,10 +108,10 @@ class AgentRoutes:
         This node's own address counts in `num_joined`, as in Nomad; `num_self` counts this node alone. With
         both --acl and --join-requires-token, the route requires `agent:write`.
         """
-        require_join(request, self._access, self._view)
+        require_join(request, self._access, self._facade)
         addresses = _addresses(request, "missing address to join")
-        check_region(self._view, request.query())
-        report = await join(request, self._view, addresses)
+        check_region(self._facade, request.query())
+        report = await join(request, self._facade, addresses)
         answer: NomadJoin = {
             "num_joined": report.answered,
             "error": "" if report.answered else _format_errors(report.errors),
@@ -136,9 +136,9 @@ class AgentRoutes:
             is_prune = bool(prune) and parse_bool(prune or "")
         except ValueError:
             raise InvalidRequest("invalid prune value") from None
-        check_region(self._view, query)
+        check_region(self._facade, query)
         with trio.CancelScope(shield=True):
-            await self._view.cluster.force_leave(node, is_prune)
+            await self._facade.cluster.force_leave(node, is_prune)
         return empty_response()
 
     @operation(None, HEALTH_TYPE, *NOMAD_READ, answer=NomadHealth, also=(500,))
@@ -146,9 +146,9 @@ class AgentRoutes:
         """Report the node's liveness as `client` and its readiness as `server`."""
         query = request.query()
         query.check_options()
-        check_region(self._view, query)
+        check_region(self._facade, query)
         wanted = query.every("type") or ("client", "server")
-        probes = {"client": self._view.live, "server": self._view.health}
+        probes = {"client": self._facade.live, "server": self._facade.health}
         results = {name: _health_shape(probe()) for name, probe in probes.items() if name in wanted}
         return Response(
             encode_json(results, query.is_pretty), 200 if all(one["ok"] for one in results.values()) else 500
@@ -157,29 +157,29 @@ class AgentRoutes:
     @operation(None, OF_REGION, PRETTY, answer=str)
     def leader(self, request: Request) -> Response:
         """Return the gossip address of the oldest alive member; empty if the node has not synced."""
-        require_sync(request, self._view.catalog)
+        require_sync(request, self._facade.catalog)
         query = self._read_query(request)
-        leader = "" if self._view.catalog.sync.is_partial else leader_address(self._view, query.text("region"))
+        leader = "" if self._facade.catalog.sync.is_partial else leader_address(self._facade, query.text("region"))
         return Response(encode_json(leader, query.is_pretty))
 
     @operation(None, OF_REGION, PRETTY, answer=Texts)
     def peers(self, request: Request) -> Steps[Response]:
         """List the gossip addresses of the alive members."""
-        require_sync(request, self._view.catalog)
+        require_sync(request, self._facade.catalog)
         query = self._read_query(request)
-        region, generation = query.text("region"), self._view.generation
+        region, generation = query.text("region"), self._facade.generation
         response = self._peers.find((region, query.is_pretty), generation)
         if response is None:
-            response = yield from write_response((yield from alive_addresses(self._view, region)), query.is_pretty)
+            response = yield from write_response((yield from alive_addresses(self._facade, region)), query.is_pretty)
             self._peers.keep((region, query.is_pretty), generation, response, len(response.body))
         return response
 
     @operation(None, *NOMAD_READ, answer=Texts)
     def regions(self, request: Request) -> Response:
         """List the regions of the members."""
-        require_sync(request, self._view.catalog)
+        require_sync(request, self._facade.catalog)
         query = self._read_query(request)
-        regions = sorted(self._view.members.overview().leaders)
+        regions = sorted(self._facade.members.overview().leaders)
         return Response(encode_json(regions, query.is_pretty))
 
     @operation(Scope.AGENT_READ, FORMAT, *NOMAD_READ, answer=GoMetrics)
@@ -192,7 +192,7 @@ class AgentRoutes:
     def _read_query(self, request: Request) -> Query:
         """Return the query after `check_region` has accepted it."""
         query = request.query()
-        check_region(self._view, query)
+        check_region(self._facade, query)
         return query
 
 

@@ -97,11 +97,11 @@ def _parse_topic(text: str) -> tuple[str, str]:
 class NomadEventStreams:
     """The event streams of one app."""
 
-    def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
-        self._view = view
+    def __init__(self, facade: Facade, access: Access, counter: RequestCounter) -> None:
+        self._facade = facade
         self._access = access
         self._counter = counter
-        self._buffer = EventBuffer(view)
+        self._buffer = EventBuffer(facade)
         self._streams = OpenStreams("event")
 
     @operation(Scope.SERVICE_READ, TOPIC, START_INDEX, ONE_NAMESPACE, OF_REGION, answer=NomadEvents)
@@ -116,12 +116,12 @@ class NomadEventStreams:
         except ValueError as error:
             raise InvalidRequest(f"Unable to parse index: {error}") from None
         query.check_options()
-        require_sync(request, self._view.catalog)
-        check_region(self._view, query)
+        require_sync(request, self._facade.catalog)
+        check_region(self._facade, query)
         closing, checks = request.closing, [self._access.follow(scope, request) for scope in subscription.scopes]
 
         def may_continue() -> bool:
-            return not (closing.is_set() or self._view.catalog.sync.unreadable_reason) and all(c() for c in checks)
+            return not (closing.is_set() or self._facade.catalog.sync.unreadable_reason) and all(c() for c in checks)
 
         body = self._follow(subscription, index, closing, may_continue)
         response = self._streams.respond(body, JSON_TYPE, STREAMS_MAX, self._end)

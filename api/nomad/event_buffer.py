@@ -65,8 +65,8 @@ _NOTHING: Final = _Reported()
 class EventBuffer:
     """The most recent batches of events."""
 
-    def __init__(self, view: Facade) -> None:
-        self._view = view
+    def __init__(self, facade: Facade) -> None:
+        self._facade = facade
         self._reported: dict[str, _Reported] = {}
         self._batches: deque[Batch] = deque()
         self._event_count = 0
@@ -91,11 +91,11 @@ class EventBuffer:
     async def wait(self, number: int) -> None:
         """Return once a batch exists, or a refresh may add it."""
         if number >= self._next_number:
-            await wait_for_any(self._view.catalog, WATCHES, self._index)
+            await wait_for_any(self._facade.catalog, WATCHES, self._index)
 
     async def refresh(self) -> None:
         """Add a batch with the changes since the last refresh, if there are any. Cancellation changes nothing."""
-        catalog = self._view.catalog
+        catalog = self._facade.catalog
         async with self._lock:
             if index_of(catalog, WATCHES) <= self._index:
                 return
@@ -116,12 +116,12 @@ class EventBuffer:
                 self._append(Batch(self._next_number, index, entries))
 
     def _read(self, node: CatalogNode, before: _Reported) -> _Reported:
-        catalog = self._view.catalog
+        catalog = self._facade.catalog
         index = catalog.index(TopicWatch("node", node.name))
         if index == before.index:
             return before
         rows = (registration(node, service) for service in available(catalog, node, catalog.services_of(node)))
-        member = None if node.is_external else self._view.members.named(node.name)
+        member = None if node.is_external else self._facade.members.named(node.name)
         is_in_maintenance = any(listed.check.id == NODE_MAINTENANCE_ID for listed in catalog.checks_of(node))
         return _Reported(
             index,

@@ -61,10 +61,10 @@ def _tags(member: MemberView, is_oldest: bool) -> dict[str, str]:
     return {name: value for name, value in member.tags.items() if name not in RESERVED_TAGS} | made
 
 
-def members_answer(view: Facade) -> JsonObject:
+def members_answer(facade: Facade) -> JsonObject:
     """Build the response of /v1/agent/members."""
-    local, oldest = view.members.local(), view.members.overview().oldest_id
-    members = (member_answer(member, view.is_leaving, member.id == oldest) for member in view.members.all())
+    local, oldest = facade.members.local(), facade.members.overview().oldest_id
+    members = (member_answer(member, facade.is_leaving, member.id == oldest) for member in facade.members.all())
     return JsonObject.of(
         NomadMembers,
         ServerName=local.name,
@@ -74,23 +74,23 @@ def members_answer(view: Facade) -> JsonObject:
     )
 
 
-def local_answer(view: Facade) -> NomadMember:
+def local_answer(facade: Facade) -> NomadMember:
     """Serialize the local member."""
-    local = view.members.local()
-    return member_answer(local, view.is_leaving, local.id == view.members.overview().oldest_id)
+    local = facade.members.local()
+    return member_answer(local, facade.is_leaving, local.id == facade.members.overview().oldest_id)
 
 
-def alive_addresses(view: Facade, region: str = "") -> Steps[JsonList]:
+def alive_addresses(facade: Facade, region: str = "") -> Steps[JsonList]:
     """Return the gossip addresses of the alive members, ordered by ID, optionally in one region."""
     found = (
         str(member.address) if member.serf_status is Status.ALIVE and region in ("", member.region) else ""
-        for member in view.members.all()
+        for member in facade.members.all()
     )
     return JsonList((yield from gather(found, bool)))
 
 
-def leader_address(view: Facade, region: str = "") -> str:
+def leader_address(facade: Facade, region: str = "") -> str:
     """Return the gossip address of the oldest alive member, which stands in for a leader, optionally in one region."""
-    leaders = view.members.overview().leaders
+    leaders = facade.members.overview().leaders
     address = leaders.get(region) if region else next(iter(leaders.values()), None)
     return "" if address is None else str(address)

@@ -47,8 +47,8 @@ PARAMETERS: Final = (
 class NomadMonitor:
     """The log streams of one app."""
 
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
+    def __init__(self, facade: Facade, access: Access) -> None:
+        self._facade = facade
         self._access = access
         self._logs = LogStreams(access)
 
@@ -64,7 +64,7 @@ class NomadMonitor:
         is_json, is_plain, _ = (
             bool(query.first(name)) and query.flag(name) for name in ("log_json", "plain", "log_include_location")
         )
-        check_region(self._view, query)
+        check_region(self._facade, query)
         self._check_target(query)
         follower = LogFollower(level, is_json=is_json)
         if is_plain:
@@ -76,9 +76,9 @@ class NomadMonitor:
         node_id, server_id = query.first("node_id"), query.first("server_id")
         if node_id and server_id:
             raise InvalidRequest("Cannot target node and server simultaneously")
-        local, target = self._view.members.local(), node_id or server_id
+        local, target = self._facade.members.local(), node_id or server_id
         names = {local.id, str(UUID(bytes=parse_ulid(local.id))), local.name, f"{local.name}.{local.region}"}
-        if leader_address(self._view, query.text("region")) == str(local.address):
+        if leader_address(self._facade, query.text("region")) == str(local.address):
             names.add("leader")
         if target and target not in names:
             raise InvalidRequest(f"{quote_input(target)} is not this node: send the request to that node's own agent")

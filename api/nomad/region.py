@@ -9,12 +9,12 @@ from shoal.api.http.responses import Problem
 NO_PATH: Final = "No path to region"
 
 
-def check_region(view: Facade, query: Query) -> None:
+def check_region(facade: Facade, query: Query) -> None:
     """Validate the requested region.
 
     Raises:
         Problem: 500 if no member is in it.
     """
     wanted = query.first("region")
-    if wanted and wanted != view.members.local().region and wanted not in view.members.overview().leaders:
+    if wanted and wanted != facade.members.local().region and wanted not in facade.members.overview().leaders:
         raise Problem(500, "FAILED", NO_PATH)

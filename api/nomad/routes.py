@@ -13,9 +13,9 @@ from shoal.api.nomad.service import ServiceRoutes
 PUT_POST: Final = ("PUT", "POST")
 
 
-def add_nomad_routes(app: HttpApp, view: Facade, access: Access, counter: RequestCounter) -> None:
+def add_nomad_routes(app: HttpApp, facade: Facade, access: Access, counter: RequestCounter) -> None:
     """Add the dialect to an app."""
-    agent, services = AgentRoutes(view, access, counter), ServiceRoutes(view, access)
+    agent, services = AgentRoutes(facade, access, counter), ServiceRoutes(facade, access)
     routes = (
         ("/v1/agent/self", GET, agent.self),
         ("/v1/agent/members", GET, agent.members),
@@ -24,7 +24,7 @@ def add_nomad_routes(app: HttpApp, view: Facade, access: Access, counter: Reques
         ("/v1/agent/join", PUT_POST, agent.join),
         ("/v1/agent/force-leave", PUT_POST, agent.force_leave),
         ("/v1/agent/health", GET, agent.health),
-        ("/v1/agent/monitor", GET, NomadMonitor(view, access).open),
+        ("/v1/agent/monitor", GET, NomadMonitor(facade, access).open),
         ("/v1/status/leader", GET, agent.leader),
         ("/v1/status/peers", GET, agent.peers),
         ("/v1/regions", GET, agent.regions),
@@ -32,6 +32,6 @@ def add_nomad_routes(app: HttpApp, view: Facade, access: Access, counter: Reques
         ("/v1/services", GET, services.list),
         ("/v1/service/<path:name>", GET, services.show),
         ("/v1/service/", GET, services.reject_unnamed),
-        ("/v1/event/stream", GET, NomadEventStreams(view, access, counter).open),
+        ("/v1/event/stream", GET, NomadEventStreams(facade, access, counter).open),
     )
     app.add_routes(routes)

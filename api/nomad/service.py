@@ -55,8 +55,8 @@ Built = tuple[Any, str]
 class ServiceRoutes:
     """/v1/services and /v1/service."""
 
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
+    def __init__(self, facade: Facade, access: Access) -> None:
+        self._facade = facade
         self._access = access
         self._cache: ResponseCache[Response] = ResponseCache()
         self._backoff = Backoff()
@@ -97,7 +97,7 @@ class ServiceRoutes:
 
     def _tags_in(self, query: Query) -> Steps[TagsByService]:
         """Return the tags of each service in the requested region."""
-        catalog, excluded = self._view.catalog, (yield from self._ids_in_other_regions(query))
+        catalog, excluded = self._facade.catalog, (yield from self._ids_in_other_regions(query))
         offers = (
             () if node.member_id in excluded else available(catalog, node, catalog.services_of(node))
             for node in catalog.nodes()
@@ -108,8 +108,8 @@ class ServiceRoutes:
         """Return the instances of exactly this name in the requested region."""
         excluded = yield from self._ids_in_other_regions(query)
         rows = []
-        for node, services in self._view.catalog.instances(name):
-            for service in available(self._view.catalog, node, services):
+        for node, services in self._facade.catalog.instances(name):
+            for service in available(self._facade.catalog, node, services):
                 if service.value.name == name and node.member_id not in excluded:
                     rows.append(registration(node, service))
                 yield
@@ -119,27 +119,27 @@ class ServiceRoutes:
     def _ids_in_other_regions(self, query: Query) -> Steps[Set[str]]:
         """Return the IDs of the members outside the requested region. External nodes are in every region."""
         region = query.text("region")
-        if not region or self._view.members.overview().leaders.keys() == {region}:
+        if not region or self._facade.members.overview().leaders.keys() == {region}:
             return frozenset()
-        ids = (member.id if member.region != region else "" for member in self._view.members.all())
+        ids = (member.id if member.region != region else "" for member in self._facade.members.all())
         return frozenset((yield from gather(ids, bool)))
 
     def _begin(self, request: Request) -> Query:
         self._access.require(Scope.SERVICE_READ, request)
         query = request.query()
         query.check_options()
-        require_sync(request, self._view.catalog)
-        check_region(self._view, query)
+        require_sync(request, self._facade.catalog)
+        check_region(self._facade, query)
         return query
 
     def _respond(self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built]) -> Steps[Response]:
         """Block if requested, then return the cached response or build a new one."""
-        query, catalog = request.query(), self._view.catalog
+        query, catalog = request.query(), self._facade.catalog
         wait_s = parse_duration(query.first("wait") or "0") / SECOND
         wait_s = min(wait_s, WAIT_MAX_S) if wait_s > 0 else WAIT_MAX_S
         index = parse_index(query.first("index") or "0")
         require_change(request, catalog, watches, index, wait_s)
-        key, version = (watches, request.raw_query), (index_of(catalog, watches), self._view.generation)
+        key, version = (watches, request.raw_query), (index_of(catalog, watches), self._facade.generation)
         response = self._cache.find(key, version)
         if response is None:
             steps = _write(build, query.is_pretty)

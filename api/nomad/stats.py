@@ -8,33 +8,33 @@ from shoal.api.nomad.member import leader_address
 from shoal.protocol.ulid import parse_ulid
 
 
-def stats_answer(view: Facade) -> dict[str, dict[str, str]]:
+def stats_answer(facade: Facade) -> dict[str, dict[str, str]]:
     """Return Nomad's groups of statistics, together with the node's own."""
     groups = {
         "runtime": runtime_group(),
-        "nomad": _nomad(view),
+        "nomad": _nomad(facade),
         "raft": raft_group(),
-        "client": _client(view),
-        "serf": serf_group(view),
+        "client": _client(facade),
+        "serf": serf_group(facade),
     }
-    return with_node_stats(groups, view)
+    return with_node_stats(groups, facade)
 
 
-def _nomad(view: Facade) -> dict[str, str]:
-    leader = leader_address(view)
+def _nomad(facade: Facade) -> dict[str, str]:
+    leader = leader_address(facade)
     return {
         "server": "true",
-        "leader": "true" if leader == str(view.members.local().address) else "false",
+        "leader": "true" if leader == str(facade.members.local().address) else "false",
         "leader_addr": leader,
         "bootstrap": "false",
-        "known_regions": str(len(view.members.overview().leaders)),
+        "known_regions": str(len(facade.members.overview().leaders)),
     }
 
 
-def _client(view: Facade) -> dict[str, str]:
+def _client(facade: Facade) -> dict[str, str]:
     return {
-        "node_id": str(UUID(bytes=parse_ulid(view.members.local().id))),  # the NodeID of its services
-        "known_servers": ",".join(view.cluster.servers()),
+        "node_id": str(UUID(bytes=parse_ulid(facade.members.local().id))),  # the NodeID of its services
+        "known_servers": ",".join(facade.cluster.servers()),
         "num_allocations": "0",
         "last_heartbeat": "0s",
         "heartbeat_ttl": "0s",

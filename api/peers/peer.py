@@ -25,9 +25,9 @@ from shoal.protocol.error import InvalidRequest
 from shoal.scheduler import Steps
 
 
-def add_peer_routes(app: HttpApp, view: Facade, access: Access) -> None:
+def add_peer_routes(app: HttpApp, facade: Facade, access: Access) -> None:
     """Add the routes; `access` reads the token from the bearer header alone."""
-    peers = PeerRoutes(view, access)
+    peers = PeerRoutes(facade, access)
     routes = (
         ("/v1/peers", GET_HEAD, peers.list),
         ("/v1/peers", POST, peers.add),
@@ -86,15 +86,15 @@ class PeerChange(msgspec.Struct, frozen=True):
 class PeerRoutes:
     """The handlers for /v1/peers."""
 
-    def __init__(self, view: Facade, access: Access) -> None:
-        self._view = view
+    def __init__(self, facade: Facade, access: Access) -> None:
+        self._facade = facade
         self._access = access
         self._all = self._listing(None)
         self._local = self._listing(lambda peer: peer["is_local"])
         self._remote = self._listing(lambda peer: not peer["is_local"])
 
     def _listing(self, shows: Keep | None) -> CachedListing:
-        peers = self._view.peers
+        peers = self._facade.peers
         return CachedListing(lambda: peers.version, lambda: JsonList(map(peer_answer, peers.list()), shows))
 
     @operation(Scope.PEERS_READ, IS_LOCAL, PRETTY, answer=PeerListAnswer)
@@ -115,7 +115,7 @@ class PeerRoutes:
     def get(self, request: Request, peer_id: str) -> Response:
         """Show one peer."""
         self._access.require(Scope.PEERS_READ, request)
-        peer = self._view.peers.get(peer_id)
+        peer = self._facade.peers.get(peer_id)
         if peer is None:
             raise _not_found(peer_id)
         return Response(encode_json(peer_answer(peer), request.query().is_pretty))
@@ -126,14 +126,14 @@ class PeerRoutes:
         self._access.require(Scope.PEERS_WRITE, request)
         body = read_body(request, PeerRequest)
         with request.waiting_for_nodes():
-            peer = await self._view.peers.add(body.address)
+            peer = await self._facade.peers.add(body.address)
         return json_response(request, peer_answer(peer), 201)
 
     @operation(Scope.PEERS_WRITE, PRETTY, body=PeerChange, is_body_optional=True, answer=PeerAnswer)
     async def rename(self, request: Request, peer_id: str) -> Response:
         """Set a peer's display name. A name set for a remote peer is visible only on this node."""
         self._access.require(Scope.PEERS_WRITE, request)
-        peers = self._view.peers
+        peers = self._facade.peers
         if peers.get(peer_id) is None:
             raise _not_found(peer_id)
         change = read_body(request, PeerChange, PeerChange())
@@ -151,7 +151,7 @@ class PeerRoutes:
         """Revoke a peer throughout the cluster. It cannot rejoin until it is reinstated."""
         self._access.require(Scope.PEERS_WRITE, request)
         with trio.CancelScope(shield=True):
-            is_deleted = await self._view.peers.delete(peer_id)
+            is_deleted = await self._facade.peers.delete(peer_id)
         if not is_deleted:
             raise _not_found(peer_id)
         return json_response(request, {"deleted": True})
@@ -161,8 +161,8 @@ class PeerRoutes:
         """Leave the cluster but keep running. A join or POST /v1/peers brings the node back."""
         by = describe_caller(request, self._access.require(Scope.ADMIN, request))
         with request.waiting_for_nodes():
-            await self._view.cluster.leave(True, by)
-        local = self._view.members.local()
+            await self._facade.cluster.leave(True, by)
+        local = self._facade.members.local()
         answer: DepartureAnswer = {
             "peer_id": local.id,
             "version": local.incarnation,

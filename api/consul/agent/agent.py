@@ -61,12 +61,12 @@ NO_OWN_TOKEN: Final = (
 class AgentRoutes(Handlers):
     """The root, and the routes under /v1/agent that concern neither services nor checks."""
 
-    def __init__(self, view: Facade, access: Access, counter: RequestCounter) -> None:
-        super().__init__(view, access)
+    def __init__(self, facade: Facade, access: Access, counter: RequestCounter) -> None:
+        super().__init__(facade, access)
         self._self_cache: dict[tuple[Address | None, bool], RecentResponse] = {}
-        self._lan = CachedListing(lambda: view.generation, lambda: JsonList(members_answer(view)))
-        self._wan = CachedListing(lambda: view.generation, lambda: JsonList(members_answer(view, is_wan=True)))
-        self._telemetry = Telemetry(view, counter, runtime_metrics)
+        self._lan = CachedListing(lambda: facade.generation, lambda: JsonList(members_answer(facade)))
+        self._wan = CachedListing(lambda: facade.generation, lambda: JsonList(members_answer(facade, is_wan=True)))
+        self._telemetry = Telemetry(facade, counter, runtime_metrics)
         self._logs = LogStreams(access)
 
     @operation(None, answer=str, content_type=TEXT_TYPE)
@@ -87,25 +87,25 @@ class AgentRoutes(Handlers):
         return recent.response()
 
     def _recent_self(self, own_address: Address | None, pretty: bool) -> RecentResponse:
-        view, catalog = self._view, self._view.catalog
+        facade, catalog = self._facade, self._facade.catalog
 
         def build() -> Response:
-            local = view.members.local()
+            local = facade.members.local()
             node = catalog.node(local.name)
             node_id = "" if node is None or node.member_id != local.id else node.id
             answer: ConsulSelf = {
-                "Config": config_answer(view.config, node_id, view.version, own_address),
-                "DebugConfig": debug_config_answer(view.config, own_address),
+                "Config": config_answer(facade.config, node_id, facade.version, own_address),
+                "DebugConfig": debug_config_answer(facade.config, own_address),
                 "Coord": coordinate_shape(node.coordinate) if node and node.coordinate else None,
-                "Member": local_answer(view, node_id),
-                "Stats": stats_answer(view),
-                "Meta": {**local.tags, OWN_VERSION_KEY: view.version},
+                "Member": local_answer(facade, node_id),
+                "Stats": stats_answer(facade),
+                "Meta": {**local.tags, OWN_VERSION_KEY: facade.version},
             }
             return Response(encode_json(answer, pretty))
 
         def version() -> object:
             indexes = (catalog.index(TopicWatch("services")), catalog.index(TopicWatch("checks")))
-            return view.generation, indexes, view.config
+            return facade.generation, indexes, facade.config
 
         return RecentResponse(version, build)
 
@@ -120,7 +120,7 @@ class AgentRoutes(Handlers):
         if not self._access.shows(Scope.NODE_READ, request):
             return json_response(request, [])
         if keep is not keep_all:
-            return write_response(JsonList(members_answer(self._view, is_wan), keep), is_pretty(query))
+            return write_response(JsonList(members_answer(self._facade, is_wan), keep), is_pretty(query))
         ready = self._wan if is_wan else self._lan
         return ready.response(is_pretty(query))
 
@@ -129,7 +129,7 @@ class AgentRoutes(Handlers):
         """Join through an address, or return 500 with the reasons. `wan` is ignored, as there is one gossip pool."""
         self._access.require(Scope.AGENT_WRITE, request)
         path_parameter(address, request)
-        report = await join(request, self._view, [address])
+        report = await join(request, self._facade, [address])
         if report.answered:
             return empty_response()
         reasons = escape("; ".join(report.errors) or "no answer")[:REASON_LENGTH_MAX]
@@ -141,11 +141,11 @@ class AgentRoutes(Handlers):
         self._access.require(Scope.AGENT_WRITE, request)
         query = request.query()
         name = path_parameter(node, request)
-        if query.first("wan") is not None or self._view.members.named(node) is None:
-            found = find_by_wan_name(self._view, node)
+        if query.first("wan") is not None or self._facade.members.named(node) is None:
+            found = find_by_wan_name(self._facade, node)
             name = node if found is None else found.name
         with trio.CancelScope(shield=True):
-            await self._view.cluster.force_leave(name, _is_pruned(request, query))
+            await self._facade.cluster.force_leave(name, _is_pruned(request, query))
         return empty_response()
 
     @operation(Scope.ADMIN)
@@ -159,7 +159,7 @@ class AgentRoutes(Handlers):
             raise Problem(error.status, error.code, LEAVE_DENIED) from None
         by = describe_caller(request, token_id)
         with request.waiting_for_nodes():
-            await self._view.cluster.leave(False, by)
+            await self._facade.cluster.leave(False, by)
         return empty_response()
 
     @operation(Scope.AGENT_READ, FORMAT, PRETTY, answer=GoMetrics)
@@ -189,7 +189,7 @@ class AgentRoutes(Handlers):
         self._access.require(Scope.AGENT_WRITE, request)
         try:
             with trio.CancelScope(shield=True):
-                await self._view.reload()
+                await self._facade.reload()
         except InvalidRequest as error:
             raise failed(str(error)) from None
         return empty_response()

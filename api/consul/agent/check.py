@@ -32,7 +32,7 @@ class CheckRoutes(Handlers):
         """List this node's checks by ID. The result is empty if the token lacks the scope."""
         query = request.query()
         keep = read_filter(query.first("filter") or "", CHECK, is_lazy=True)
-        checks = self._view.catalog.local_checks() if self._access.shows(Scope.SERVICE_READ, request) else {}
+        checks = self._facade.catalog.local_checks() if self._access.shows(Scope.SERVICE_READ, request) else {}
         shapes = ((id, check_shape(check)) for id, check in tuple(checks.items()))
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 
@@ -44,7 +44,7 @@ class CheckRoutes(Handlers):
             check = read_check(fields)
         with trio.CancelScope(shield=True):
             try:
-                await self._view.services.register_check(check, token_id=token_id)
+                await self._facade.services.register_check(check, token_id=token_id)
             except NoSuchService:
                 raise failed(f"ServiceID {quote(check.service_id)} does not exist") from None
         return empty_response()
@@ -56,7 +56,7 @@ class CheckRoutes(Handlers):
         if not path_parameter(check_id, request):
             raise failed("CheckID missing")
         with trio.CancelScope(shield=True):
-            await self._view.services.deregister_check(check_id)
+            await self._facade.services.deregister_check(check_id)
         return empty_response()
 
     @operation(Scope.SERVICE_WRITE, NOTE)
@@ -94,7 +94,7 @@ class CheckRoutes(Handlers):
         path_parameter(check_id, request)
         with trio.CancelScope(shield=True):
             try:
-                await self._view.services.update_ttl(check_id, status, output)
+                await self._facade.services.update_ttl(check_id, status, output)
             except NotTtl:
                 raise failed(f"CheckID {quote(check_id)} does not have associated TTL") from None
         return empty_response()

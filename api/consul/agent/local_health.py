@@ -80,13 +80,13 @@ class LocalHealthRoutes(Handlers):
         self._access.require(Scope.SERVICE_READ, request)
         if not path_parameter(service_id, request):
             raise failed(SERVICE_ID_MISSING)
-        service = self._view.services.service(service_id)
+        service = self._facade.services.service(service_id)
         if service is None:
             reason = f"ServiceId {_truncate(service_id)} not found"
             unknown = ConsulLocalHealth(AggregatedStatus=Severity.CRITICAL.text, Service=None, Checks=None)
             # Consul sends JSON even if text was requested, but only on this route
             return _respond(request, HTTPStatus.NOT_FOUND, reason, reason if _wants_text(request) else unknown)
-        health = _Health(self._view.catalog.local_checks().values())
+        health = _Health(self._facade.catalog.local_checks().values())
         severity = health.severity(service)
         return _respond(
             request, STATUSES[severity], severity.text, None if _wants_text(request) else health.shape(service)
@@ -98,12 +98,12 @@ class LocalHealthRoutes(Handlers):
         self._access.require(Scope.SERVICE_READ, request)
         if not path_parameter(name, request):
             raise failed(SERVICE_NAME_MISSING)
-        services = self._view.services.services()
+        services = self._facade.services.services()
         named = [services[id] for id in sorted(services) if services[id].name == name]
         if not named:
             reason = f"ServiceName {_truncate(name)} Not Found"
             return (yield from _respond(request, HTTPStatus.NOT_FOUND, reason, None if _wants_text(request) else []))
-        health = _Health(self._view.catalog.local_checks().values())
+        health = _Health(self._facade.catalog.local_checks().values())
         worst = max(map(health.severity, named))
         yield from limit_repeats([health.checks] * len(named))
         shapes = None if _wants_text(request) else JsonList(map(health.shape, named))

@@ -39,7 +39,7 @@ class MaintenanceRoutes(Handlers):
 
     async def _set(self, service_id: str | None, is_enabled: bool, query: Query, token_id: str) -> Response:
         reason = query.text("reason")
-        services = self._view.services
+        services = self._facade.services
         with trio.CancelScope(shield=True):
             await services.set_maintenance(service_id, enabled=is_enabled, reason=reason, token_id=token_id)
         return empty_response()

@@ -29,27 +29,27 @@ STATUS_NUMBERS: Final = {Status.ALIVE: 1, Status.LEFT: 3, Status.FAILED: 4}
 LEAVING: Final = 2
 
 
-def members_answer(view: Facade, is_wan: bool = False) -> Iterator[ConsulMember]:
+def members_answer(facade: Facade, is_wan: bool = False) -> Iterator[ConsulMember]:
     """Yield the entries of /v1/agent/members; with `is_wan`, each name ends in its datacenter."""
-    oldest = view.members.overview().oldest_id
-    for member in view.members.all():
+    oldest = facade.members.overview().oldest_id
+    for member in facade.members.all():
         uuid = "" if member.serf_status is Status.LEFT else str(UUID(bytes=parse_ulid(member.id)))
-        shape = _member_shape(member, uuid, view.is_leaving, member.id == oldest)
+        shape = _member_shape(member, uuid, facade.is_leaving, member.id == oldest)
         if is_wan:
             shape["Name"] = wan_name(member)
         yield shape
 
 
-def local_answer(view: Facade, uuid: str) -> ConsulMember:
+def local_answer(facade: Facade, uuid: str) -> ConsulMember:
     """Serialize the local member; `uuid` is its catalog ID, or empty if it has left."""
-    local = view.members.local()
-    return _member_shape(local, uuid, view.is_leaving, local.id == view.members.overview().oldest_id)
+    local = facade.members.local()
+    return _member_shape(local, uuid, facade.is_leaving, local.id == facade.members.overview().oldest_id)
 
 
-def find_by_wan_name(view: Facade, text: str) -> MemberView | None:
+def find_by_wan_name(facade: Facade, text: str) -> MemberView | None:
     """Find a member by `name.datacenter`. Both parts may contain dots."""
     names = (text[:end] for end, letter in enumerate(text[:SHOWN_NAME_LENGTH_MAX]) if letter == ".")
-    return next((member for member in map(view.members.named, names) if member and wan_name(member) == text), None)
+    return next((member for member in map(facade.members.named, names) if member and wan_name(member) == text), None)
 
 
 def wan_name(member: MemberView) -> str:

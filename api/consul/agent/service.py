@@ -41,7 +41,7 @@ class ServiceRoutes(Handlers):
         service_id = request.path.removeprefix(PREFIX)
         if request.method != "GET" or service_id.partition("/")[0] not in ("register", "deregister", "maintenance"):
             return None
-        if request.scope["raw_path"].count(b"/") == PREFIX.count("/") and self._view.services.service(service_id):
+        if request.scope["raw_path"].count(b"/") == PREFIX.count("/") and self._facade.services.service(service_id):
             return partial(self.show, service_id=service_id)
         return None
 
@@ -51,7 +51,7 @@ class ServiceRoutes(Handlers):
         query = request.query()
         keep = read_filter(query.first("filter") or "", NODE_SERVICE)
         is_shown = self._access.shows(Scope.SERVICE_READ, request)
-        services = self._view.services.services() if is_shown else {}
+        services = self._facade.services.services() if is_shown else {}
         shapes = ((id, service_shape(service)) for id, service in tuple(services.items()))
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 
@@ -62,10 +62,10 @@ class ServiceRoutes(Handlers):
         query = request.query()
         known, wait_s = query.first("hash") or "", read_wait_s(query)
         self._access.require(Scope.SERVICE_READ, request)
-        service = self._view.services.service(service_id)
+        service = self._facade.services.service(service_id)
         if service is None:
             raise self._unknown(service_id)
-        catalog = self._view.catalog
+        catalog = self._facade.catalog
         shape = hashed_service_shape(service, catalog.datacenter)
         if shape["ContentHash"] == known:
             watches = (TopicWatch("service", service.name),)  # also fires for checks, which are not hashed
@@ -74,7 +74,7 @@ class ServiceRoutes(Handlers):
         return Response(encode_json(shape, is_pretty(query)), extra=headers)
 
     def _unknown(self, service_id: str) -> Problem:
-        index = str(index_of(self._view.catalog, (TopicWatch("services"),)))
+        index = str(index_of(self._facade.catalog, (TopicWatch("services"),)))
         message = f"unknown service ID: {escape(service_id[:QUOTED_LENGTH_MAX])}"
         return Problem(404, "NOT_FOUND", message, {"X-Consul-Index": index})
 
@@ -91,7 +91,7 @@ class ServiceRoutes(Handlers):
         except ValueError as error:
             raise InvalidRequest(f"replace-existing-checks: {error}") from None
         with trio.CancelScope(shield=True):
-            await self._view.services.register_service(
+            await self._facade.services.register_service(
                 service, checks, replace_checks=replace_checks, token_id=token_id
             )
         return empty_response()
@@ -105,5 +105,5 @@ class ServiceRoutes(Handlers):
         if service_id == OWN_SERVICE:
             raise failed("Deregistering the consul service is not allowed")
         with trio.CancelScope(shield=True):
-            await self._view.services.deregister_service(service_id)
+            await self._facade.services.deregister_service(service_id)
         return empty_response()

@@ -41,13 +41,13 @@ class CatalogRoutes(Handlers):
     @operation(None, PRETTY, answer=Texts)
     def datacenters(self, request: Request) -> Response:
         """List the datacenters, starting with this node's."""
-        require_sync(request, self._view.catalog)
-        return json_response(request, self._view.catalog.datacenters())
+        require_sync(request, self._facade.catalog)
+        return json_response(request, self._facade.catalog.datacenters())
 
     @operation(Scope.NODE_READ, *LISTING, answer=Nodes)
     def nodes(self, request: Request) -> Plan:
         """List the members that have not left."""
-        options = read_options(self._view.catalog, NODE, request.query())
+        options = read_options(self._facade.catalog, NODE, request.query())
 
         def build(directory: Directory) -> Steps[JsonList]:
             return JsonList(map(node_shape, (yield from directory.nodes())), options.keep)
@@ -57,7 +57,7 @@ class CatalogRoutes(Handlers):
     @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=ServiceTags)
     def services(self, request: Request) -> Plan:
         """List the names of the services, each with the tags of all its instances."""
-        options = read_options(self._view.catalog, INSTANCE, request.query())
+        options = read_options(self._facade.catalog, INSTANCE, request.query())
         watches = (TopicWatch("services"), *selection_watches(options))
 
         def keep(node: CatalogNode, service: Indexed[Service]) -> bool:
@@ -72,7 +72,7 @@ class CatalogRoutes(Handlers):
     @operation(Scope.SERVICE_READ, SERVICE_TAG, CACHED, *LISTING, answer=Instances)
     def service(self, request: Request, name: str) -> Plan:
         """List a service's instances."""
-        options = read_options(self._view.catalog, INSTANCE, request.query())
+        options = read_options(self._facade.catalog, INSTANCE, request.query())
         path_parameter(name, request, SERVICE_NAME_MISSING)
 
         def build(directory: Directory) -> Steps[JsonList]:
@@ -85,7 +85,7 @@ class CatalogRoutes(Handlers):
     @operation(Scope.NODE_READ, *LISTING, answer=NodeServices)
     def node(self, request: Request, name: str) -> Plan:
         """Show a node and its services, or null for an unknown node."""
-        options = read_options(self._view.catalog, NODE_SERVICE, request.query())
+        options = read_options(self._facade.catalog, NODE_SERVICE, request.query())
         path_parameter(name, request, NODE_NAME_MISSING)
 
         def build(directory: Directory) -> JsonObject | None:
@@ -95,12 +95,12 @@ class CatalogRoutes(Handlers):
             shapes = ((service.value.id, indexed_service_shape(service)) for service in directory.services_of(node))
             return JsonObject.of(ConsulNodeServices, Node=node_shape(node), Services=JsonObject(shapes, options.keep))
 
-        return Listing(Scope.NODE_READ, node_watches(self._view.catalog, name), ("node", name), build, None), options
+        return Listing(Scope.NODE_READ, node_watches(self._facade.catalog, name), ("node", name), build, None), options
 
     @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList)
     def node_services(self, request: Request, name: str) -> Plan:
         """Show a node and a list of its services. Both are null for an unknown node."""
-        options = read_options(self._view.catalog, NODE_SERVICE, request.query())
+        options = read_options(self._facade.catalog, NODE_SERVICE, request.query())
         path_parameter(name, request, NODE_NAME_MISSING)
 
         def build(directory: Directory) -> JsonObject | ConsulNodeServiceList:
@@ -110,5 +110,5 @@ class CatalogRoutes(Handlers):
             shapes = map(indexed_service_shape, directory.services_of(node))
             return JsonObject.of(ConsulNodeServiceList, Node=node_shape(node), Services=JsonList(shapes, options.keep))
 
-        watches = node_watches(self._view.catalog, name)
+        watches = node_watches(self._facade.catalog, name)
         return Listing(Scope.NODE_READ, watches, ("node services", name), build, NO_NODE), options

@@ -34,7 +34,7 @@ class CoordinateRoutes(Handlers):
     def datacenters(self, request: Request) -> Steps[Response]:
         """List the datacenters and their nodes' coordinates, starting with this node's datacenter."""
         is_shown = self._access.shows(Scope.NODE_READ, request)
-        catalog = self._view.catalog
+        catalog = self._facade.catalog
         require_sync(request, catalog)
         nodes: dict[str, list[CatalogNode]] = {name: [] for name in catalog.datacenters()} if is_shown else {}
         for node in catalog.nodes() if is_shown else ():
@@ -50,7 +50,7 @@ class CoordinateRoutes(Handlers):
     @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Coordinates)
     def nodes(self, request: Request) -> Plan:
         """List the nodes' coordinates by name."""
-        options = read_block_options(self._view.catalog, request.query())
+        options = read_block_options(self._facade.catalog, request.query())
         is_other_segment = bool(options.query.first("segment"))
 
         def build(directory: Directory) -> Steps[JsonList]:
@@ -63,7 +63,7 @@ class CoordinateRoutes(Handlers):
     @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Coordinates)
     def node(self, request: Request, name: str) -> Plan:
         """Return a node's network coordinate, as a list of one entry."""
-        options = read_block_options(self._view.catalog, request.query())
+        options = read_block_options(self._facade.catalog, request.query())
         path_parameter(name, request)
         is_other_segment = bool(options.query.first("segment"))
 
@@ -75,7 +75,7 @@ class CoordinateRoutes(Handlers):
                 else [node_coordinate_shape(node, node.coordinate)]
             )
 
-        watches, key = (COORDINATES, *node_watches(self._view.catalog, name)), ("coordinate", name, is_other_segment)
+        watches, key = (COORDINATES, *node_watches(self._facade.catalog, name)), ("coordinate", name, is_other_segment)
         return Listing(Scope.NODE_READ, watches, key, build, NotFound(), shows_coordinates=True), options
 
 

@@ -69,15 +69,15 @@ class ExternalRoutes(Handlers):
         with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
             datacenter = self._read_datacenter(request, fields)
-            node, replace_node = _read_external_node(fields, datacenter or self._view.catalog.datacenter)
+            node, replace_node = _read_external_node(fields, datacenter or self._facade.catalog.datacenter)
             service, checks = _read_service_and_checks(fields, node.name)
         named_services = {check.service_id for check in checks} - {"", service.id or service.name if service else ""}
         if named_services or not replace_node:
-            require_sync(request, self._view.catalog)
+            require_sync(request, self._facade.catalog)
         if self._is_in_other_datacenter(node.name, datacenter):
             raise InvalidRequest(NAME_TAKEN.format(quote(node.name)))
         try:
-            await self._view.external.register(node, service, checks, replace_node=replace_node)
+            await self._facade.external.register(node, service, checks, replace_node=replace_node)
         except MemberNamed:
             raise InvalidRequest(REGISTER_ELSEWHERE) from None
         except NoSuchService as missing:
@@ -95,16 +95,16 @@ class ExternalRoutes(Handlers):
             reject_unsupported(fields, TENANCY)
             node, datacenter = _read_node(fields), self._read_datacenter(request, fields)
             service_id, check_id = fields.name("serviceid"), fields.name("checkid")
-        require_sync(request, self._view.catalog)
+        require_sync(request, self._facade.catalog)
         if self._is_in_other_datacenter(node, datacenter):
             return json_response(request, True)
         try:
-            await self._view.external.deregister(node, service_id=service_id, check_id=check_id)
+            await self._facade.external.deregister(node, service_id=service_id, check_id=check_id)
         except MemberNamed:
             if service_id or check_id or not self._has_failed(node):
                 raise InvalidRequest(DEREGISTER_ELSEWHERE) from None
             self._access.require(Scope.AGENT_WRITE, request)
-            await self._view.cluster.force_leave(node, False)
+            await self._facade.cluster.force_leave(node, False)
         return json_response(request, True)
 
     @operation(Scope.SERVICE_WRITE, DC, body=ConsulPlaceBody)
@@ -118,24 +118,24 @@ class ExternalRoutes(Handlers):
             reject_unsupported(fields, OF_COORDINATE)
             datacenter, node = self._read_datacenter(request, fields), _read_node(fields)
             coordinate = _read_coordinate(fields.part("coord"))
-        require_sync(request, self._view.catalog)
+        require_sync(request, self._facade.catalog)
         if not self._is_in_other_datacenter(node, datacenter):
-            await self._view.external.place(node, coordinate)
+            await self._facade.external.place(node, coordinate)
         return Response(b"", 200, HTML_TYPE)
 
     def _has_failed(self, node: str) -> bool:
-        member = self._view.members.named(node)
+        member = self._facade.members.named(node)
         return member is not None and member.status is Status.FAILED
 
     def _read_datacenter(self, request: Request, fields: Fields) -> str:
         """Return the datacenter named in the body or else in the query, or an empty string."""
         in_query = named_datacenter(request.query())
         named = fields.text("datacenter") or in_query
-        return named and check_datacenter(self._view.catalog, named)
+        return named and check_datacenter(self._facade.catalog, named)
 
     def _is_in_other_datacenter(self, node: str, datacenter: str) -> bool:
         """Return whether a request names one datacenter and the node of that name is in another."""
-        found = self._view.catalog.node(node) if datacenter else None
+        found = self._facade.catalog.node(node) if datacenter else None
         return found is not None and found.datacenter != datacenter
 
 

@@ -30,20 +30,20 @@ class HealthRoutes(Handlers):
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
     def node(self, request: Request, name: str) -> Plan:
         """List a node's checks."""
-        options = read_options(self._view.catalog, CHECK, request.query())
+        options = read_options(self._facade.catalog, CHECK, request.query())
         path_parameter(name, request, NODE_NAME_MISSING)
 
         def build(directory: Directory) -> JsonList:
             node = directory.node(name)
             return JsonList(map(check_shape, () if node is None else directory.checks_of(node)), options.keep)
 
-        watches = node_watches(self._view.catalog, name)
+        watches = node_watches(self._facade.catalog, name)
         return Listing(Scope.SERVICE_READ, watches, ("health node", name), build, [], shows_checks=True), options
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
     def checks(self, request: Request, name: str) -> Plan:
         """List a service's checks."""
-        options = read_options(self._view.catalog, CHECK, request.query())
+        options = read_options(self._facade.catalog, CHECK, request.query())
         path_parameter(name, request, SERVICE_NAME_MISSING)
 
         def build(directory: Directory) -> Steps[JsonList]:
@@ -57,7 +57,7 @@ class HealthRoutes(Handlers):
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
     def state(self, request: Request, state: str) -> Plan:
         """List the checks that have a given status, or all checks for `any`."""
-        options = read_options(self._view.catalog, CHECK, request.query())
+        options = read_options(self._facade.catalog, CHECK, request.query())
         path_parameter(state, request, "Missing check state")
 
         def build(directory: Directory) -> Steps[JsonList]:
@@ -70,7 +70,7 @@ class HealthRoutes(Handlers):
     @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, PEER, CACHED, *LISTING, answer=HealthEntries)
     def service(self, request: Request, name: str) -> Plan:
         """List a service's instances, each with its node, service checks and node checks."""
-        options = read_options(self._view.catalog, ENTRY, request.query())
+        options = read_options(self._facade.catalog, ENTRY, request.query())
         is_passing = _read_passing(options.query)
         path_parameter(name, request, SERVICE_NAME_MISSING)
 

@@ -115,8 +115,8 @@ class Content:
 class Lister(Handlers):
     """Serves listings from one cache."""
 
-    def __init__(self, view: Facade, access: Access) -> None:
-        super().__init__(view, access)
+    def __init__(self, facade: Facade, access: Access) -> None:
+        super().__init__(facade, access)
         self._cache: ResponseCache[Content] = ResponseCache()
         self._backoff = Backoff()
         self._leader_header: tuple[int, str] = (-1, "")
@@ -129,17 +129,17 @@ class Lister(Handlers):
             try:
                 listing, options = plan(request, *parameters)
             except Problem:  # a datacenter is not unknown until the node has synced
-                require_sync(request, self._view.catalog)
+                require_sync(request, self._facade.catalog)
                 raise
             is_shown = listing.scope is None or self._access.shows(listing.scope, request)
-            require_sync(request, self._view.catalog)
-            require_change(request, self._view.catalog, listing.watches, options.index, options.wait_s)
+            require_sync(request, self._facade.catalog)
+            require_change(request, self._facade.catalog, listing.watches, options.index, options.wait_s)
             return self._respond(request, listing, options, is_shown)
 
         return respond
 
     def _respond(self, request: Request, listing: Listing, options: Options, is_shown: bool) -> Steps[Response]:
-        index = index_of(self._view.catalog, listing.watches)
+        index = index_of(self._facade.catalog, listing.watches)
         if not is_shown:
             content = yield from Content.of(listing.hidden, index, options.is_pretty)
         elif listing.key:
@@ -154,9 +154,13 @@ class Lister(Handlers):
         key = (listing.key, options.datacenter, options.node_meta, options.filter_text, options.near, options.is_pretty)
         version: tuple[float, ...] = (index,)
         if options.near or listing.shows_coordinates:
-            version += (self._view.catalog.index(COORDINATES), self._view.generation, trio.current_time() // RECENT_S)
+            version += (
+                self._facade.catalog.index(COORDINATES),
+                self._facade.generation,
+                trio.current_time() // RECENT_S,
+            )
         if listing.shows_checks:
-            version += (self._view.services.result_count,)
+            version += (self._facade.services.result_count,)
         cached = self._cache.find(key, None)
         if cached is not None and cached.version == version:
             return cached
@@ -174,11 +178,11 @@ class Lister(Handlers):
         return content
 
     def _build(self, listing: Listing, options: Options, index: int) -> Steps[Content]:
-        directory = Directory(self._view.catalog, options, self._view.members.local().name)
+        directory = Directory(self._facade.catalog, options, self._facade.members.local().name)
         return (yield from Content.of(listing.build(directory), index, options.is_pretty))
 
     def _known_leader(self) -> str:
-        generation = self._view.generation
+        generation = self._facade.generation
         if self._leader_header[0] != generation:  # `has_leader` may scan all members
-            self._leader_header = (generation, "true" if self._view.catalog.has_leader() else "false")
+            self._leader_header = (generation, "true" if self._facade.catalog.has_leader() else "false")
         return self._leader_header[1]

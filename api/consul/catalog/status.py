@@ -16,7 +16,7 @@ class StatusRoutes(Handlers):
     @operation(None, DC, PRETTY, answer=str)
     def leader(self, request: Request) -> Response:
         """Return the gossip address of the oldest alive member of a datacenter; empty if the node has not synced."""
-        query, catalog = request.query(), self._view.catalog
+        query, catalog = request.query(), self._facade.catalog
         require_sync(request, catalog)
         datacenter = read_datacenter(catalog, query)
         return json_response(request, "" if catalog.sync.is_partial else catalog.leader(datacenter))
@@ -25,6 +25,6 @@ class StatusRoutes(Handlers):
     def peers(self, request: Request) -> Response:
         """List the gossip addresses of the alive members in a datacenter."""
         query = request.query()
-        require_sync(request, self._view.catalog)
-        datacenter = read_datacenter(self._view.catalog, query)
-        return json_response(request, list(self._view.catalog.alive_addresses(datacenter)))
+        require_sync(request, self._facade.catalog)
+        datacenter = read_datacenter(self._facade.catalog, query)
+        return json_response(request, list(self._facade.catalog.alive_addresses(datacenter)))
