@@ -133,7 +133,7 @@ class HypercornConnection:
         with suppress(Disconnected):
             while data := await source.receive():
                 await target.send(memoryview(data), lambda: None)
-            await target.send_end()
+            await target.send_eof()
         self._relaying.deadline = min(self._relaying.deadline, trio.current_time() + LINGER_S)
 
     async def _handle(self, scope: Any, receive: Any, send: Any) -> None:
