@@ -22,6 +22,7 @@ import heapq
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Hashable, Iterable, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
 from math import inf
 from types import GeneratorType
 from typing import Any, Final, TypeAlias, TypeVar, cast
@@ -67,6 +68,19 @@ class Abandoned(Exception):
     """A job was dropped from the queue because its client has gone."""
 
 
+@dataclass(eq=False, slots=True)
+class _QueuedJob:
+    start: Callable[[Any], Any]
+    argument: Any
+    has_started: bool = False
+    result: Any = None
+    error: Exception | None = None
+    done: trio.Event = field(default_factory=trio.Event)
+
+    def suspend(self, steps: Steps[Any]) -> None:
+        self.start, self.argument, self.has_started = iter, steps, True
+
+
 class _Scheduler(trio.abc.Instrument):
     def __init__(self) -> None:
         self._now = trio.lowlevel.current_clock().current_time
@@ -75,8 +89,9 @@ class _Scheduler(trio.abc.Instrument):
         self._polling: list[trio.lowlevel.Task] = []
         self._has_head_run = False
         """The head of the queue runs in every iteration, even one that is over budget, so nobody starves."""
-        self._job_queue = trio.StrictFIFOLock()
-        self._unfinished_jobs = 0
+        self._jobs: OrderedDict[_QueuedJob, None] = OrderedDict()
+        """Unfinished jobs in arrival order. Only the first can have started."""
+        self._is_draining = False
         self._debt_repaid_at = -inf
 
     def after_io_wait(self, timeout: float) -> None:
@@ -106,44 +121,55 @@ class _Scheduler(trio.abc.Instrument):
 
     async def run_job(self, start: Callable[[A], T | Steps[T]], argument: A, abandon: Trigger) -> T:
         now = self._now()
-        if self._unfinished_jobs or now < self._debt_repaid_at - DEBT_ALLOWED_S:
-            return await self._run_queued(start, argument, abandon)
-        # Without debt a job starts at once, even if the queue is still draining. Otherwise one pause would leave busy
-        # clients queuing behind each other for good, at one job per iteration.
-        job = self._run_slice(now, start, argument)
-        if not isinstance(job, GeneratorType):
-            return job  # type: ignore[return-value]
-        self._unfinished_jobs += 1
-        try:
-            async with self._job_queue:
-                return await self._finish(job)
-        finally:
-            self._unfinished_jobs -= 1
+        if self._is_draining or now < self._debt_repaid_at - DEBT_ALLOWED_S:
+            job = _QueuedJob(start, argument)
+        else:
+            result = self._run_slice(now, start, argument)
+            if not isinstance(result, GeneratorType):
+                return result  # type: ignore[return-value]
+            job = _QueuedJob(start, argument)
+            job.suspend(result)
+        await self._enqueue(job, abandon)
+        await yield_if_busy()  # many cheap jobs finish together
+        if job.error is not None:
+            raise job.error
+        return cast(T, job.result)
 
-    async def _run_queued(self, start: Callable[[A], T | Steps[T]], argument: A, abandon: Trigger) -> T:
-        is_head = False
+    async def _enqueue(self, job: _QueuedJob, abandon: Trigger) -> None:
+        self._jobs[job] = None
+        if not self._is_draining:
+            self._is_draining = True
+            trio.lowlevel.spawn_system_task(self._drain)
         try:
             async with cancel_when(abandon):
-                await self._job_queue.acquire()
-                is_head = True
-            if not is_head:
+                await job.done.wait()
+            if not (job.has_started or job.done.is_set()):
                 raise Abandoned
-            await trio.sleep_until(self._debt_repaid_at - DEBT_ALLOWED_S)
-            await yield_if_busy()
-            return await self._finish(self._run_slice(self._now(), start, argument))
+            await job.done.wait()
         finally:
-            if is_head:
-                self._job_queue.release()
+            self._jobs.pop(job, None)
 
-    async def _finish(self, job: T | Steps[T]) -> T:
-        self._unfinished_jobs += 1
-        try:
-            while isinstance(job, GeneratorType):
+    async def _drain(self) -> None:
+        """Run the queued jobs. One task runs them all, so that a backlog of cheap jobs clears in a single iteration."""
+        while self._jobs:
+            job = next(iter(self._jobs))
+            if job.has_started:
                 await yield_now()
-                job = self._run_slice(self._now(), iter, job)
-            return cast(T, job)
-        finally:
-            self._unfinished_jobs -= 1
+            elif self._now() < (resume_at := self._debt_repaid_at - DEBT_ALLOWED_S):
+                await trio.sleep_until(resume_at)
+            await yield_if_busy()
+            if job not in self._jobs:  # abandoned or cancelled in the meantime
+                continue
+            try:
+                job.result = self._run_slice(self._now(), job.start, job.argument)
+            except Exception as error:
+                job.result, job.error = None, error
+            if isinstance(job.result, GeneratorType):
+                job.suspend(job.result)
+            else:
+                del self._jobs[job]
+                job.done.set()
+        self._is_draining = False
 
     def _run_slice(self, began: float, start: Callable[[A], T | Steps[T]], argument: A) -> T | Steps[T]:
         """Run at least one step. Return the job's result, or the job if it has not finished."""
@@ -152,12 +178,13 @@ class _Scheduler(trio.abc.Instrument):
             job = start(argument)
             if isinstance(job, GeneratorType):
                 deadline = began + SLICE_S
-                next(job)
-                while now() < deadline:
+                try:
                     next(job)
+                    while now() < deadline:
+                        next(job)
+                except StopIteration as end:
+                    return end.value  # type: ignore[no-any-return]
             return job
-        except StopIteration as end:
-            return end.value  # type: ignore[no-any-return]
         finally:
             ended = now()
             debt_s = max(0.0, self._debt_repaid_at - began) + ended - began

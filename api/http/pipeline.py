@@ -194,8 +194,7 @@ class HttpApp(QuartTrio):
         self, request: Request, handler: Handler, is_async: bool, disconnect: Trigger
     ) -> Response | None:
         """Run the handler within its limit. Return None if the client disconnects while the request is waiting."""
-        response: Response | None = None
-        while response is None:
+        while True:
             try:
                 if is_async:
                     response = await self._call_async(request, handler)
@@ -206,12 +205,13 @@ class HttpApp(QuartTrio):
             except MustWait as pending:
                 if not await self._wait(request, pending, disconnect):
                     return None
+                continue
             except Abandoned:
                 return None
             except Exception as error:
                 response = error_response(request, error)
-        self._counter.record(request.rule, response.status, perf_counter() - request.called_at)
-        return response
+            self._counter.record(request.rule, response.status, perf_counter() - request.called_at)
+            return response
 
     async def _call_async(self, request: Request, handler: Handler) -> Response:
         async with self._slots:

@@ -4,9 +4,9 @@ from contextlib import suppress
 
 import pytest
 import trio
-from trio.testing import MockClock, assert_no_checkpoints
+from trio.testing import MockClock, assert_no_checkpoints, wait_all_tasks_blocked
 
-from shoal.scheduler import BUDGET_S, POLLING_MAX, SLICE_S, run_job, yield_if_busy
+from shoal.scheduler import BUDGET_S, DEBT_ALLOWED_S, POLLING_MAX, SLICE_S, run_job, yield_if_busy
 from tests.rounds import counting_rounds
 
 TASKS = 4 * POLLING_MAX
@@ -100,3 +100,23 @@ async def test_job_that_ends_early_does_not_block_others(autojump_clock: MockClo
     await trio.sleep(1)
     with assert_no_checkpoints():
         assert await run_job(abs, -1) == 1
+
+
+async def test_backlog_of_cheap_jobs_clears_at_once_and_in_order(autojump_clock: MockClock) -> None:
+    """Afterwards, jobs run without queuing again."""
+    ran: list[int] = []
+
+    def job(number: int) -> None:
+        rounds.note()
+        ran.append(number)
+
+    with counting_rounds(BUDGET_S) as rounds:
+        await run_job(autojump_clock.jump, 1.0)
+        async with trio.open_nursery() as nursery:
+            for number in range(TASKS):
+                nursery.start_soon(run_job, job, number)
+                await wait_all_tasks_blocked()
+    assert (ran, rounds.most) == (list(range(TASKS)), TASKS)
+    await trio.sleep(DEBT_ALLOWED_S)
+    with assert_no_checkpoints():
+        await run_job(abs, 1)
