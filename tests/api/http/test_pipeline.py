@@ -15,6 +15,8 @@ from tests.api.memory_node import MemoryNode
 TIMEOUT_S = 15.0
 SLOW_REQUEST = b"POST /slow HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
+both_servers = pytest.mark.parametrize("http_server", ["h11", "hypercorn"], indirect=True)
+
 
 class SlowWrites:
     """An app with a write that lasts until the test releases it."""
@@ -70,6 +72,7 @@ async def test_requests_that_wait_for_other_nodes_leave_slots_for_other_writes(a
     assert (await fetch_app(app, "POST", join)).status == 200
 
 
+@both_servers
 async def test_write_completes_after_its_client_disconnects() -> None:
     writes = SlowWrites()
     with trio.fail_after(TIMEOUT_S):
@@ -84,6 +87,7 @@ async def test_write_completes_after_its_client_disconnects() -> None:
     assert writes.finished == 1
 
 
+@both_servers
 @pytest.mark.parametrize("is_graceful", [True, False])
 async def test_write_is_cancelled_when_the_server_stops(monkeypatch, is_graceful: bool) -> None:
     monkeypatch.setattr(import_module("shoal.api.http.server.serve"), "GRACE_S", 0.01)
@@ -130,6 +134,7 @@ async def test_failing_handler_runs_once(caplog, kind: str, error: Exception, st
     assert any(record.exc_info and record.exc_info[1] is error for record in caplog.records) == (status == 500)
 
 
+@both_servers
 async def test_stream_ends_when_its_client_disconnects() -> None:
     ended = trio.Event()
 
