@@ -24,7 +24,7 @@ from shoal.api.http.server.connection_limit import allowed_connections
 from shoal.api.http.server.listener import ListenFailed
 from shoal.api.http.server.transport import SEND_S, Disconnected, PlainTransport, Transport
 from shoal.http_parser import use_linear_patterns
-from shoal.scheduler import yield_if_busy
+from shoal.scheduler import Trigger, cancel_when, yield_if_busy
 
 FILES_PER_CONNECTION: Final = 4
 """The client's socket, both ends of the relay, and Hypercorn's listener."""
@@ -143,7 +143,9 @@ class HypercornConnection:
                 await send({"type": f"{(await receive())['type']}.complete"})
             return
         scope |= self._scope
-        send = partial(self._send, send)
+        inbox = _Inbox(receive)
+        abandon = inbox.wait_for_disconnect if scope["http_version"] == "2" else trio.sleep_forever
+        receive, send = inbox.receive, partial(self._send, send, abandon)
         if not self._active_count:
             self._has_request, self._handlers_done = True, trio.Event()
         self._active_count += 1
@@ -166,14 +168,16 @@ class HypercornConnection:
             if self._is_reserved:
                 self._ending.set()
 
-    async def _send(self, send: Any, message: dict[str, Any]) -> None:
+    async def _send(self, send: Any, abandon: Trigger, message: dict[str, Any]) -> None:
         if self._is_reserved and "headers" in message:  # h2 removes this header from an HTTP/2 response
             message = {**message, "headers": [*message["headers"], (b"connection", b"close")]}
         body = message.get("body", b"")
         if len(body) <= CHUNK_SIZE:
             await send(message)
             return
-        async with self._large_body:
+        # Hypercorn would keep waiting for flow control credit on a stream that the client has reset. For a streaming
+        # response, the app itself watches for that.
+        async with cancel_when(trio.sleep_forever if message.get("more_body") else abandon), self._large_body:
             self._limit.begin_sending(self, body)
             try:
                 for start in range(0, len(body), CHUNK_SIZE):
@@ -187,6 +191,23 @@ class HypercornConnection:
                 await send({**message, "body": b""})
             finally:
                 self._limit.end_sending(self)
+
+
+class _Inbox:
+    """The ASGI events of one request. Hypercorn reports a disconnect only once, so this remembers it."""
+
+    def __init__(self, receive: Any) -> None:
+        self._receive = receive
+        self._is_disconnected = False
+
+    async def receive(self) -> Any:
+        message = await self._receive()
+        self._is_disconnected |= message["type"] == "http.disconnect"
+        return message
+
+    async def wait_for_disconnect(self) -> None:
+        while not self._is_disconnected:
+            await self.receive()
 
 
 class _Config(hypercorn.Config):

@@ -1,5 +1,6 @@
 """HTTP/2 under Hypercorn. test_serve.py and the dialects' tests cover HTTP/1.1 on both servers."""
 
+import os
 import ssl
 import tempfile
 from contextlib import asynccontextmanager
@@ -8,12 +9,15 @@ import h2.connection
 import h2.events
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from shoal.api.http.pipeline import GET
 from shoal.api.http.responses import Response
 from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, load_tls, serve
+from shoal.api.http.server.transport import SEND_S
 from shoal.api.http.validation import BODY_SIZE_MAX
 from shoal.protocol.address import Address
+from tests.api.http.test_pipeline import SlowWrites
 from tests.api.http_client import HttpResponse, make_app, make_consul_app, serving
 from tests.api.memory_node import ADMIN_TOKEN, MemoryNode
 from tests.certificate import Authority
@@ -27,6 +31,7 @@ class Http2Client:
     def __init__(self, stream):
         self.stream, self._h2 = stream, h2.connection.H2Connection()
         self._h2.initiate_connection()
+        self._h2.increment_flow_control_window(1 << 30)  # as Go does, so that only the window of a stream runs out
         self._headers, self._bodies, self._ended = {}, {}, set()
 
     async def send(self, method, path, body=b"", host="localhost", headers=()):
@@ -41,6 +46,10 @@ class Http2Client:
                 await self._receive()
         await self.stream.send_all(self._h2.data_to_send())
         return number
+
+    async def cancel(self, number):
+        self._h2.reset_stream(number)
+        await self.stream.send_all(self._h2.data_to_send())
 
     async def response(self, number):
         while number not in self._ended:
@@ -106,6 +115,36 @@ async def test_large_responses_arrive_whole():
     async with serving(app) as address, connect(address) as client:
         numbers = [await client.send("GET", "/large") for _ in range(3)]
         assert [(await client.response(number)).body == body for number in numbers] == [True] * 3
+
+
+async def test_canceled_download_does_not_delay_the_next_one():
+    app, body = make_app(MemoryNode()), bytes(300_000)
+    app.add_routes([("/large", GET, lambda _: Response(body))])
+    async with serving(app) as address, connect(address) as client:
+        number = await client.send("GET", "/large")
+        await wait_all_tasks_blocked(0.05)
+        await client.cancel(number)
+        await wait_all_tasks_blocked(0.05)
+        with trio.fail_after(SEND_S / 2):
+            assert (await client.fetch("GET", "/large")).body == body
+
+
+@pytest.mark.parametrize("activity", ["write", "download"])
+async def test_disconnect_releases_the_connection(activity):
+    """A write still completes, but nothing waits to send a response that nobody will read."""
+    writes = SlowWrites()
+    writes.app.add_routes([("/large", GET, lambda _: Response(bytes(1 << 20)))])
+    async with serving(writes.app) as address:
+        before = os.listdir("/dev/fd")  # noqa: PTH208
+        async with connect(address) as client:
+            await client.send(*{"write": ("POST", "/slow"), "download": ("GET", "/large")}[activity])
+            await wait_all_tasks_blocked(0.05)
+        await wait_all_tasks_blocked(0.05)
+        writes.release.set()
+        with trio.fail_after(SEND_S / 2):
+            while len(os.listdir("/dev/fd")) > len(before):  # noqa: PTH208
+                await trio.sleep(0.01)
+    assert writes.finished == (activity == "write")
 
 
 async def test_request_that_hypercorn_cannot_decode_closes_only_its_connection():
