@@ -1,5 +1,7 @@
 """Embedding a node changes no other library, and Shoal survives the loss of each private name that it uses."""
 
+import multiprocessing
+import socket
 import ssl
 import subprocess
 import sys
@@ -8,12 +10,17 @@ from types import SimpleNamespace
 import nacl
 import pytest
 import trio
+from quart.routing import QuartRule
 
 import shoal
+from shoal.api.http.server.transport import Disconnected, TlsTransport
 from shoal.node.agent.tls import certificate_expiry
+from shoal.node.embedding import process_exit
 from shoal.node.process import inherited_loop
 from shoal.node.transport import idle_loop
 from shoal.protocol.security import aead
+from tests.api.http_client import fetch_app, make_app
+from tests.api.memory_node import MemoryNode
 from tests.certificate import make_certificate
 
 EMBEDDER = """
@@ -75,3 +82,40 @@ def test_certificate_expiry_is_unknown_without_the_internals_of_ssl(tmp_path, mo
         monkeypatch.delattr(ssl._ssl, "_test_decode_cert")
     config = shoal.Config.local(http_tls_cert=certificate, http_tls_key=key)
     assert (certificate_expiry(config) is not None) == has_decoder
+
+
+@pytest.mark.parametrize("has_buffer", [True, False])
+async def test_failed_handshake_sends_no_alert_without_the_internals_of_trio(tmp_path, has_buffer):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*make_certificate(tmp_path))
+    server, client = socket.socketpair()
+    transport = TlsTransport(server, context)
+    if not has_buffer:
+        transport._stream = SimpleNamespace(do_handshake=transport._stream.do_handshake)
+    with client:
+        client.sendall(bytes.fromhex("16 0303 0004 01 000000"))  # an empty ClientHello
+        client.shutdown(socket.SHUT_WR)
+        with pytest.raises(Disconnected):
+            await transport.handshake()
+        transport.abort()
+        assert client.recv(1) == (b"\x15" if has_buffer else b"")  # the record type of an alert
+
+
+async def test_routes_match_without_the_internals_of_werkzeug(monkeypatch):
+    """If werkzeug stops calling the overridden method, `MatchedRule` behaves as its base class does."""
+    monkeypatch.setattr("shoal.api.app.MatchedRule", QuartRule)
+    assert (await fetch_app(make_app(MemoryNode()), "GET", "/v1/service/web")).status == 200
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_forked_worker_runs_its_callbacks_without_the_internals_of_pools(tmp_path):
+
+    def work():
+        for library in ("multiprocessing", "billiard"):
+            sys.modules[f"{library}.process"] = SimpleNamespace(current_process=object)
+        process_exit.register((tmp_path / "stopped").touch)
+
+    worker = multiprocessing.get_context("fork").Process(target=work)
+    worker.start()
+    worker.join(20)
+    assert (worker.exitcode, (tmp_path / "stopped").exists()) == (0, True)
