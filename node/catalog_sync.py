@@ -1,11 +1,11 @@
-"""Whether this node's catalog can be trusted: the one state that HTTP, embedding and readiness consult.
+"""Tracks whether the catalog is complete enough to serve. HTTP, embedding and readiness all use this state.
 
 The catalog lives in memory, so a node starts with its own services only. A load balancer that read it then would drop
 every other route. Front ends therefore serve cluster-wide reads only while `CatalogSync.is_readable`.
 
     WAITING --- a sync completes, or the node is alone by design ---> SYNCED
        |                                                                ^
-       +--- nobody answers for GIVE_UP_S ---> LOCAL --- a sync ---------+
+       +--- no peer replies in GIVE_UP_S ---> LOCAL --- a sync ---------+
 
 A node that returns after a leave starts over. A node that leaves in order to exit goes to STOPPING from any state,
 because a leave empties its catalog.

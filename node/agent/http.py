@@ -1,4 +1,4 @@
-"""The agent's HTTP listeners. Imported only where one is on, as their libraries cost 18 MiB."""
+"""Starts the agent's HTTP listeners. Imported only if one is enabled, because their libraries take 18 MiB."""
 
 import logging
 from collections.abc import Callable
@@ -25,7 +25,7 @@ _log = logging.getLogger("shoal.http")
 
 @dataclass(frozen=True, slots=True)
 class Listening:
-    """The listeners, as bound."""
+    """The addresses that the listeners are bound to, and the hook that reloads their certificate."""
 
     http: Address | None
     consul_http: Address | None

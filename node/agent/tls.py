@@ -1,4 +1,4 @@
-"""The TLS files of the HTTP listeners: read before the node starts, and again at SIGHUP."""
+"""Loads the TLS files of the HTTP listeners, before the node starts and again on SIGHUP."""
 
 import ssl
 
@@ -11,10 +11,10 @@ VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 
 
 def open_tls(config: Config) -> ssl.SSLContext | None:
-    """Read the certificate chain, its key, and the authorities of clients; None: TLS is off.
+    """Load the certificate chain, its key and the client CAs. Return None if TLS is off.
 
     Raises:
-        ConfigError: one sentence that names the file which cannot be used.
+        ConfigError: a file cannot be used. The message names it.
     """
     certificate, key = config.http_tls_cert, config.http_tls_key
     if certificate is None or key is None:
@@ -43,8 +43,8 @@ def open_tls(config: Config) -> ssl.SSLContext | None:
 
 
 def certificate_expiry(config: Config) -> float | None:
-    """Return when the certificate of HTTP expires, unix seconds; None: there is none, or this Python cannot read it."""
+    """Return the certificate's expiry in Unix seconds, or None if TLS is off or this Python cannot decode it."""
     decode = getattr(ssl, "_ssl", None) and getattr(ssl._ssl, "_test_decode_cert", None)  # type: ignore[attr-defined]
-    if config.http_tls_cert is None or decode is None:  # the ssl module has no public way for a file
+    if config.http_tls_cert is None or decode is None:  # the ssl module has no public API for decoding a file
         return None
     return float(ssl.cert_time_to_seconds(decode(str(config.http_tls_cert))["notAfter"]))

@@ -1,4 +1,4 @@
-"""The agent's log: one line per event, for people or (--log-json) as one JSON object."""
+"""The agent's log: one line per event, as text or, with `--log-json`, as a JSON object."""
 
 import json
 import logging
@@ -28,7 +28,7 @@ FIELDS = "fields"
 """The attribute of a log record that holds its event's fields, in order."""
 
 TRACE_MARGIN = "  | "
-"""Before each line of a traceback: an error's text may have lines that look like records."""
+"""Prefixes each line of a traceback, so that an error's text cannot be mistaken for a log record."""
 
 CHANGE_LEVELS = {
     ChangeKind.SUSPECT: logging.WARNING,
@@ -85,7 +85,7 @@ def log_change(change: Change) -> None:
 
 
 def _level(change: Change) -> int:
-    """Return the level of a change. A failure that others had found before this node joined is no warning."""
+    """Return the log level of a change. A failure detected before this node joined is not a warning."""
     if change.evidence is not None and change.evidence.note == LISTED_ACCUSED:
         return logging.DEBUG if change.kind is ChangeKind.SUSPECT else logging.INFO
     return CHANGE_LEVELS.get(change.kind, logging.INFO)
@@ -97,7 +97,7 @@ def is_tracing() -> bool:
 
 
 def log_trace(traced: Traced, name: str) -> None:
-    """Log a routine step of the engine; `name` is the member's that it concerns, empty if there is none."""
+    """Log a routine step of the engine; `name` is the member it concerns, or empty if there is none."""
     about = {"name": name} if name else {}
     fields = {key: _shown(key, value) for key, value in traced.fields}
     log_event(_trace_log, logging.DEBUG, traced.step, **about, **fields)
@@ -124,7 +124,7 @@ def _time(record: logging.LogRecord) -> str:
 
 
 class _TextFormatter(logging.Formatter):
-    """One line of printable letters, whatever a record holds; the lines of a traceback follow, each behind a bar."""
+    """Formats a record as one line of printable characters, followed by its traceback if it has one."""
 
     def format(self, record: logging.LogRecord) -> str:
         """Return time, level, event or message, and fields as key=value."""

@@ -1,9 +1,9 @@
-"""Pushing facts that are too large for gossip: a sync with each child in a tree that is rooted at their owner.
+"""Spreads facts that are too large for gossip by push-pull syncs along a spanning tree rooted at their owner.
 
-Gossip carries one datagram per peer and round, and a larger fact not at all. So a node that receives more than a
-datagram's worth of one owner's facts within a gossip interval starts a sync with its children. The tree is a heap over
-the live members in the order of their IDs, starting at the owner. Every member computes the same one, so each is synced
-once and the depth is log4 n. Below a member that is down or runs an older release, facts spread by the usual syncs.
+Gossip sends one datagram per peer and round, and cannot carry a larger fact. A node that receives more than a datagram
+of one owner's facts within a gossip interval therefore syncs with its children in the tree. The tree is a 4-ary heap of
+the live members sorted by ID, starting at the owner. Every member computes the same tree, so each is synced once and
+the depth is log4 n. The subtree of a member that is down or runs an older release gets the facts by periodic syncs.
 """
 
 from bisect import bisect_left
@@ -28,7 +28,7 @@ DialSync = Callable[[MemberId], int | None]
 
 
 class FactPush:
-    """Decides when to sync with whom; `Streams` runs the syncs and reports their end."""
+    """Schedules the syncs with this node's children. `Streams` runs them and reports when each has finished."""
 
     def __init__(self, context: Context, dial: DialSync) -> None:
         self._context = context

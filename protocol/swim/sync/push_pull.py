@@ -57,7 +57,7 @@ LINES_MAX = 2_048
 
 
 class SyncStage(Enum):
-    """What a side waits for."""
+    """The message that one side of a sync expects next."""
 
     ROOT = auto()
     """Responder: the initiator's SyncRoot."""

@@ -19,7 +19,7 @@ FIRST_MESSAGES: dict[type, tuple[Purpose, ...]] = {
 
 
 class Expecting(Enum):
-    """What a stream waits for."""
+    """The input that a stream expects next."""
 
     DIALLED = auto()
     """The dial has not completed yet."""
