@@ -168,4 +168,4 @@ def test_import_is_lazy_and_help_shows_all_names() -> None:
     assert shown.startswith("[]\n")
     for name in ("Config", "Member", "Node", "Status", "ChangeKind", "InvalidRequest", "open_node"):
         assert name in shown
-    assert "Run a node for as long as the block lasts" in shown
+    assert shoal.open_node.__doc__.splitlines()[0] in shown

@@ -121,7 +121,7 @@ async def test_embedded_read_outlasts_seeds_that_are_down(start, monkeypatch):
     monkeypatch.setattr(CatalogSync.require_readable, "__defaults__", (0.01,))
     async with start("a", "b") as a:
         await a.offer()
-        assert len(await list_instances(a.node, "web")) == 1
+        assert len(await list_instances(Facade(a.node), "web")) == 1
 
 
 async def test_first_read_has_all_facts(start):
@@ -129,7 +129,7 @@ async def test_first_read_has_all_facts(start):
         for number in range(40):
             await b.offer(f"web{number}")
         async with start("a", "b") as a:
-            assert len(await list_instances(a.node, "web")) == 40
+            assert len(await list_instances(Facade(a.node), "web")) == 40
         async with start("a") as a:
             response = await fetch(a.consul, "/v1/health/service/web")
             assert (len(response.json), response.headers["x-consul-knownleader"]) == (40, "true")
@@ -170,7 +170,7 @@ async def test_node_that_had_left_answers_alone_and_syncs_when_it_returns(start)
         async with start("a") as a:
             assert a.node.catalog_sync.is_readable
             await a.node.join([str(b.node.address)])
-            assert len(await list_instances(a.node, "web")) == 1
+            assert len(await list_instances(Facade(a.node), "web")) == 1
 
 
 async def test_leave_before_exit_does_not_empty_open_queries(start):

@@ -31,6 +31,7 @@ JOINED = [
 
 ZONED_PROGRAM = """
 import json, socket, sys, trio, shoal
+from shoal.api.facade import Facade
 from shoal.node.agent.http import start_http
 from shoal.node.client.http import Client
 from shoal.node.transport.resolver import is_own_host

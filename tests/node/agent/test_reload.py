@@ -91,10 +91,10 @@ async def test_reload_is_shown(tmp_path: Path) -> None:
     """/v1/agent/self has the files and the settings that are in force, also after a reload."""
     async with reloading(tmp_path, 'datacenter = "d1"') as me:
         view = Facade(me.node)
-        first = view.config_view()
+        first = view.config
         assert (first.config_files, first.datacenter, first.log_level) == ((str(me.file),), "d1", "info")
         await me.write('datacenter = "d2"\nlog_level = "warning"')
-        assert view.config_view() == replace(first, log_level="warning")
+        assert view.config == replace(first, log_level="warning")
 
 
 async def test_reload_leaves_what_others_registered(tmp_path: Path) -> None:
