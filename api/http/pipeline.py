@@ -122,6 +122,8 @@ class HttpApp(QuartTrio):
         """Returns a handler that overrides the URL map, for paths whose meaning depends on the node's state."""
         self._counter = counter
         self._urls = self.url_map.bind("")
+        self._static_matches: dict[tuple[str, str], Any] = {}
+        """Memoized matches of the rules without parameters."""
         self._slots = trio.Semaphore(CONCURRENCY_MAX)
         self._remote_slots = trio.Semaphore(REMOTE_MAX)
 
@@ -174,7 +176,8 @@ class HttpApp(QuartTrio):
             return override
         method = request.method if request.method.isupper() else "UNKNOWN"  # werkzeug would ignore the case
         try:
-            rule, parameters = self._urls.match(request.path, method, return_rule=True)
+            key = (request.path, method)
+            rule, parameters = match = self._static_matches.get(key) or self._urls.match(*key, return_rule=True)
         except RequestRedirect:  # the route ends with a slash
             return Response(b"", 308, TEXT_TYPE, (("Location", request.with_query(f"{request.path}/")),))
         except NotFound:
@@ -182,6 +185,8 @@ class HttpApp(QuartTrio):
         except MethodNotAllowed as error:
             self.check_request(request)
             return self.unmatched(request, sorted(error.valid_methods or ()))
+        if rule.rule == request.path:
+            self._static_matches[key] = match
         self.check_request(request)
         request.rule, request.parameters = rule.rule, tuple(parameters.values())
         handler: Handler = self.view_functions[rule.endpoint]
