@@ -26,8 +26,8 @@ SEED: Final = 20261201
 ROUNDS: Final = int(os.environ.get("SHOAL_REPLAY_ROUNDS", "100"))
 """Heads for each app and mode, each sent three times; the full run has 10,000."""
 
-VARYING: Final = ("/metrics", "/v1/metrics", "/v1/agent/metrics")
-"""These count the requests themselves, or measure the process."""
+VARYING: Final = ("/metrics", "/v1/metrics", "/v1/agent/metrics", "/v1/cluster/tokens")
+"""These depend on earlier requests (counters, when a token was last used), or measure the process."""
 
 TARGETS: Final = {
     name: (
