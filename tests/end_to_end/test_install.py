@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+import shoal
 from shoal.client import AsyncClient
 from tests.end_to_end.environment import install, run
 

@@ -92,7 +92,7 @@ async def test_reload_is_shown(tmp_path: Path) -> None:
     async with reloading(tmp_path, 'datacenter = "d1"') as me:
         view = Facade(me.node)
         first = view.config
-        assert (first.config_files, first.datacenter, first.log_level) == ((str(me.file),), "d1", "info")
+        assert (first.files, first.datacenter, first.log_level) == ((me.file,), "d1", "info")
         await me.write('datacenter = "d2"\nlog_level = "warning"')
         assert view.config == replace(first, log_level="warning")
 
