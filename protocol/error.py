@@ -19,3 +19,11 @@ class BadSignature(Exception):
 
 class InvalidRequest(ValueError):
     """A local user or program made a request that cannot be carried out. Nothing was changed."""
+
+
+class Backpressure(Exception):
+    """The node has no capacity for another event. Nothing was changed; try again after `retry_after_s` seconds."""
+
+    def __init__(self, retry_after_s: float) -> None:
+        super().__init__(f"events are fired faster than members receive them: try again in {retry_after_s:.2g} s")
+        self.retry_after_s = retry_after_s

@@ -162,6 +162,11 @@ class Context:
         contact = self.book.get(id)
         return contact.public_key if contact else None
 
+    def is_capable(self, id: MemberId, capability: int) -> bool:
+        """Return whether a member's record announces a capability."""
+        member = self.membership.get(id)
+        return member is not None and bool(member.entry.record.capabilities & capability)
+
     def member_s(self, now: float, id: MemberId) -> float | None:
         """Return how many seconds a peer has been on this node's list, or None if it never was."""
         member, contact = self.membership.get(id), self.book.get(id)

@@ -8,6 +8,7 @@ from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import Evidence
+from shoal.protocol.swim.messaging.event import CursorDropped, EventsDelivered, EventsLost
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.key_change import KeyChange
@@ -313,4 +314,7 @@ Effect = (
     | Cloned
     | DuplicateFound
     | Refuted
+    | EventsDelivered
+    | EventsLost
+    | CursorDropped
 )

@@ -7,6 +7,7 @@ never waits for the disk, and a restart never reuses an incarnation even if the 
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from hashlib import blake2b
 
 from shoal.protocol.address import Address
@@ -23,6 +24,7 @@ from shoal.protocol.wire.field import INCARNATION_MAX, pack
 from shoal.protocol.wire.key_change import KeyStep, encode_key_change
 from shoal.protocol.wire.message import Claim, Forgotten, Packet, Ping
 from shoal.protocol.wire.statement import (
+    CAPABILITIES,
     OTHER_STATEMENTS,
     RECORD_SIZE_MAX,
     SIGNATURE_SIZE,
@@ -81,6 +83,7 @@ class Profile:
     license_id: str = ""
     display_name: str = ""
     tags: dict[str, str] = field(default_factory=dict)
+    capabilities: int = CAPABILITIES
     later_fields: tuple[object, ...] = ()
     """Extra fields at the end of the record, used to test compatibility with later versions."""
 
@@ -185,7 +188,8 @@ class OwnRecord:
             check_name(profile.name)
             check_tags(tuple(sorted(profile.tags.items())))
             check_display_name(profile.display_name)
-            body = encode_record(
+            encode = partial(
+                encode_record,
                 id=profile.id,
                 public_key=profile.public_key,
                 name=profile.name,
@@ -201,6 +205,7 @@ class OwnRecord:
                 tags=profile.tags,
                 later_fields=profile.later_fields,
             )
+            body = encode()
             grown = sum(len(pack(number)) for number in (incarnation, incarnation - self._begun, self._twin))
             size = SIGNATURE_SIZE + len(body) - grown + RECORD_GROWTH_MAX
             if size > RECORD_SIZE_MAX:
@@ -208,6 +213,10 @@ class OwnRecord:
                     f"name, tags and display name make a record of {size} bytes, at most {RECORD_SIZE_MAX}: "
                     "shorten the tags"
                 )
+            # The capabilities take 3 of the reserved bytes, so that they do not reduce the space for tags. They only
+            # fail to fit in a full record that has a twin and whose incarnation has risen by more than 32 bits.
+            if SIGNATURE_SIZE + len(announcing := encode(capabilities=profile.capabilities)) <= RECORD_SIZE_MAX:
+                body = announcing
             record = decode_statement(self._sign(body) + body)
         except MalformedMessage as error:
             raise InvalidRequest(str(error)) from None

@@ -12,7 +12,7 @@ import re
 from dataclasses import dataclass
 from hashlib import blake2b
 from sys import intern
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from shoal.protocol.address import PORT_MAX, Address
 from shoal.protocol.error import MalformedMessage
@@ -74,6 +74,15 @@ ARRAY_LENGTH_MAX = 256
 TAG_KEY_LENGTH_MAX = 64
 TAG_VALUE_LENGTH_MAX = 255
 
+CAN_EVENTS = 1
+"""The capability bit for user events."""
+CAN_TRANSFERS = 2
+"""The capability bit for queries and direct messages."""
+CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS
+"""The capabilities of this release."""
+_RECORD_FIELD_COUNT = 15
+"""The fields that every record has. The capabilities follow them."""
+
 
 class UnknownStatement(MalformedMessage):
     """A statement from a later protocol version. It is skipped, and the rest of its message is processed."""
@@ -114,6 +123,8 @@ class Record:
     display_name: str
     tags: tuple[tuple[str, str], ...]
     """Sorted by key. The keys `region` and `dc` are set by the node."""
+    capabilities: int = 0
+    """A bit set of the optional message kinds that the member understands. It is 0 if the record lacks the field."""
 
     @property
     def process(self) -> Process:
@@ -219,14 +230,16 @@ def encode_record(
     license_id: str,
     display_name: str,
     tags: dict[str, str],
+    capabilities: int = 0,
     later_fields: tuple[object, ...] = (),
 ) -> bytes:
     """Return kind and body of a record, ready to be signed; tags are written in order of their keys."""
     flat_tags = [part for key in sorted(tags) for part in (key, tags[key])]
+    added = (capabilities, *later_fields) if capabilities else later_fields
     body = (
         id, public_key, name, address.packed_host(), address.port, incarnation, has_left,
         incarnation - process.begun, process.start, twin,
-        protocol_range, version, license_id, display_name, flat_tags, *later_fields,
+        protocol_range, version, license_id, display_name, flat_tags, *added,
     )  # fmt: skip
     return bytes((KIND_RECORD,)) + pack(body)
 
@@ -336,11 +349,12 @@ def _read_revocation(raw: bytes, body: object) -> Revocation:
     )
 
 
-def _read_record(raw: bytes, body: object) -> Record:
+def _read_record(raw: bytes, body: Any) -> Record:
     (
         id_, public_key, name, host, port, incarnation, has_left, risen, start, twin,
         protocol_range, version, license_id, display_name, flat_tags,
-    ) = expect_fields(body, "record", 15)  # fmt: skip
+    ) = expect_fields(body, "record", _RECORD_FIELD_COUNT)  # fmt: skip
+    capabilities = body[_RECORD_FIELD_COUNT] if len(body) > _RECORD_FIELD_COUNT else 0
     if type(name) is not str:
         raise MalformedMessage("name is not text")
     if type(flat_tags) is not tuple or len(flat_tags) % 2:
@@ -369,6 +383,7 @@ def _read_record(raw: bytes, body: object) -> Record:
         tags=check_tags(
             tuple((_tag_text(k), _tag_text(v)) for k, v in zip(flat_tags[::2], flat_tags[1::2], strict=True))
         ),
+        capabilities=capabilities if type(capabilities) is int and capabilities > 0 else 0,
     )
 
 
