@@ -10,6 +10,7 @@ import click
 from shoal.benchmarks.arguments import NodeCounts, Seconds, json_option, tiny_option
 from shoal.benchmarks.compare.comparison import Comparison
 from shoal.benchmarks.compare.lifecycle import STAGES, ComparisonScale
+from shoal.benchmarks.compare.messaging.stage import CLIENTS
 from shoal.benchmarks.compare.page import compose_page
 from shoal.benchmarks.compare.plan import ComparisonOptions, make_plan
 from shoal.benchmarks.compare.products.bare import Bare
@@ -17,6 +18,7 @@ from shoal.benchmarks.compare.products.kinship import Kinship
 from shoal.benchmarks.compare.products.product import Product
 from shoal.benchmarks.compare.products.serf import Serf
 from shoal.benchmarks.compare.products.shoal import Shoal
+from shoal.benchmarks.compare.row import EVENTS
 from shoal.benchmarks.compare.table import format_table
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.processes.child import signals_interrupt
@@ -26,6 +28,7 @@ PEERS: dict[str, Product] = {product.name: product for product in (Serf(), Kinsh
 USUAL_PEERS = "serf,kinship"
 NODES_MIN, NODES_MAX = 3, 150
 NODES, TINY_NODES = (5, 20, 50), (3,)
+EVENTS_NODES = (10,)
 REPETITIONS = 3
 COUNT = click.IntRange(1, 1_000)
 INTERRUPTED = 130
@@ -52,8 +55,8 @@ def read_peers(text: str) -> list[Product]:
 @click.option("--nodes", type=NodeCounts(NODES_MIN, NODES_MAX), metavar="COUNTS",
               help="Cluster sizes (default: 5,20,50).")  # fmt: skip
 @click.option("--repetitions", type=COUNT, metavar="R", help="Clusters per product and size (default: 3).")
-@click.option("--only", multiple=True, type=click.Choice(STAGES), metavar="STAGE",
-              help=f"Measure only {', '.join(STAGES[:-1])} or {STAGES[-1]}. Repeatable.")  # fmt: skip
+@click.option("--only", multiple=True, type=click.Choice([*STAGES, EVENTS]), metavar="STAGE",
+              help=f"Measure only {', '.join(STAGES)} or {EVENTS}. Repeatable.")  # fmt: skip
 @click.option("--starts", type=COUNT, metavar="K", help="Time K starts of the largest cluster.")
 @click.option("--hog-s", type=Seconds(), metavar="S", help="Run for S seconds with one busy loop per core.")
 @click.option("--idle-s", type=Seconds(), metavar="S", help="Seconds to measure idle cost for (default: 30).")
@@ -78,14 +81,20 @@ def command(
 ) -> int:
     """Compare Shoal with Serf and kinship by running a cluster of real processes of each in turn.
 
+    The events stage (user events and queries, Shoal and Serf) runs only with --only events. On its own it defaults to
+    one cluster of 10 nodes per product.
+
     --starts and --hog-s replace the usual stages unless --only is also given. Counting packets and bytes needs root,
     because each cluster gets its own network namespace. A missed target does not change the exit code.
     """
     scale = (ComparisonScale.tiny() if is_tiny else ComparisonScale()).with_idle(rest_s, idle_s)
+    is_events_only = {*only} == {EVENTS} and not (starts or hog_s)
+    if is_events_only:
+        peers = [product for product in peers if product.name in CLIENTS]
     selection = ComparisonOptions(
-        node_counts=nodes or (TINY_NODES if is_tiny else NODES),
+        node_counts=nodes or (TINY_NODES if is_tiny else EVENTS_NODES if is_events_only else NODES),
         stages=only or (() if starts or hog_s else STAGES),
-        repetitions=repetitions or (1 if is_tiny else REPETITIONS),
+        repetitions=repetitions or (1 if is_tiny or is_events_only else REPETITIONS),
         starts=starts or 0,
         hog_s=hog_s or 0.0,
         seed=seed,

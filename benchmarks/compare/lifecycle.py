@@ -30,7 +30,7 @@ class ComparisonScale:
     idle_s: float = 30.0
     """One period of Serf's push-pulls (below 32 nodes), so that each node does one in it."""
     pause_s: float = 3.0
-    """Between a restart and the leave that follows."""
+    """Between a restart and the leave that follows, and before the first user event."""
     hog_nodes: int = 20
     slice_s: float = 60.0
     """A product's turn under load."""
@@ -41,11 +41,28 @@ class ComparisonScale:
     detect_max_s: float = 60.0
     return_max_s: float = 30.0
     leave_max_s: float = 30.0
+    single_samples: int = 30
+    """The number of single events, and of queries."""
+    steady_s: float = 10.0
+    burst_events: int = 5_000
+    drain_s: float = 30.0
+    """How long to wait for missing events after the last one was fired: one period of Serf's push-pulls."""
 
     @classmethod
     def tiny(cls) -> Self:
         """Return what shows that it runs; the figures mean nothing. A node may sleep for 2 s between two probes."""
-        return cls(settle_s=1.0, rest_s=1.0, idle_s=2.5, pause_s=0.5, hog_nodes=3, slice_s=2.0)
+        return cls(
+            settle_s=1.0,
+            rest_s=1.0,
+            idle_s=2.5,
+            pause_s=0.5,
+            hog_nodes=3,
+            slice_s=2.0,
+            single_samples=3,
+            steady_s=0.25,
+            burst_events=100,
+            drain_s=5.0,
+        )
 
     def with_idle(self, rest_s: float | None, idle_s: float | None) -> "ComparisonScale":
         """Return the same with another rest and another idle window, where they are given."""
@@ -218,7 +235,7 @@ def run_lifecycle(
     with open_cluster(product, node_count) as cluster:
         lifecycle = Lifecycle(cluster, scale, report)
         lifecycle.start()
-        if {*stages} - {"start", "plain"}:
+        if {*stages} - {"start", "plain", "events"}:
             lifecycle.settle(scale.rest_s if "idle" in stages else scale.settle_s)
         if "idle" in stages:
             lifecycle.idle()

@@ -1,6 +1,7 @@
 """The one loop in which the output of all nodes of a cluster is read and time-stamped, the same for every product."""
 
 import selectors
+import socket
 import time
 from collections.abc import Callable
 
@@ -12,7 +13,7 @@ POLL_S = 0.25
 
 
 class ClusterBroke(Exception):
-    """A node ended by itself, or never listened; the text is one sentence."""
+    """A node ended by itself, never listened or rejected a request; the text is one sentence."""
 
 
 class LogReader:
@@ -31,6 +32,15 @@ class LogReader:
         """Stop reading a node, if it is still read."""
         if node.fileno() in self._selector.get_map():
             self._selector.unregister(node.fileno())
+
+    def watch(self, connection: socket.socket, on_readable: Callable[[], None]) -> None:
+        """Call `on_readable` from the same loop whenever a socket has data. The reader closes the socket."""
+        self._selector.register(connection, selectors.EVENT_READ, on_readable)
+
+    def unwatch(self, connection: socket.socket) -> None:
+        """Stop watching a socket and close it."""
+        self._selector.unregister(connection)
+        connection.close()
 
     def read_until(self, is_reached: Callable[[], bool], limit_s: float, poll_s: float = POLL_S) -> bool:
         """Read until a condition holds, or the time is up; return whether it holds.
@@ -53,12 +63,17 @@ class LogReader:
         self.read_until(lambda: False, duration_s)
 
     def close(self) -> None:
-        """Close the selector."""
+        """Close the selector and the watched sockets."""
+        for key in self._selector.get_map().values():
+            if isinstance(key.fileobj, socket.socket):
+                key.fileobj.close()
         self._selector.close()
 
     def _read_some(self, timeout_s: float) -> None:
         for key, _ in self._selector.select(timeout_s):
-            node: NodeProcess = key.data
+            if not isinstance(node := key.data, NodeProcess):
+                key.data()
+                continue
             lines = node.read_lines()
             at = time.monotonic()
             if lines is None:

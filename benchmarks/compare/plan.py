@@ -13,8 +13,9 @@ from shoal.benchmarks.compare.lifecycle import (
     run_plain,
     run_start,
 )
+from shoal.benchmarks.compare.messaging.stage import CLIENTS, run_events
 from shoal.benchmarks.compare.products.product import Product
-from shoal.benchmarks.compare.row import HOG, STARTS
+from shoal.benchmarks.compare.row import EVENTS, HOG, STARTS
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +39,7 @@ class ProductTurn:
     """One cluster of one product."""
 
     kind: str
-    """`cycle`, `plain`, `starts` or `hog`."""
+    """`cycle`, `plain`, `events`, `starts` or `hog`."""
     product: Product
     node_count: int
     number: int
@@ -57,6 +58,8 @@ class ProductTurn:
         match self.kind:
             case "plain":
                 return run_plain(self.product, self.node_count, scale, report)
+            case "events":
+                return run_events(self.product, self.node_count, scale, report)
             case "starts":
                 return run_start(self.product, self.node_count, scale, report)
             case "hog":
@@ -73,15 +76,16 @@ def make_plan(products: Sequence[Product], selection: ComparisonOptions, scale: 
 
 
 def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterator[ProductTurn]:
-    if not selection.stages:
-        return
+    stages = {*selection.stages} - {EVENTS}
     for number in range(1, selection.repetitions + 1):
         for node_count in selection.node_counts:
             for product in _in_turn(products, number):
-                if {*selection.stages} != {"plain"} or not product.may_be_plain:
+                if stages and (stages != {"plain"} or not product.may_be_plain):
                     yield ProductTurn("cycle", product, node_count, number)
                 if "plain" in selection.stages and product.may_be_plain:
                     yield ProductTurn("plain", product, node_count, number)
+                if EVENTS in selection.stages and product.name in CLIENTS:
+                    yield ProductTurn(EVENTS, product, node_count, number)
 
 
 def _starts(products: Sequence[Product], selection: ComparisonOptions) -> Iterator[ProductTurn]:

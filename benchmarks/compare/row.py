@@ -8,7 +8,7 @@ NO_LIMITS: Mapping[str, float] = {}
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One figure. Smaller is better in all."""
+    """One figure. Smaller is better, except for percentages."""
 
     key: str
     """Of the readings: the peers', and Shoal's too unless `ours` has another."""
@@ -19,6 +19,8 @@ class Row:
     ours: str = ""
     at_most: Mapping[str, float] = field(default_factory=lambda: NO_LIMITS)
     """By peer: the ratio Shoal / peer that is aimed at."""
+    limit: float | None = None
+    """An absolute target for Shoal: a lower bound for a percentage, otherwise an upper bound."""
     node_counts: tuple[int, ...] = ()
     """Where the aim holds; everywhere if there is none."""
     is_count: bool = False
@@ -34,6 +36,15 @@ class Row:
     def our_key(self) -> str:
         """Under which readings of Shoal it is found."""
         return self.ours or self.key
+
+    @property
+    def is_percentage(self) -> bool:
+        """Whether larger is better."""
+        return self.unit == "%"
+
+    def is_within_limit(self, value: float) -> bool:
+        """Return whether a figure of Shoal's meets the absolute target, if there is one."""
+        return self.limit is None or (value >= self.limit if self.is_percentage else value <= self.limit)
 
 
 def _against(serf: float, kinship: float) -> dict[str, float]:
@@ -79,6 +90,15 @@ ROWS = (
     Row("hog_failed", "under the hogs: nodes held failed", "", "hog", is_count=True, is_to_be_none=True),
     Row("hog_suspect_lines", "under the hogs: suspicions, each node that logs one", "", "hog", is_count=True),
     Row("hog_failed_lines", "under the hogs: verdicts, each node's", "", "hog", is_count=True),
+    Row("event_last", "one event to the last member, median", "s", "events", at_most={"serf": 0.1}),
+    Row("query_all", "all responses to a query, median", "s", "events", at_most={"serf": 0.2}),
+    Row("burst_delivered", "burst: delivered", "%", "events", limit=100),
+    Row("burst_ordered", "burst: deliveries in order", "%", "events", limit=100),
+    Row("burst_time", "burst: first event to the last delivery", "s", "events", limit=10),
+    Row("steady_delivered", "200 events a second: delivered", "%", "events", limit=100),
+    Row("steady_p99", "200 events a second: to the last member, p99", "s", "events", limit=0.5),
 )  # fmt: skip
+EVENTS = "events"
+"""The stage of user events and queries. It runs only when `--only` names it."""
 STARTS, HOG = "starts", "hog"
 """The stages that are asked for by options of their own."""

@@ -16,7 +16,7 @@ class AimResult:
     """Our figure compared with a peer's."""
 
     ratio: float | None
-    """Shoal / peer; None for counts, and where the peer's is 0."""
+    """Shoal / peer; None for counts and absolute targets, and where the peer's is 0."""
     aim: str
     """Such as "<= 0.8"; empty without one."""
     is_met: bool | None
@@ -111,6 +111,9 @@ def compare(row: Row, node_count: int, peer: str, ours: Figure, theirs: Figure) 
             if row.is_to_be_no_more
             else AimResult(None, "", None)
         )
+    if row.limit is not None:
+        aim = f"Shoal {'>=' if row.is_percentage else '<='} {row.limit:g} {row.unit}"
+        return AimResult(None, aim, row.is_within_limit(ours.median))
     ratio = ours.median / theirs.median if theirs.median else None
     at_most = row.at_most.get(peer)
     if at_most is None or ratio is None or (row.node_counts and node_count not in row.node_counts):

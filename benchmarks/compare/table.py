@@ -13,6 +13,9 @@ BRIEF = (
     ("restart", "back {:.2f} s"), ("leave_first", "left {:.3f} s"), ("leave_last", "to all {:.3f} s"),
     ("false_suspect", "false: {:.0f} suspected"), ("false_failed", "{:.0f} failed"),
     ("hog_suspect", "{:.0f} suspected"), ("hog_failed", "{:.0f} failed"),
+    ("event_last", "event {:.3f} s"), ("query_all", "query {:.3f} s"),
+    ("steady_delivered", "steady {:g} %"), ("steady_p99", "p99 {:.3f} s"),
+    ("burst_delivered", "burst {:g} %"), ("burst_ordered", "{:g} % in order"), ("burst_time", "in {:.1f} s"),
 )  # fmt: skip
 """The readings that are printed as soon as a turn has ended."""
 

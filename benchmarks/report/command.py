@@ -8,7 +8,7 @@ from time import monotonic
 
 import click
 
-from shoal.benchmarks.compare.command import USUAL_PEERS, read_peers
+from shoal.benchmarks.compare.command import read_peers
 from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.report.pages import CHART_FILE, PAGES, write_pages
 from shoal.benchmarks.report.parts import PARTS, PartFailed
@@ -30,7 +30,7 @@ OUTPUTS = (RESULTS_FILE, CHART_FILE, *PAGES)
 def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
     """Measure the published figures and regenerate their tables and chart.
 
-    Updates docs/performance.md, its chart and the table in README.md. A full run takes about 15 minutes. Run it as root
+    Updates docs/performance.md, its chart and the table in README.md. A full run takes about 18 minutes. Run it as root
     on an otherwise idle Linux machine, after `make peers`.
 
     Each part is saved to docs/performance.json as soon as it finishes. If a part fails, the others still run and the
@@ -41,12 +41,12 @@ def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
     names = [] if render else list(dict.fromkeys(only or PARTS))
     try:
         results = read_results(ROOT)
-        if any(PARTS[name].needs_peers for name in names):
-            _check_peers()
+        if peers := ",".join(PARTS[name].peers for name in names if PARTS[name].peers):
+            _check_peers(peers)
         root = _copy_outputs() if is_tiny else ROOT
         with signals_interrupt():
             failed = _measure(root, results, names, is_tiny=is_tiny)
-        if missing := [name for name in PARTS if name not in results]:
+        if missing := [name for name, part in PARTS.items() if name not in results and not part.is_optional]:
             raise InvalidRequest(f"{RESULTS_FILE} is incomplete; run again with {_only(missing)}")
         write_pages(root, results)
     except (InvalidRequest, OSError) as error:
@@ -61,9 +61,9 @@ def _only(names: Sequence[str]) -> str:
     return " ".join(f"--only {name}" for name in names)
 
 
-def _check_peers() -> None:
+def _check_peers(peers: str) -> None:
     """Fail before anything is measured if the comparison would have gaps."""
-    for product in read_peers(USUAL_PEERS):
+    for product in read_peers(peers):
         if reason := product.why_not():
             raise InvalidRequest(reason)
     if reason := why_no_network():

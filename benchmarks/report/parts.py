@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from shoal.benchmarks.compare.command import USUAL_PEERS
 from shoal.benchmarks.report.results import PartResult, Reading
 from shoal.simulations.machine import Machine
 from shoal.simulations.processes.child import start_child
@@ -30,7 +31,10 @@ class Part:
     sizes: str
     """Further arguments, which `--tiny` replaces."""
     read: Callable[[Output], Readings]
-    needs_peers: bool = False
+    peers: str = ""
+    """The products that must be installed, separated by commas."""
+    is_optional: bool = False
+    """Whether the pages can be rendered before it has been measured."""
 
     def measure(self, machine: Machine, *, is_tiny: bool) -> PartResult:
         """Run the benchmark in a process of its own. Its progress goes to stderr.
@@ -71,7 +75,7 @@ def _reading(figure: Output) -> Reading:
 
 
 def _read_comparison(output: Output) -> Readings:
-    if len(output["turns"]) < len(PRODUCTS) * output["wish"]["repetitions"]:
+    if len(output["turns"]) < len(output["versions"]) * output["wish"]["repetitions"]:
         raise PartFailed(" ".join(output["notes"]))
     return {
         f"{product}: {line['our_key']}": _reading(figure)
@@ -115,12 +119,13 @@ PARTS = {
         "compare --only start --only kill --only restart --only leave",
         f"--nodes {NODE_COUNT}",
         _read_comparison,
-        needs_peers=True,
+        peers=USUAL_PEERS,
     ),
-    "idle": Part("compare --only idle --repetitions 1", f"--nodes {NODE_COUNT}", _read_comparison, needs_peers=True),
+    "idle": Part("compare --only idle --repetitions 1", f"--nodes {NODE_COUNT}", _read_comparison, peers=USUAL_PEERS),
+    "messaging": Part("compare --only events", "", _read_comparison, peers="serf", is_optional=True),
     "scale": Part("scale", "--nodes 200 --simulated 1000", _read_scale),
     "routes": Part("http --only routes", "--rounds 1", _read_routes),
     "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
-"""Sized so that all of them together take about 15 minutes on two cores."""
+"""Sized so that all of them together take about 18 minutes on two cores."""

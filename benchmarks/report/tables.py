@@ -33,6 +33,15 @@ IDLE = (
     ("packets", "Packets sent", "/s"),
     ("bytes", "Bytes sent", "B/s"),
 )
+MESSAGING = (
+    ("event_last", "One event, until the last member has it (median)", "s"),
+    ("query_all", "One query, until all members have responded (median)", "s"),
+    ("burst_delivered", "Burst of 5,000 events, delivered", "%"),
+    ("burst_ordered", "Burst of 5,000 events, deliveries in order", "%"),
+    ("burst_time", "Burst of 5,000 events, until the last delivery", "s"),
+    ("steady_delivered", "200 events a second, delivered", "%"),
+    ("steady_p99", "200 events a second, until the last member has one (p99)", "s"),
+)
 SCALE = (
     ("cpu", "Idle CPU per node", "ms/s"),
     ("pss", "Memory per node (PSS), HTTP off", "MiB"),
@@ -66,7 +75,8 @@ HEADLINES = (
 LOADS = {"none": "No load", "one": "One node loaded", "all": "All nodes loaded", "readers": "Event streams"}
 TARGETS = {"shoal: kill_last": 4.0, "200 real: cpu": 0.7, "200 real: bytes": 300.0, "1,000 simulated: last": 11.0}
 """Upper bounds for readings whose benchmark has no absolute target of its own."""
-RATIO_TARGETS = {row.our_key: row.at_most for row in ROWS}
+COMPARED = {row.our_key: row for row in ROWS}
+NOT_MEASURED = "Run `python -m benchmarks report --only messaging` to measure this table.\n"
 
 Rows = Sequence[tuple[str, str, str]]
 
@@ -116,16 +126,33 @@ def _markdown(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 
 def _comparison(part: PartResult, rows: Rows) -> Table:
-    table = Table(part, ["", *PRODUCTS.values()])
+    products = {name: title for name, title in PRODUCTS.items() if name in part.groups()}
+    table = Table(part, ["", *products.values()])
     for key, label, unit in rows:
-        cells = {name: table.cell(f"{name}: {key}", label, unit, with_range=True) for name in PRODUCTS}
-        for peer, target in RATIO_TARGETS[key].items():
-            ours, theirs = part.readings.get(f"shoal: {key}"), part.readings.get(f"{peer}: {key}")
+        cells = {name: table.cell(f"{name}: {key}", label, unit, with_range=True) for name in products}
+        row, ours, miss_count = COMPARED[key], part.readings.get(f"shoal: {key}"), len(table.misses)
+        if ours and not row.is_within_limit(ours.median):
+            table.misses.append(f"{label}: the target is {row.limit:g} {unit}.")
+        for peer, target in row.at_most.items():
+            theirs = part.readings.get(f"{peer}: {key}")
             if ours and theirs and ours.median > target * theirs.median > 0:
                 ratio = figure(ours.median / theirs.median)
                 table.misses.append(f"{label}: {ratio} times {PRODUCTS[peer]}'s; the target ratio is {target:g}.")
-                cells["shoal"] = re.sub(r"^[^*(]*[^*( ]", r"**\g<0>**", cells["shoal"])
+        if len(table.misses) > miss_count:
+            cells["shoal"] = re.sub(r"^[^*(]*[^*( ]", r"**\g<0>**", cells["shoal"])
         table.rows.append([label, *cells.values()])
+    return table
+
+
+def _messaging(part: PartResult) -> Table:
+    """Make the comparison with Serf, with a column for Shoal's targets."""
+    table = _comparison(part, MESSAGING)
+    targets = [
+        f"{row.at_most['serf']:g} times Serf's" if row.limit is None else f"{row.limit:g} {row.unit}"
+        for row in (COMPARED[key] for key, _, _ in MESSAGING)
+    ]
+    table.head = [*table.head, "Target"]
+    table.rows = [[*cells, target] for cells, target in zip(table.rows, targets, strict=True)]
     return table
 
 
@@ -201,9 +228,15 @@ def render_blocks(results: Results) -> dict[str, str]:
         "load": _by_group(results["load"], {key: LOADS[key] for key in results["load"].groups()}, LOAD),
         "micro": _micro(results["micro"]),
     }
+    if "messaging" in results:
+        tables["messaging"] = _messaging(results["messaging"])
     misses = [miss for table in tables.values() for miss in table.misses]
-    return {name: table.render(name) for name, table in tables.items()} | {
-        "headlines": _headlines(results),
-        "environment": _environment(results),
-        "misses": _bullets(misses or ["Every target in the tables above is met."]),
-    }
+    return (
+        {"messaging": NOT_MEASURED}
+        | {name: table.render(name) for name, table in tables.items()}
+        | {
+            "headlines": _headlines(results),
+            "environment": _environment(results),
+            "misses": _bullets(misses or ["Every target in the tables above is met."]),
+        }
+    )

@@ -9,7 +9,7 @@ from shoal.benchmarks.command import main
 from shoal.benchmarks.report import command, parts
 from shoal.benchmarks.report.chart import describe_chart
 from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_page
-from shoal.benchmarks.report.results import RESULTS_FILE, Reading, read_results
+from shoal.benchmarks.report.results import RESULTS_FILE, PartResult, Reading, read_results
 from shoal.benchmarks.report.tables import render_blocks
 from shoal.simulations.machine import ROOT
 
@@ -43,6 +43,24 @@ def test_ratio_above_its_target_is_listed_as_missed(cpu, is_missed):
     blocks = render_blocks(results)
     assert (f"**{cpu:.2f} ms/s**" in blocks["idle"]) == is_missed
     assert (f"{cpu:.2f} times kinship" in blocks["misses"]) == is_missed
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "is_missed"),
+    [
+        ("burst_delivered", 100, False),
+        ("burst_delivered", 99.9, True),
+        ("burst_time", 9, False),
+        ("burst_time", 11, True),
+    ],
+)
+def test_absolute_target_of_the_events_stage_applies_to_shoal_only(key, value, is_missed):
+    results = read_results(ROOT)
+    readings = {f"shoal: {key}": Reading(value), f"serf: {key}": Reading(30)}
+    results["messaging"] = PartResult("command", "machine", "commit", {}, readings)
+    blocks = render_blocks(results)
+    assert blocks["messaging"].count("**") == 2 * is_missed
+    assert ("Burst" in blocks["misses"]) == is_missed
 
 
 def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monkeypatch, capsys):

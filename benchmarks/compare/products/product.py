@@ -78,6 +78,10 @@ class Product(ABC):
     def parse(self, line: str) -> Observation | None:
         """Return the observation of another node in a line of a node's output; None if there is none."""
 
+    def with_api(self) -> "Product":
+        """Return the product configured so that every node serves its client API."""
+        return self
+
     def has_http(self, number: int) -> bool:
         """Return whether the node of this number serves HTTP."""
         return False

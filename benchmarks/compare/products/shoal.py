@@ -1,4 +1,4 @@
-"""Shoal itself: every node that has an odd number serves HTTP, the others do not."""
+"""Shoal itself: by default, only the nodes with odd numbers serve HTTP."""
 
 import json
 import sys
@@ -26,6 +26,9 @@ class Shoal(Product):
 
     name = "shoal"
     may_be_plain = False
+
+    def __init__(self, *, all_serve_http: bool = False) -> None:
+        self._all_serve_http = all_serve_http
 
     def why_not(self) -> str:
         """Return nothing: it is always installed."""
@@ -59,5 +62,8 @@ class Shoal(Product):
         status, name = STATUSES.get(entry.get("event")), entry.get("name")
         return Observation(status, name) if status is not None and isinstance(name, str) else None
 
+    def with_api(self) -> Product:
+        return Shoal(all_serve_http=True)
+
     def has_http(self, number: int) -> bool:
-        return number % 2 == 1
+        return self._all_serve_http or number % 2 == 1
