@@ -2,8 +2,9 @@
 
 Start with `node`, which connects the components, and `startup`, which creates and runs them. The components are
 `config`, `storage`, `transport` (sockets and the engine's driver), `events` (the event bus), `cluster` (joining, tags,
-revocations, keys, license), `services` (the catalog and health checks) and `catalog_sync`. On top of a node sit `agent`
-(the daemon), `embedding` (a node in another program) and `cli`.
+revocations, keys, license), `services` (the catalog and health checks), `catalog_sync` and `messaging` (user events,
+queries and direct messages). On top of a node sit `agent` (the daemon), `embedding` (a node in another program) and
+`cli`.
 """
 
 if __name__ == "node":  # imported by its deprecated top-level name

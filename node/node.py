@@ -33,6 +33,7 @@ from shoal.node.deprecation import warn_deprecated
 from shoal.node.effect_log import log_effects
 from shoal.node.events.bus import STATUS_CHANGES, EventBus
 from shoal.node.events.event import ChangeBatch, parse_kinds
+from shoal.node.messaging.messaging import Messaging
 from shoal.node.process import log
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.checks.alias import Aliases
@@ -82,6 +83,9 @@ class Node:
         services: Registers and deregisters this node's services and checks.
         catalog: The services and checks of the whole cluster.
         event_log: The event bus. Most programs use `changes` instead.
+        fire, subscribe: Fire and receive user events. These and the next four are the methods of `messaging`.
+        query, respond: Ask members, and answer their queries.
+        send, messages: Send and receive direct messages.
         ending: A `trio.Event` that is set once the node has left for good or cannot continue.
         ended: The `NodeEnded` error if the node cannot continue, otherwise None.
     """
@@ -124,6 +128,11 @@ class Node:
             ExternalStore(state.store), self.catalog.external, driver.publish, self._live_ids, membership.own_id
         )
         self._connect()
+
+        self.messaging = messaging = Messaging(driver, state, events, services)
+        self.fire, self.subscribe = messaging.fire, messaging.subscribe
+        self.query, self.respond = messaging.query, messaging.respond
+        self.send, self.messages = messaging.send, messaging.messages
 
         self.caller = Caller(driver, streams)
         self.dialer = self.dialler = Dialer(self.resolve, self.caller.join)
@@ -219,7 +228,7 @@ class Node:
 
         Args:
             after: Start after the event with this index. By default, start with the next event.
-            kinds: Any of "member", "service" and "check".
+            kinds: Any of "member", "service", "check" and "user". `subscribe` is the simpler way to read user events.
 
         Raises:
             InvalidRequest: if a kind is unknown.

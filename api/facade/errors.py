@@ -6,15 +6,17 @@ The text of each is a message for the user. Any command may raise `InvalidReques
 
 from shoal.node.cluster.operator_key import OperatorKeyRequired
 from shoal.node.cluster.revoker import NotActive, NotKept
+from shoal.node.messaging.values import QueryClosed, SendFailed, TooManyQueries, UnknownMember, UnsupportedMember
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.tokens import LastAdminToken
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.error import Backpressure, InvalidRequest
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.keys.rotation import RotationIncomplete
 
 __all__ = [
     "AccessDenied",
     "AlreadyMember",
+    "Backpressure",
     "CannotDeleteLocal",
     "InvalidRequest",
     "InvitationFailed",
@@ -25,9 +27,14 @@ __all__ = [
     "NotActive",
     "NotKept",
     "OperatorKeyRequired",
+    "QueryClosed",
     "RotationIncomplete",
+    "SendFailed",
     "StoreError",
+    "TooManyQueries",
+    "UnknownMember",
     "UnknownToken",
+    "UnsupportedMember",
 ]
 
 

@@ -65,6 +65,8 @@ class Facade:
         self.licensing = Licensing(node)
         self.events = node.event_log
         """The event bus: the history of member, service and check changes, and waiting for the next."""
+        self.messaging = node.messaging
+        """User events, queries and direct messages."""
         self.cluster_id = format_ulid(node.driver.keyring.cluster_id)
         self.started_at = node.started_at
         self.http = node.config.http

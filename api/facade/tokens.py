@@ -22,6 +22,8 @@ class Scope(Enum):
     NODE_READ = "node:read"
     SERVICE_READ = "service:read"
     SERVICE_WRITE = "service:write"
+    EVENT_READ = "event:read"
+    EVENT_WRITE = "event:write"
     PEERS_READ = "peers.read"
     PEERS_WRITE = "peers.write"
 

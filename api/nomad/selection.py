@@ -11,11 +11,11 @@ from typing import Final
 
 from shoal.api.filter.expression import BadFilter
 from shoal.api.filter.filter import bind_filter, keep_all, read_expression
-from shoal.api.filter.regexp import SlowRegexp
 from shoal.api.filter.schema import schema_of
 from shoal.api.http.request import Query
 from shoal.api.nomad.answers import NomadRegistration
 from shoal.protocol.error import InvalidRequest
+from shoal.regexp import SlowRegexp
 from shoal.scheduler import Steps, gather, sort
 
 PER_PAGE_MAX: Final = (1 << 31) - 1

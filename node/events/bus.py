@@ -12,19 +12,22 @@ import heapq
 import time
 from bisect import bisect
 from collections import defaultdict, deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 from operator import attrgetter
 
 import trio
 
-from shoal.node.events.event import KIND_OF, MEMBERS, AnyChange, ChangeBatch, Event, EventKind, Kinds
+from shoal.node.events.event import KIND_OF, MEMBERS, AnyChange, ChangeBatch, Event, EventKind, Kinds, UserEvent
 from shoal.node.events.member_times import MemberTimes
 from shoal.protocol.swim.effects import Change, Changed, ChangeKind
 
 RING_MAX = 4_096
-"""Events retained of each kind."""
+"""Events retained of each kind, except user events."""
+USER_RING_MAX = 16_384
+USER_RING_SIZE_MAX = 64 << 20
+"""Bytes of user events retained: about 8,000 with the largest payload."""
 STATUS_CHANGES = tuple(kind for kind in ChangeKind if kind not in (ChangeKind.UPDATE, ChangeKind.CONFLICT))
 """The member events that can affect whether a member is listed and live."""
 
@@ -38,6 +41,17 @@ class _Ring:
     floor: int
     whole_since: float
     events: deque[Event] = field(default_factory=deque)
+    size: int = 0
+    """The bytes that its user events carry."""
+    evicted_count: int = 0
+
+
+def _size(change: AnyChange) -> int:
+    if not isinstance(change, UserEvent):
+        return 0
+    filter = change.filter
+    texts = (change.name, filter.node, filter.service, filter.service_tag, *filter.nodes, *map("".join, filter.tags))
+    return len(change.payload) + sum(map(len, texts))
 
 
 class EventBus:
@@ -73,8 +87,12 @@ class EventBus:
         """Publish a change that happened at the given Unix time."""
         kind = KIND_OF[type(change)]
         ring = self._rings[kind]
-        if len(ring.events) == RING_MAX:
+        count_max = USER_RING_MAX if kind is EventKind.USER else RING_MAX
+        ring.size += _size(change)
+        while len(ring.events) >= count_max or ring.size > USER_RING_SIZE_MAX:
             evicted = ring.events.popleft()
+            ring.size -= _size(evicted.change)
+            ring.evicted_count += 1
             ring.floor, ring.whole_since = evicted.index, evicted.at
         self._newest += 1
         ring.events.append(event := Event(self._newest, at, change))
@@ -87,9 +105,12 @@ class EventBus:
         return event
 
     def cut(self, at: float) -> None:
-        """Discard the history, so that every reader gets a gap. Called when the whole member list is replaced."""
+        """Discard the history, so that readers get a gap. Called when the whole member list is replaced.
+
+        User events are kept, because they do not describe the list.
+        """
         self._newest += 1
-        for kind in EventKind:
+        for kind in set(EventKind) - {EventKind.USER}:
             self._rings[kind] = _Ring(self._newest, at)
             self._wake(kind)
 
@@ -118,6 +139,19 @@ class EventBus:
     def index(self) -> int:
         """The last index for member events."""
         return self.last_index()
+
+    def floor(self, kind: EventKind) -> int:
+        """Return the index from which a new reader gets all retained events of a kind, and no gap."""
+        return self._rings[kind].floor
+
+    def position(self, kind: EventKind, index: int) -> int:
+        """Count the events of a kind that a reader at `index` will not get: those up to it, and all evicted ones."""
+        ring = self._rings[kind]
+        return ring.evicted_count + bisect(ring.events, index, key=_by_index)
+
+    def newest_first(self, kind: EventKind) -> Iterator[Event]:
+        """Iterate over the retained events of a kind. The iterator is invalid after the next checkpoint."""
+        return reversed(self._rings[kind].events)
 
     def whole_since(self, kinds: Kinds = MEMBERS) -> float:
         """Return the Unix time from which the history is complete."""

@@ -1,4 +1,4 @@
-"""The event family. An `Event` adds an index and a time to a change of a member, a service or a check.
+"""The event family. An `Event` adds an index and a time to a user event, or to a change in the cluster.
 
 Every change has a `kind` whose value is the event's name in logs and streams, such as `service-register`.
 """
@@ -13,6 +13,7 @@ from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Change
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.user_event import NO_FILTER, EventFilter
 
 
 class EventKind(StrEnum):
@@ -21,12 +22,14 @@ class EventKind(StrEnum):
     MEMBER = "member"
     SERVICE = "service"
     CHECK = "check"
+    USER = "user"
 
 
 Kinds = frozenset[EventKind]
 MEMBERS: Kinds = frozenset({EventKind.MEMBER})
 """What a reader gets by default."""
 CATALOG: Kinds = frozenset({EventKind.SERVICE, EventKind.CHECK})
+USER: Kinds = frozenset({EventKind.USER})
 
 
 def parse_kinds(names: str | Iterable[str]) -> Kinds:
@@ -84,11 +87,48 @@ class CheckChange:
     """None if the check was removed."""
 
 
-AnyChange = Change | ServiceChange | CheckChange
+class UserChangeKind(Enum):
+    """What an entry of the kind "user" holds."""
+
+    EVENT = "user-event"
+    LOST = "user-lost"
+
+
+@dataclass(frozen=True, slots=True)
+class UserEvent:
+    """An event that a member fired. `sender` is that member's name, and `sender_id` its authenticated ID."""
+
+    kind: ClassVar[UserChangeKind] = UserChangeKind.EVENT
+    id: str
+    """Has the form of a UUID, and is the same on all members."""
+    name: str
+    payload: bytes
+    sender: str
+    sender_id: str
+    ltime: int
+    """The Lamport time: higher than that of every event that the sender had seen."""
+    coalesce: bool = False
+    filter: EventFilter = NO_FILTER
+
+
+@dataclass(frozen=True, slots=True)
+class EventsLost:
+    """Stands in for `count` user events that cannot be delivered. `sender` is empty if the reader was too slow."""
+
+    kind: ClassVar[UserChangeKind] = UserChangeKind.LOST
+    count: int
+    sender: str = ""
+    sender_id: str = ""
+    reason: str = ""
+
+
+AnyChange = Change | ServiceChange | CheckChange | UserEvent | EventsLost
 KIND_OF: dict[type[AnyChange], EventKind] = {
     Change: EventKind.MEMBER,
     ServiceChange: EventKind.SERVICE,
     CheckChange: EventKind.CHECK,
+    UserEvent: EventKind.USER,
+    EventsLost: EventKind.USER,
 }
 
 

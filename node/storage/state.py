@@ -20,7 +20,7 @@ from shoal.node.storage.error import StoreError
 from shoal.node.storage.former_keyring import read_keyring
 from shoal.node.storage.key_file import read_key_file
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, open_identity, set_aside
-from shoal.node.storage.store import MetaKey, Store
+from shoal.node.storage.store import MetaKey, RunKey, Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
@@ -34,6 +34,7 @@ from shoal.protocol.swim.effects import (
     RevocationMerged,
 )
 from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.messaging.event import Cursor, CursorDropped
 from shoal.protocol.swim.own_record import RESERVE_STEP
 from shoal.protocol.ulid import MemberId, format_ulid
 
@@ -62,6 +63,7 @@ class State:
         self.left = own.left
         self.tag_changes: dict[str, str | None] = dict(own.tag_changes)
         self.contacts = store.load_contacts()
+        self.cursors = store.load_cursors()
         self.seeds = store.load_seeds()
         self.files = DataFiles(store, identity, lambda: self.keyring, self._has_admin_token)
         self._write_failure = ""
@@ -69,6 +71,7 @@ class State:
         self._contacts: dict[MemberId, tuple[Contact, float] | None] = {}
         self._revocations: dict[MemberId, RevocationMerged | None] = {}
         self._forgotten_names: dict[MemberId, None] = {}
+        self._cursors: dict[RunKey, Cursor | None] = {}
         self._meta: dict[MetaKey, int] = {}
         self._keyring_changed = False
         self._is_keyring_new = is_keyring_new
@@ -111,6 +114,16 @@ class State:
     def put_forgotten_name(self, id: MemberId) -> None:
         """Queue the deletion of a peer's display name."""
         self._forgotten_names[id] = None
+        self._wake()
+
+    def put_cursor(self, cursor: Cursor) -> None:
+        """Queue a delivery cursor of user events."""
+        self._cursors[cursor.sender, cursor.run] = cursor
+        self._wake()
+
+    def drop_cursor(self, effect: CursorDropped) -> None:
+        """Queue the deletion of a delivery cursor."""
+        self._cursors[effect.sender, effect.run] = None
         self._wake()
 
     def put_keyring(self, keyring: Keyring) -> None:
@@ -175,6 +188,7 @@ class State:
                 self._keyring_changed = True
                 raise
         await _drain(self._revocations, lambda queue: self.store.save_revocations(*_split(queue)))
+        await _drain(self._cursors, self.store.save_cursors)
         await _drain(self._forgotten_names, self.store.drop_display_names)
         await _drain(self._contacts, lambda queue: self.store.save_contacts(*_split(queue)))
 

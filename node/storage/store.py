@@ -4,8 +4,9 @@
 Saves are applied in call order, and those that queue up behind a commit share the next fsync.
 """
 
+import struct
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import astuple, dataclass, field
 from typing import Literal, TypeVar
 
 import msgspec
@@ -17,6 +18,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact, RevocationMerged
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
+from shoal.protocol.swim.messaging.event import Cursor
 from shoal.protocol.ulid import MemberId
 
 ADDRESSES_MAX = 256
@@ -26,7 +28,12 @@ TRIM_EVERY = 1_024
 """Contacts saved between two trims of the table, each of which scans an index."""
 
 MetaKey = Literal["reserve", "left", "lone", "tags", "display_name", "license"]
+RunKey = tuple[MemberId, int]
+"""A sender of user events, and one start of its process."""
 T = TypeVar("T")
+
+_CURSOR = struct.Struct(">16s4Q")
+"""The fields of a `Cursor`. Each is a row of `meta` under `cursor:<sender>:<run>`, which older versions ignore."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,6 +204,27 @@ class Store(Database):
         if count >= DISPLAY_NAMES_MAX:
             raise InvalidRequest(f"{DISPLAY_NAMES_MAX} display names are stored, which is the limit")
         await self._save(("INSERT OR REPLACE INTO display_names VALUES (?, ?)", (id, name)))
+
+    # --- user events ----------------------------------------------------------------------------
+
+    def load_cursors(self) -> list[Cursor]:
+        """Read how far this node has delivered the events of each sender."""
+        rows = self._read("SELECT value FROM meta WHERE key GLOB 'cursor:*'")
+        try:
+            return [Cursor(*_CURSOR.unpack(value)) for (value,) in rows]
+        except (struct.error, TypeError):
+            raise self._damaged_meta() from None
+
+    async def save_cursors(self, cursors: Mapping[RunKey, Cursor | None]) -> None:
+        """Store delivery cursors, and delete those that are None."""
+        statements: list[Statement] = []
+        for (sender, run), cursor in cursors.items():
+            key = f"cursor:{sender.hex()}:{run}"
+            if cursor is None:
+                statements.append(("DELETE FROM meta WHERE key = ?", (key,)))
+            else:
+                statements.append(("INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, _CURSOR.pack(*astuple(cursor)))))
+        await self._save(*statements)
 
     # --- tokens ---------------------------------------------------------------------------------
 

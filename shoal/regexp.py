@@ -1,4 +1,4 @@
-"""The `matches` operator, implemented with RE2, which runs in linear time and has the same syntax as Go's regexp.
+"""Regular expressions for filters, implemented with RE2, which runs in linear time and has the syntax of Go's regexp.
 
 Python's `re` backtracks: with `(a+)+$`, each further `a` in a check's output doubles the time spent on the thread that
 also answers probes. RE2 is a C++ library and therefore an optional extra; without it, `matches` is rejected.
@@ -48,6 +48,10 @@ class BadRegexp(ValueError):
     """The expression cannot be compiled."""
 
 
+class MissingRe2(BadRegexp):
+    """RE2 is not installed."""
+
+
 class SlowRegexp(Exception):
     """Matching exceeded `LISTING_S_MAX`."""
 
@@ -71,7 +75,7 @@ class Regexp:
         try:
             import re2  # imported on first use, because it takes 2.6 MiB
         except ImportError:
-            raise BadRegexp(PACKAGE_MISSING) from None
+            raise MissingRe2(PACKAGE_MISSING) from None
         options = re2.Options()
         options.log_errors = False
         options.max_mem = MEMORY_MAX

@@ -1,0 +1,25 @@
+"""The types of `Facade.messaging`: user events, queries and direct messages."""
+
+from shoal.node.messaging.asking import RunningQuery
+from shoal.node.messaging.direct import SEND_TIMEOUT_S, Inbox
+from shoal.node.messaging.messaging import Messaging
+from shoal.node.messaging.responding import Query, Responder
+from shoal.node.messaging.subscription import Subscription
+from shoal.node.messaging.values import (
+    EventFilter,
+    EventsLost,
+    Message,
+    MessagesLost,
+    QueryAck,
+    QueryResponse,
+    QueryResult,
+    QuerySummary,
+    UserEvent,
+)
+from shoal.protocol.wire.user_event import EVENT_PAYLOAD_SIZE_MAX
+
+__all__ = [
+    "EVENT_PAYLOAD_SIZE_MAX", "SEND_TIMEOUT_S", "EventFilter", "EventsLost", "Inbox", "Message", "MessagesLost",
+    "Messaging", "Query", "QueryAck", "QueryResponse", "QueryResult", "QuerySummary", "Responder", "RunningQuery",
+    "Subscription", "UserEvent",
+]  # fmt: skip

@@ -1,0 +1,102 @@
+"""Selects members for events and queries. Patterns have Go's syntax and are not anchored, as in Serf and Consul.
+
+Patterns come from other members, so matching must take bounded time. RE2 guarantees that, but it is an optional extra.
+Without it, Python's `re` evaluates the simple patterns that mean the same in both and cannot backtrack exponentially.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+
+from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.text import quote
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.ulid import format_ulid
+from shoal.protocol.wire.user_event import EventFilter
+from shoal.regexp import BadRegexp, MissingRe2, Regexp, TimeSpent
+
+TAG_PATTERNS_MAX = 32
+SIMPLE_LENGTH_MAX = 256
+"""Characters in a pattern that is evaluated without RE2."""
+
+_ATOM = r"(?:[^\\\[\](){}*+?|^$]|\\[^\w\s]|\\[dw]|\[\^?[\w./](?:-?[\w./])*-?\])"
+_PLAIN = rf"(?:{_ATOM}|[|^$])*"
+_REPEATED = rf"{_PLAIN}(?:{_ATOM}[*+?]{_PLAIN})?"
+_GROUP = rf"(?:\({_PLAIN}\))"
+_SIMPLE = rf"{_REPEATED}|{_REPEATED}{_GROUP}{_PLAIN}|{_PLAIN}{_GROUP}{_REPEATED}"
+"""At most one group, and one repetition of a single character outside it."""
+
+
+def build_filter(
+    nodes: Iterable[str],
+    tags: Mapping[str, str] | None,
+    node: str | None = None,
+    service: str | None = None,
+    service_tag: str | None = None,
+) -> EventFilter:
+    """Build a filter from a caller's arguments. Raise InvalidRequest if their types are wrong."""
+    names = (nodes,) if isinstance(nodes, str) else tuple(nodes)
+    if not isinstance(tags, Mapping | None):
+        raise InvalidRequest("tags must map each key to a regular expression")
+    pairs, patterns = tuple((tags or {}).items()), (node or "", service or "", service_tag or "")
+    if not all(isinstance(text, str) for text in (*names, *patterns, *(text for pair in pairs for text in pair))):
+        raise InvalidRequest("the names and patterns of a filter must be strings")
+    if service_tag and not service:
+        raise InvalidRequest("a service tag filter needs a service filter")
+    return EventFilter(names, pairs, *patterns)
+
+
+class Matcher:
+    """A compiled filter. Its matches share one time budget; once that is spent they raise `SlowRegexp`."""
+
+    def __init__(self, filter: EventFilter) -> None:
+        """Compile a filter. Raise InvalidRequest if a pattern is malformed, too large or needs RE2."""
+        if len(filter.tags) > TAG_PATTERNS_MAX:
+            raise InvalidRequest(f"{len(filter.tags)} tag filters, at most {TAG_PATTERNS_MAX}")
+        spent = TimeSpent()
+        self._filter = filter
+        self._names = frozenset(filter.nodes)
+        self._tags = [(key, _compile("tag", pattern, spent)) for key, pattern in filter.tags]
+        self._node = _compile("node", filter.node, spent)
+        self._service = _compile("service", filter.service, spent)
+        self._service_tag = _compile("service tag", filter.service_tag, spent)
+
+    def matches_member(self, member: Member, shown_name: str) -> bool:
+        """Check the names, the node pattern and the tags. A missing tag counts as empty."""
+        record = member.record
+        if self._names and self._names.isdisjoint((record.name, shown_name, format_ulid(record.id))):
+            return False
+        tags = dict(record.tags)
+        return self._node(record.name) and all(matches(tags.get(key, "")) for key, matches in self._tags)
+
+    def matches_services(self, services: Iterable[Service]) -> bool:
+        """Check that one service matches by ID or name, and has a matching tag if the filter asks for one."""
+        return not self._filter.service or any(
+            (self._service(service.id) or self._service(service.name))
+            and (not self._filter.service_tag or any(map(self._service_tag, service.tags)))
+            for service in services
+        )
+
+
+def _compile(what: str, pattern: str, spent: TimeSpent) -> Callable[[str], bool]:
+    if not pattern:
+        return lambda _: True
+    try:
+        return Regexp(pattern, spent).is_in
+    except MissingRe2:
+        return _compile_simple(what, pattern)
+    except BadRegexp as error:
+        raise InvalidRequest(f"invalid {what} filter: {error}") from None
+
+
+def _compile_simple(what: str, pattern: str) -> Callable[[str], bool]:
+    if len(pattern) > SIMPLE_LENGTH_MAX or not re.fullmatch(_SIMPLE, pattern):
+        raise InvalidRequest(
+            f"the {what} filter {quote(pattern)} is invalid, or too complex to evaluate without google-re2: "
+            "simplify it, or pip install 'shoal[matches]' on every member"
+        )
+    try:
+        compiled = re.compile(pattern, re.ASCII)
+    except re.error as error:
+        raise InvalidRequest(f"invalid {what} filter {quote(pattern)}: {error}") from None
+    return lambda text: compiled.search(text) is not None

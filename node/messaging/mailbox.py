@@ -1,0 +1,40 @@
+"""A queue from the engine's synchronous effects to async readers."""
+
+from collections import deque
+from typing import Generic, Self, TypeVar
+
+import trio
+
+T = TypeVar("T")
+
+
+class Mailbox(Generic[T]):
+    """An async iterator that is safe to cancel. Each item goes to one reader, and the owner enforces the limit.
+
+    Unlike a memory channel, it lets its owner inspect and remove the items that are waiting.
+    """
+
+    def __init__(self) -> None:
+        self._items: deque[T] = deque()
+        self._readers = trio.lowlevel.ParkingLot()
+        self._is_ended = False
+
+    def _put(self, item: T) -> None:
+        self._items.append(item)
+        self._readers.unpark_all()
+
+    def _end(self) -> None:
+        """End the iteration after the items that are waiting."""
+        self._is_ended = True
+        self._readers.unpark_all()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        await trio.lowlevel.checkpoint()
+        while not self._items:
+            if self._is_ended:
+                raise StopAsyncIteration
+            await self._readers.park()
+        return self._items.popleft()

@@ -1,0 +1,188 @@
+"""Fires user events, and moves the events that the engine delivers to the event bus.
+
+Delivery cursors reach the disk before readers see the events, so a restart never repeats one. Deliveries that arrive
+during a write share the next one. If the disk is full or hangs, events are delivered anyway, and a restart before the
+next successful write may repeat them.
+"""
+
+import logging
+import math
+from contextlib import suppress
+from hashlib import blake2b
+
+import trio
+
+from shoal.node.events.bus import EventBus
+from shoal.node.events.event import EventsLost, UserEvent
+from shoal.node.messaging.coalescer import Coalescer
+from shoal.node.messaging.filters import Matcher
+from shoal.node.messaging.values import identify
+from shoal.node.services.registry import ServiceRegistry
+from shoal.node.storage.error import StoreError
+from shoal.node.storage.state import State
+from shoal.node.storage.store import RunKey
+from shoal.node.transport.driver import Driver
+from shoal.protocol.error import Backpressure, InvalidRequest
+from shoal.protocol.swim.messaging import event as engine
+from shoal.protocol.wire.user_event import NO_FILTER, EventFilter
+from shoal.regexp import SlowRegexp
+
+STORE_WAIT_S = 2.0
+"""How long deliveries wait for the disk. This also bounds the queue, since the engine limits the rate of events."""
+EXPIRED = "no member has these events any more"
+
+Delivery = engine.EventsDelivered | engine.EventsLost
+
+_log = logging.getLogger("shoal.events")
+
+
+class UserEvents:
+    """The node's end of the engine's event log."""
+
+    def __init__(self, driver: Driver, state: State, bus: EventBus, services: ServiceRegistry) -> None:
+        self._driver = driver
+        self._state = state
+        self._bus = bus
+        self._services = services
+        self._queue: list[Delivery] = []
+        self._queued = trio.Event()
+        self._backlog = trio.StrictFIFOLock()
+        """Held by the first caller that waits under backpressure, so that events keep the order of the calls."""
+        self._first_numbers: dict[RunKey, int] = {}
+        """The first event of each run that the engine delivered to this process."""
+        self.coalescer = Coalescer()
+        self.fired_count = 0
+        self.backpressure_count = 0
+        self.delivered_count = 0
+        self.filtered_count = 0
+        self.lost_count = 0
+        driver.subscribe(self._enqueue, engine.EventsDelivered, engine.EventsLost)
+        driver.subscribe(self._forget_run, engine.CursorDropped)
+
+    # --- firing ---------------------------------------------------------------------------------
+
+    async def fire(
+        self, name: str, payload: bytes, filter: EventFilter, *, coalesce: bool, wait_s: float | None
+    ) -> UserEvent:
+        """Fire an event, waiting up to `wait_s` for capacity. `Messaging.fire` documents the contract."""
+        if filter != NO_FILTER:
+            Matcher(filter)
+        await trio.lowlevel.checkpoint()
+        rejection = Backpressure(1.0)
+        if not self._backlog.locked():
+            try:
+                return self._fire_now(name, payload, filter, coalesce)
+            except Backpressure as error:
+                rejection = error
+        self.backpressure_count += 1
+        with trio.move_on_after(math.inf if wait_s is None else max(wait_s, 0)):
+            async with self._backlog:
+                while True:
+                    try:
+                        return self._fire_now(name, payload, filter, coalesce)
+                    except Backpressure as error:
+                        rejection = error
+                    await trio.sleep(rejection.retry_after_s)
+        raise rejection
+
+    def _fire_now(self, name: str, payload: bytes, filter: EventFilter, coalesce: bool) -> UserEvent:
+        event, effects = self._driver.engine.fire_event(self._driver.now, name, payload, filter, coalesce)
+        self._driver.perform(effects)
+        self.fired_count += 1
+        return describe(event, *identify(self._driver.engine.membership, event.sender))
+
+    # --- delivering -----------------------------------------------------------------------------
+
+    def _enqueue(self, delivery: Delivery) -> None:
+        if isinstance(delivery, engine.EventsDelivered) and delivery.events:
+            first = delivery.events[0]
+            self._first_numbers.setdefault((first.sender, first.run), first.number)
+        self._queue.append(delivery)
+        self._queued.set()
+
+    def _forget_run(self, effect: engine.CursorDropped) -> None:
+        self._first_numbers.pop((effect.sender, effect.run), None)
+        self._state.drop_cursor(effect)
+
+    async def run(self) -> None:
+        """Deliver events until canceled."""
+        while True:
+            with trio.move_on_at(self.coalescer.deadline):
+                await self._queued.wait()
+            await self.deliver()
+
+    async def deliver(self) -> None:
+        """Store the cursors of the queued deliveries, then publish their events and the coalesced ones that are due."""
+        deliveries, self._queue, self._queued = self._queue, [], trio.Event()
+        if deliveries:
+            for delivery in deliveries:
+                self._state.put_cursor(delivery.cursor)
+            with trio.move_on_after(STORE_WAIT_S), suppress(StoreError):  # the store logs the failure and retries
+                await self._state.flush()
+        verdicts: dict[EventFilter, bool | str] = {NO_FILTER: True}
+        for delivery in deliveries:
+            sender = identify(self._driver.engine.membership, delivery.cursor.sender)
+            if isinstance(delivery, engine.EventsLost):
+                self._report(EventsLost(delivery.count, *sender, EXPIRED))
+                continue
+            for event in delivery.events:
+                if event.filter not in verdicts:
+                    verdicts[event.filter] = self._evaluate(event.filter)
+                    await trio.lowlevel.checkpoint()  # so that a run of expensive filters cannot delay probes
+                self._route(describe(event, *sender), verdicts[event.filter])
+        self._release_due()
+
+    def earlier(self) -> list[UserEvent]:
+        """Return the events in the engine's window that this process will not deliver, and that select this node."""
+        membership, verdicts = self._driver.engine.membership, {NO_FILTER: True}
+        events = []
+        for event in self._driver.engine.replay_events(self._driver.now):
+            if event.number >= self._first_numbers.get((event.sender, event.run), math.inf):
+                continue
+            if event.filter not in verdicts:
+                verdicts[event.filter] = self._evaluate(event.filter) is True
+            if verdicts[event.filter]:
+                events.append(describe(event, *identify(membership, event.sender)))
+        return events
+
+    def _evaluate(self, filter: EventFilter) -> bool | str:
+        """Return whether a filter selects this node, or the reason why it cannot be evaluated."""
+        member, membership = self._driver.engine.own_member, self._driver.engine.membership
+        try:
+            matcher = Matcher(filter)
+            is_selected = matcher.matches_member(member, membership.shown_name(member))
+            return is_selected and matcher.matches_services(self._services.services().values())
+        except (InvalidRequest, SlowRegexp) as error:
+            return str(error)
+
+    def _route(self, event: UserEvent, verdict: bool | str) -> None:
+        if isinstance(verdict, str):
+            self._report(EventsLost(1, event.sender, event.sender_id, verdict))
+        elif not verdict:
+            self.filtered_count += 1
+        elif event.coalesce:
+            self.coalescer.add(self._driver.now, event)
+            self._release_due()
+        else:
+            self._publish(event)
+
+    def _release_due(self) -> None:
+        if self.coalescer.deadline <= self._driver.now:
+            for event in self.coalescer.release():
+                self._publish(event)
+
+    def _publish(self, event: UserEvent) -> None:
+        self.delivered_count += 1
+        self._bus.publish(event)
+
+    def _report(self, loss: EventsLost) -> None:
+        self.lost_count += loss.count
+        _log.warning("lost %d user events from %s: %s", loss.count, loss.sender, loss.reason)
+        self._bus.publish(loss)
+
+
+def describe(event: engine.UserEvent, sender: str, sender_id: str) -> UserEvent:
+    """Return the reader's view of an event. Its ID is a hash of the sender, the run and the event's number."""
+    text = blake2b(b"%b %d %d" % (event.sender, event.run, event.number), digest_size=16).hexdigest()
+    id = f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
+    return UserEvent(id, event.name, event.payload, sender, sender_id, event.ltime, event.coalesce, event.filter)
