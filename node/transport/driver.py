@@ -145,7 +145,7 @@ class Driver:
             self.drops[opened.reason] += 1
             return
         try:
-            packet = decode_packet(opened.payload, self.verifier.open_statement)
+            packet = decode_packet(opened.payload, self.verifier.open_statement, self.verifier.open_segment)
         except MalformedMessage:
             self.drops[DropReason.MALFORMED] += 1
             return

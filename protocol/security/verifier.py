@@ -10,6 +10,7 @@ from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.security.identity import commits, derive_member_id, exchange_key
 from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
 from shoal.protocol.wire.key_change import KeyChange
+from shoal.protocol.wire.segment import Segment, decode_segment
 from shoal.protocol.wire.statement import (
     SIGNATURE_SIZE,
     Record,
@@ -147,6 +148,26 @@ class Verifier:
                 self._shown.popitem(last=False)
         self.remember(statement)
         return statement
+
+    def open_segment(self, raw: bytes) -> Segment | None:
+        """Return a verified segment of user events, or None if its signer is unknown or has two keys.
+
+        Segments are not cached: few arrive twice, and a burst of them would displace the members' records.
+
+        Raises:
+            MalformedMessage: a field has the wrong type or exceeds its limit.
+            BadSignature: the signature is invalid.
+        """
+        segment = decode_segment(raw)
+        key = self._lookup_key(segment.sender)
+        if key is None:
+            return None
+        if not self._check(raw[:SIGNATURE_SIZE], statement_text(self._cluster_id, raw[SIGNATURE_SIZE:]), key):
+            if segment.sender in self._disputed:
+                return None
+            raise BadSignature(f"{format_ulid(segment.sender)} did not sign this segment")
+        self.verified_count += 1
+        return segment
 
     def remember(self, statement: Statement) -> None:
         """Cache a statement without verifying it. Use this for statements that this node signed or stored."""

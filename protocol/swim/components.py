@@ -28,6 +28,7 @@ from shoal.protocol.swim.member_events import Publish
 from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.shared_view import SharedView
+from shoal.protocol.swim.messaging.event_log import EventLog
 from shoal.protocol.swim.own_record import OwnRecord, Profile
 from shoal.protocol.swim.reaper import Reaper
 from shoal.protocol.swim.reconnect import Reconnector
@@ -85,8 +86,20 @@ class Components:
         self.duplicates = DuplicateCheck(context, pinger)
         self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.duplicates, updates, keys)
         self.seat_conflict = SeatConflict(context, gossip, local, streams, self.leave_sequence)
+        self.events = events = EventLog(context, gossip, local, prober, sign)
         self.dispatcher = Dispatcher(
-            context, gossip, local, prober, corroborator, pinger, streams, updates, self.seat_conflict, check, keys
+            context,
+            gossip,
+            local,
+            prober,
+            corroborator,
+            pinger,
+            streams,
+            updates,
+            self.seat_conflict,
+            check,
+            keys,
+            events,
         )
         self.public_key = gossip.public_key
         """Returns the public key of any known peer, by ID."""

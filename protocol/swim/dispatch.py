@@ -10,6 +10,7 @@ from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
+from shoal.protocol.swim.messaging.event_log import EventLog
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.seat_conflict import SeatConflict
 from shoal.protocol.swim.sync.streams import Streams
@@ -30,6 +31,7 @@ from shoal.protocol.wire.message import (
     TwinPing,
     Unknown,
 )
+from shoal.protocol.wire.segment import LogHash, LogHeads, SegmentPush, SegmentRequest
 
 QUESTIONS = frozenset((Ping, PingReq, RecordReq, ShowKeys, TwinPing))
 """Messages that trigger a response. Only the first of them in a packet is handled."""
@@ -61,6 +63,7 @@ class Dispatcher:
         seat_conflict: SeatConflict,
         datagram_check: DatagramCheck,
         keys: KeySharing,
+        events: EventLog,
     ) -> None:
         self._context = context
         self._gossip = gossip
@@ -73,6 +76,7 @@ class Dispatcher:
         self._seat_conflict = seat_conflict
         self._datagram_check = datagram_check
         self._keys = keys
+        self._events = events
 
     def handle(self, now: float, sender: MemberId, message: Message) -> None:  # noqa: PLR0912  # one branch per kind
         """Handle one message from an authenticated sender."""
@@ -105,6 +109,8 @@ class Dispatcher:
                 self._seat_conflict.handle_no_seat(now, sender, message.winner)
             case TwinPing():
                 self._answer_twin_ping(now, sender, message)
+            case SegmentPush() | SegmentRequest() | LogHash() | LogHeads():
+                self._events.handle(now, sender, message)
             case Unknown():
                 self._context.counters.unknown_messages[message.kind] += 1
             case _:

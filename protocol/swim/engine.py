@@ -23,6 +23,7 @@ from shoal.protocol.swim.member_events import MemberEvent, Reactions
 from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
+from shoal.protocol.swim.messaging.event import NO_FILTER, Cursor, EventFilter, UserEvent
 from shoal.protocol.swim.own_record import Profile
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
@@ -82,7 +83,10 @@ class Engine(Components):
             MemberEvent.UNREACHABLE: (self.reconnector.handle_failed,),
             MemberEvent.LEFT: (self.reconnector.forget,),
             MemberEvent.REVOKED: (self.streams.close_with, self.reconnector.forget),
-            MemberEvent.REMOVED: (self.reaper.forget_peer_state,),
+            MemberEvent.REMOVED: (
+                self.reaper.forget_peer_state,
+                self.events.handle_removed,
+            ),
             MemberEvent.LONG_LIVED: (self.reconnector.handle_long_lived,),
             MemberEvent.SEATS_CHANGED: (self.seat_conflict.settle,),
             MemberEvent.SELF_REVOKED: (self.leave_sequence.handle_revoked,),
@@ -107,6 +111,10 @@ class Engine(Components):
             Timer.WATERMARK: self.facts.handle_timer,
             Timer.ID_IN_USE: self.streams.id_refusal.handle_timer,
             Timer.LEAVE: self.leave_sequence.handle_timer,
+            Timer.EVENT_FLUSH: self.events.writer.handle_timer,
+            Timer.EVENT_REPAIR: self.events.repair.handle_timer,
+            Timer.EVENT_HASH: self.events.handle_timer,
+            Timer.EVENT_SWEEP: self.events.window.handle_timer,
         }
 
     def _publish(self, now: float, event: MemberEvent, id: MemberId) -> None:
@@ -130,6 +138,7 @@ class Engine(Components):
         stays_out: bool = False,
         revocations: Sequence[Revocation] = (),
         former_members: Mapping[MemberId, float] = MappingProxyType({}),
+        cursors: Sequence[Cursor] = (),
     ) -> list[Effect]:
         """Add this node to the member list, and contact the peers that it knew before.
 
@@ -138,9 +147,12 @@ class Engine(Components):
             stays_out: start in the left state and stay there until a join. A revoked node always does.
             revocations: the stored revocations, already verified.
             former_members: the revoked IDs that were once on this node's list, and for how many seconds.
+            cursors: the stored cursors of user events. A node with contacts catches up on the events that it missed.
         """
         for revocation in revocations:
             self.membership.restore_revocation(revocation, former_members.get(revocation.subject))
+        was_member = bool(contacts) or self.context.own_id in self.context.shared_view.rows
+        self.events.start(now, cursors, is_returning=was_member)
         lifecycle.start(self, now, contacts, left=left, stays_out=stays_out)
         return self.context.drain()
 
@@ -172,6 +184,7 @@ class Engine(Components):
         """Leave the cluster. `LeaveEnded` follows within 5 s. The node can join again later."""
         self.check_stall(now)
         self.streams.cancel_joins(now)
+        self.events.leave(now)
         self.leave_sequence.begin(now)
         return self.context.drain()
 
@@ -274,6 +287,24 @@ class Engine(Components):
         self.keys.send_to(now, id)
         return self.context.drain()
 
+    # --- user events ----------------------------------------------------------------------------
+
+    def fire_event(
+        self, now: float, name: str, payload: bytes, filter: EventFilter = NO_FILTER, coalesce: bool = False
+    ) -> tuple[UserEvent, list[Effect]]:
+        """Fire an event. Every member gets it in an `EventsDelivered` effect, and so does this node once it is sent.
+
+        Raises:
+            InvalidRequest: the event exceeds a limit, or this node has left. Nothing is changed.
+            Backpressure: too many events wait to be sent. Nothing is changed.
+        """
+        self.check_stall(now)
+        return self.events.fire(now, name, payload, filter, coalesce=coalesce), self.context.drain()
+
+    def replay_events(self, now: float) -> list[UserEvent]:
+        """Return the events that are still in the window, including those from before this node joined."""
+        return self.events.window.replay(now)
+
     # --- datagrams ------------------------------------------------------------------------------
 
     def handle_packet(self, now: float, sender: MemberId, packet: Packet) -> list[Effect]:
@@ -317,6 +348,7 @@ class Engine(Components):
     def handle_stream_proposed(self, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> list[Effect]:
         """Decide whether to admit an authenticated peer. A `StreamVerdict` follows, at once or after a ping."""
         self.check_stall(now)
+        self.events.record_handshake(now)
         if dialled and self.duplicates.handle_proposed(now, stream, candidate.process):
             return self.context.drain()
         if dialled:

@@ -43,6 +43,14 @@ class Timer(IntEnum):
     """Probe a suspect that others have accused."""
     RELAYED_ACK = auto()
     """Ask again, or accuse, a member that only a relay has acked for."""
+    EVENT_FLUSH = auto()
+    """Send the next batch of this node's user events."""
+    EVENT_REPAIR = auto()
+    """Request missing segments of user events."""
+    EVENT_HASH = auto()
+    """Send the hash of the event log to a random member."""
+    EVENT_SWEEP = auto()
+    """Evict expired user events."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]

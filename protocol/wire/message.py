@@ -11,6 +11,7 @@ from typing import TypeVar, dataclass_transform
 from shoal.protocol.address import Address
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange
+from shoal.protocol.wire.segment import SegmentMessage
 from shoal.protocol.wire.statement import Process, Statement
 
 T = TypeVar("T")
@@ -129,7 +130,20 @@ class Unknown:
     kind: int
 
 
-Message = Ping | Ack | PingReq | RecordReq | Nack | Forgotten | ShowKeys | KeysShown | NoSeat | TwinPing | Unknown
+Message = (
+    Ping
+    | Ack
+    | PingReq
+    | RecordReq
+    | Nack
+    | Forgotten
+    | ShowKeys
+    | KeysShown
+    | NoSeat
+    | TwinPing
+    | SegmentMessage
+    | Unknown
+)
 
 
 @light_value

@@ -3,7 +3,7 @@
 A packet is one msgpack array. Each item is either a message, `[kind, field, ...]`, or a claim (see `claim`).
 docs/protocol.md has the tables and examples.
 
-The decoder raises only MalformedMessage and whatever `open_statement` raises.
+The decoder raises only MalformedMessage and whatever `open_statement` and `open_segment` raise.
 """
 
 from collections.abc import Callable
@@ -55,6 +55,16 @@ from shoal.protocol.wire.message import (
     TwinPing,
     Unknown,
 )
+from shoal.protocol.wire.segment import (
+    SEGMENT_KINDS,
+    LogHash,
+    LogHeads,
+    OpenSegment,
+    SegmentPush,
+    SegmentRequest,
+    encode_segment_message,
+    read_segment_message,
+)
 from shoal.protocol.wire.statement import (
     Process,
 )
@@ -92,6 +102,8 @@ def encode_message(message: Message) -> tuple[object, ...]:  # noqa: PLR0911  # 
             return (NO_SEAT, winner)
         case TwinPing(number, twin, address):
             return (TWIN_PING, number, *twin, address.packed_host(), address.port)
+        case SegmentPush() | SegmentRequest() | LogHash() | LogHeads():
+            return encode_segment_message(message)
         case Unknown(kind):
             return (kind,)
     assert_never(message)
@@ -134,8 +146,8 @@ def encode_packet(packet: Packet) -> bytes:
     return pack(items)
 
 
-def decode_packet(payload: bytes, open_statement: OpenStatement) -> Packet:
-    """Decode a datagram's payload.
+def decode_packet(payload: bytes, open_statement: OpenStatement, open_segment: OpenSegment | None = None) -> Packet:
+    """Decode a datagram's payload. Without `open_segment`, segments of user events are skipped.
 
     Raises:
         MalformedMessage: a field has the wrong type or is out of range. Discard the whole packet.
@@ -149,7 +161,9 @@ def decode_packet(payload: bytes, open_statement: OpenStatement) -> Packet:
     claims: list[Claim] = []
     for item in items:
         if type(item) is tuple and item and type(item[0]) is int:
-            messages.append(_read_message(item))
+            message = read_segment_message(item, open_segment) if item[0] in SEGMENT_KINDS else _read_message(item)
+            if message is not None:
+                messages.append(message)
         else:
             claim = read_claim(item, open_statement)
             if claim is not None:

@@ -43,6 +43,8 @@ KIND_RECORD = 1
 KIND_ACCUSATION = 2
 KIND_EVICTION = 3
 KIND_REVOCATION = 4
+KIND_SEGMENT = 7
+"""Signed like a statement, but never a claim. See `segment`."""
 
 DOMAINS = {
     KIND_RECORD: b"shoal record 1\x00",
@@ -51,6 +53,7 @@ DOMAINS = {
     KIND_REVOCATION: b"shoal revocation 1\x00",
     KIND_FACT: b"shoal fact 1\x00",
     KIND_KEY_CHANGE: b"shoal key change 1\x00",
+    KIND_SEGMENT: b"shoal segment 1\x00",
 }
 """Domain separators for signatures, by kind. Each ends in a zero byte, so none is a prefix of another."""
 

@@ -25,7 +25,7 @@ from shoal.protocol.swim.detector.suspicion import suspicion_shortest_s
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.message import Ping
+from shoal.protocol.wire.message import Message, Ping
 
 ANSWERED_INTERVALS = 3
 """A member counts as unresponsive only if some other member responded within this many probe intervals."""
@@ -61,6 +61,8 @@ class Prober:
         """`measure` gets the round trip of each answered probe."""
         self.settle: SettleProbe | None = None
         """Set by the simulator to skip probes whose result it already knows."""
+        self.rider: Callable[[MemberId], tuple[Message, ...]] | None = None
+        """Returns the messages that ride on the ping to a member. The event log sets it once it has any events."""
         self._context = context
         self._gossip = gossip
         self._relayed_acks = relayed_acks
@@ -154,7 +156,8 @@ class Prober:
         scale = context.awareness.scale
         context.timers.arm(now + scale(context.settings.probe_timeout_s), Timer.PROBE_TIMEOUT)
         context.timers.arm(now + scale(context.settings.probe_interval_s), Timer.PROBE)
-        self._gossip.send(now, target, (Ping(number),), self._gossip.buddy_claims(now, target))
+        messages = (Ping(number),) if self.rider is None else (Ping(number), *self.rider(target))
+        self._gossip.send(now, target, messages, self._gossip.buddy_claims(now, target))
 
     def handle_timeout(self, now: float) -> None:
         """Fall back to relays and a stream, and repeat the ping with an introduction."""

@@ -3,5 +3,6 @@
 None of it is part of the view hash, and none of it is sent to a member whose record lacks the capability.
 
 For user events, read `event` (the values and effects), `run_log` (what a member stores of one sender), `event_reader`
-(ordered delivery), `event_writer` (batching and backpressure) and `event_log` (dissemination and repair).
+(ordered delivery), `event_window` (limits), `event_peers` (the relay tree), `event_writer` (batching and backpressure),
+`event_repair` (gaps) and `event_log` (routing and anti-entropy).
 """

@@ -44,6 +44,7 @@ from shoal.protocol.wire.message import (
     Unknown,
 )
 from shoal.protocol.wire.packet import PACKET_ITEM_MAX, decode_packet, encode_message, encode_packet
+from shoal.protocol.wire.segment import SegmentMessage
 from shoal.protocol.wire.statement import Process
 from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX, decode_stream_message, encode_stream_message
 from shoal.protocol.wire.sync import CLAIMS_SIZE_MAX, KEY_CHANGES_MAX, SUMMARIES_MAX, WANTED_MAX
@@ -115,7 +116,7 @@ stream_messages: st.SearchStrategy[StreamMessage] = st.one_of(
 
 def test_codec_is_tried_with_each_message() -> None:
     """The laws below hold for each message in datagrams: FIELDS has all of them."""
-    assert set(FIELDS) == set(get_args(Message)) - {Unknown}
+    assert set(FIELDS) == set(get_args(Message)) - {Unknown, *get_args(SegmentMessage)}  # see test_segment
 
 
 @given(packets)
