@@ -4,6 +4,7 @@ A component is given the components that it calls directly, all of which are bui
 later, it publishes a `MemberEvent`. The one exception is `FactPublisher.push`.
 """
 
+from functools import cached_property
 from random import Random
 
 from shoal.protocol.error import InvalidRequest
@@ -28,7 +29,9 @@ from shoal.protocol.swim.member_events import Publish
 from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.shared_view import SharedView
+from shoal.protocol.swim.messaging.delivery import AdmitMessage, DeliveryError
 from shoal.protocol.swim.messaging.event_log import EventLog
+from shoal.protocol.swim.messaging.unicast import Unicast
 from shoal.protocol.swim.own_record import OwnRecord, Profile
 from shoal.protocol.swim.reaper import Reaper
 from shoal.protocol.swim.reconnect import Reconnector
@@ -39,6 +42,7 @@ from shoal.protocol.swim.sync.join_check import JoinCheck
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.transfer import Fragment, FragmentAck
 
 
 class Components:
@@ -100,9 +104,23 @@ class Components:
             check,
             keys,
             events,
+            self._handle_transfer,
         )
         self.public_key = gossip.public_key
         """Returns the public key of any known peer, by ID."""
+        self.admit_message: AdmitMessage = lambda _sender, _size: None
+        """Decides whether a direct message is accepted, just before its `MessageReceived`. The driver sets it."""
+
+    @cached_property
+    def unicast(self) -> Unicast:
+        """Direct messages and queries. The component is created on first use."""
+        return Unicast(self.context, self.gossip, self.local, self._admit_message)
+
+    def _admit_message(self, sender: MemberId, size: int) -> DeliveryError | None:
+        return self.admit_message(sender, size)
+
+    def _handle_transfer(self, now: float, sender: MemberId, message: Fragment | FragmentAck) -> None:
+        self.unicast.handle(now, sender, message)
 
     @property
     def own_member(self) -> Member:

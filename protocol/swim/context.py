@@ -26,6 +26,7 @@ from shoal.protocol.swim.members.long_lived_peers import LongLivedPeers
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
+from shoal.protocol.swim.messaging.delivery import UnicastCounters
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.timers import TimerQueue
 from shoal.protocol.ulid import MemberId
@@ -69,6 +70,7 @@ class Counters:
     """Requests for a missing segment, including repeated ones."""
     unknown_messages: Counter[int] = field(default_factory=Counter)
     """Messages from later protocol versions, by kind. There are at most 256 kinds."""
+    unicast: UnicastCounters = field(default_factory=UnicastCounters)
     answered_by_relay: int = 0
     """Probes whose first ack came through a relay."""
     answered_by_stream: int = 0

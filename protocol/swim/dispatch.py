@@ -1,5 +1,6 @@
 """Routing of a datagram's control messages. The datagram's claims have already been merged."""
 
+from collections.abc import Callable
 from typing import assert_never
 
 from shoal.protocol.status import Status
@@ -32,8 +33,9 @@ from shoal.protocol.wire.message import (
     Unknown,
 )
 from shoal.protocol.wire.segment import LogHash, LogHeads, SegmentPush, SegmentRequest
+from shoal.protocol.wire.transfer import Fragment, FragmentAck
 
-QUESTIONS = frozenset((Ping, PingReq, RecordReq, ShowKeys, TwinPing))
+QUESTIONS = frozenset((Ping, PingReq, RecordReq, ShowKeys, TwinPing, Fragment))
 """Messages that trigger a response. Only the first of them in a packet is handled."""
 
 
@@ -64,6 +66,7 @@ class Dispatcher:
         datagram_check: DatagramCheck,
         keys: KeySharing,
         events: EventLog,
+        handle_transfer: Callable[[float, MemberId, Fragment | FragmentAck], None],
     ) -> None:
         self._context = context
         self._gossip = gossip
@@ -76,6 +79,7 @@ class Dispatcher:
         self._seat_conflict = seat_conflict
         self._datagram_check = datagram_check
         self._keys = keys
+        self._handle_transfer = handle_transfer
         self._events = events
 
     def handle(self, now: float, sender: MemberId, message: Message) -> None:  # noqa: PLR0912  # one branch per kind
@@ -111,6 +115,8 @@ class Dispatcher:
                 self._answer_twin_ping(now, sender, message)
             case SegmentPush() | SegmentRequest() | LogHash() | LogHeads():
                 self._events.handle(now, sender, message)
+            case Fragment() | FragmentAck():
+                self._handle_transfer(now, sender, message)
             case Unknown():
                 self._context.counters.unknown_messages[message.kind] += 1
             case _:

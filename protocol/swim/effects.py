@@ -8,6 +8,7 @@ from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import Evidence
+from shoal.protocol.swim.messaging.delivery import UnicastEffect
 from shoal.protocol.swim.messaging.event import CursorDropped, EventsDelivered, EventsLost
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
@@ -314,6 +315,7 @@ Effect = (
     | Cloned
     | DuplicateFound
     | Refuted
+    | UnicastEffect
     | EventsDelivered
     | EventsLost
     | CursorDropped

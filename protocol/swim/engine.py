@@ -7,6 +7,7 @@ same inputs and `rng` produce the same effects.
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from random import Random
 from types import MappingProxyType
 
@@ -24,6 +25,7 @@ from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
 from shoal.protocol.swim.messaging.event import NO_FILTER, Cursor, EventFilter, UserEvent
+from shoal.protocol.swim.messaging.unicast import TIMERS
 from shoal.protocol.swim.own_record import Profile
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
@@ -111,11 +113,15 @@ class Engine(Components):
             Timer.WATERMARK: self.facts.handle_timer,
             Timer.ID_IN_USE: self.streams.id_refusal.handle_timer,
             Timer.LEAVE: self.leave_sequence.handle_timer,
+            **{timer: partial(self._handle_unicast_timer, timer) for timer in TIMERS},
             Timer.EVENT_FLUSH: self.events.writer.handle_timer,
             Timer.EVENT_REPAIR: self.events.repair.handle_timer,
             Timer.EVENT_HASH: self.events.handle_timer,
             Timer.EVENT_SWEEP: self.events.window.handle_timer,
         }
+
+    def _handle_unicast_timer(self, timer: Timer, now: float, about: int = 0) -> None:
+        self.unicast.handle_timer(timer, now, about)
 
     def _publish(self, now: float, event: MemberEvent, id: MemberId) -> None:
         for react in self.reactions[event]:
@@ -304,6 +310,46 @@ class Engine(Components):
     def replay_events(self, now: float) -> list[UserEvent]:
         """Return the events that are still in the window, including those from before this node joined."""
         return self.events.window.replay(now)
+
+    # --- direct messages and queries ------------------------------------------------------------
+
+    def send_message(self, now: float, to: MemberId, payload: bytes, timeout_s: float) -> tuple[int, list[Effect]]:
+        """Send a direct message. A `MessageEnded` with the returned ID follows, possibly among the returned effects.
+
+        Raises:
+            InvalidRequest: the payload is too large, or the timeout is out of range.
+        """
+        self.check_stall(now)
+        return self.unicast.send_message(now, to, payload, timeout_s), self.context.drain()
+
+    def start_query(
+        self, now: float, members: Sequence[MemberId], name: str, payload: bytes, timeout_s: float
+    ) -> tuple[int, list[Effect]]:
+        """Send a query to the given members, which may include this node.
+
+        A `QueryEnded` with the returned ID follows, possibly among the returned effects.
+
+        Raises:
+            InvalidRequest: the name is invalid, the payload is too large, or the timeout is out of range.
+        """
+        self.check_stall(now)
+        return self.unicast.start_query(now, members, name, payload, timeout_s), self.context.drain()
+
+    def respond(self, now: float, asker: MemberId, id: int, payload: bytes | None) -> list[Effect]:
+        """Finish a received query, without a response if `payload` is None. A late or second call does nothing.
+
+        Raises:
+            InvalidRequest: the payload is too large. The query stays open.
+        """
+        self.check_stall(now)
+        self.unicast.respond(now, asker, id, payload)
+        return self.context.drain()
+
+    def cancel_query(self, now: float, id: int) -> list[Effect]:
+        """End one of this node's queries as if it had timed out. Do nothing if it has already ended."""
+        self.check_stall(now)
+        self.unicast.cancel_query(now, id)
+        return self.context.drain()
 
     # --- datagrams ------------------------------------------------------------------------------
 

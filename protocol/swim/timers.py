@@ -51,6 +51,16 @@ class Timer(IntEnum):
     """Send the hash of the event log to a random member."""
     EVENT_SWEEP = auto()
     """Evict expired user events."""
+    TRANSFER = auto()
+    """Retransmit or time out the transfers of one channel."""
+    TRANSFER_PACE = auto()
+    """Send the fragments that the rate limit held back."""
+    REASSEMBLY = auto()
+    """Free the incomplete transfers that their senders have given up on."""
+    QUERY = auto()
+    """Check the members that a query is waiting for, or end it. Keyed by its ID."""
+    QUERY_EXPIRY = auto()
+    """Forget the received queries whose deadline has passed."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]

@@ -12,6 +12,7 @@ from shoal.protocol.wire.message import (
     Unknown,
 )
 from shoal.protocol.wire.segment import SEGMENT_KINDS
+from shoal.protocol.wire.transfer import TRANSFER_KINDS
 
 KIND_MAX = 255
 """No protocol version uses a larger number."""
@@ -30,6 +31,6 @@ def read_unknown(kind: int) -> Unknown:
     Raises:
         MalformedMessage: the number is out of range, or the kind belongs on the other transport.
     """
-    if kind in DATAGRAM_KINDS or kind in SEGMENT_KINDS or kind in STREAM_KINDS:
+    if kind in DATAGRAM_KINDS or kind in TRANSFER_KINDS or kind in SEGMENT_KINDS or kind in STREAM_KINDS:
         raise MalformedMessage(f"message kind {kind} in the wrong place")
     return Unknown(expect_int(kind, "message kind", KIND_MAX, 1))

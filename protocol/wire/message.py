@@ -13,6 +13,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange
 from shoal.protocol.wire.segment import SegmentMessage
 from shoal.protocol.wire.statement import Process, Statement
+from shoal.protocol.wire.transfer import Fragment, FragmentAck
 
 T = TypeVar("T")
 
@@ -142,6 +143,8 @@ Message = (
     | NoSeat
     | TwinPing
     | SegmentMessage
+    | Fragment
+    | FragmentAck
     | Unknown
 )
 

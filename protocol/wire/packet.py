@@ -68,6 +68,15 @@ from shoal.protocol.wire.segment import (
 from shoal.protocol.wire.statement import (
     Process,
 )
+from shoal.protocol.wire.transfer import (
+    FRAGMENT,
+    FRAGMENT_ACK,
+    Fragment,
+    FragmentAck,
+    encode_transfer_message,
+    read_fragment,
+    read_fragment_ack,
+)
 
 PACKET_SIZE_MAX = 1_400
 """The size of a datagram on the wire. It fits an Ethernet frame with space for tunnels (memberlist's value)."""
@@ -104,6 +113,8 @@ def encode_message(message: Message) -> tuple[object, ...]:  # noqa: PLR0911  # 
             return (TWIN_PING, number, *twin, address.packed_host(), address.port)
         case SegmentPush() | SegmentRequest() | LogHash() | LogHeads():
             return encode_segment_message(message)
+        case Fragment() | FragmentAck():
+            return encode_transfer_message(message)
         case Unknown(kind):
             return (kind,)
     assert_never(message)
@@ -243,4 +254,6 @@ _PACKET_READERS: dict[int, Callable[[tuple[Any, ...]], Message]] = {
     NO_SEAT: _read_no_seat,
     TWIN_PING: _read_twin_ping,
     KEYS_SHOWN: _read_keys_shown,
+    FRAGMENT: read_fragment,
+    FRAGMENT_ACK: read_fragment_ack,
 }

@@ -95,7 +95,9 @@ class TransferReceiver:
         partial = channel.partials.get(fragment.number)
         outcomes = channel.outcomes[: max(1, self._gossip.room(sender, False) - ACK_OVERHEAD)]
         blocks = 0 if partial is None else partial.blocks
-        ack = FragmentAck(channel.start, fragment.lane, channel.floor, outcomes, fragment.number, blocks, fragment.nonce)
+        ack = FragmentAck(
+            channel.start, fragment.lane, channel.floor, outcomes, fragment.number, blocks, fragment.nonce
+        )
         self._gossip.send(now, sender, (ack,), piggyback=False)
 
     def _reject(self, now: float, sender: MemberId, fragment: Fragment, error: DeliveryError, *claims: Claim) -> None:
