@@ -179,6 +179,11 @@ TYPES["versions"] = fields("lowest:u8 highest:u8 current:u8", grows=False)
 TYPES["line"] = fields("topic:topic id:b16 version:version mark:b16")
 TYPES["want"] = fields("topic:topic id:b16")
 TYPES["gone"] = fields("id:b16 incarnation:version age:u64")
+TYPES["run"] = Value(int, 0, 2**63 - 1)
+TYPES["position"] = Value(int, 0, 2**48)
+TYPES["segment"] = _bytes(66, 1240)
+TYPES["data"] = _bytes(0, 1100)
+TYPES["head"] = fields("id:b16 run:run end:position age:u32 floor:position number:position floor_age:u32")
 
 Table: TypeAlias = dict[int, tuple[str, Fields]]
 PACKET: Final[Table] = {
@@ -192,6 +197,10 @@ PACKET: Final[Table] = {
     8: ("twin ping", fields("number:u32 incarnation:version start:u64 host:host port:port")),
     9: ("keys shown", fields("key_ids:key_ids view_hash:u64")),
     11: ("record-req", fields("target:b16 incarnation:version")),
+    26: ("segment push", fields("segment:segment age:u32 until:b16", defaults={"until": None})),
+    27: ("segment request", fields("id:b16 run:run indexes:[position]32")),
+    28: ("log hash", fields("hash:u64")),
+    29: ("log heads", fields("heads:[head]18 wants_reply:flag")),
 }
 STREAM: Final[Table] = {
     16: ("stream ping", fields("number:u32")),
@@ -210,7 +219,9 @@ STATEMENTS: Final[Table] = {  # `id` is who signs: subject, accuser, issuer or o
         "record",
         fields(
             "id:b16 public_key:b32 name:name host:host port:port incarnation:version left:flag rise:version start:u64 "
-            "twin:u64 versions:versions software:software license:license display_name:display tags:tags"
+            "twin:u64 versions:versions software:software license:license display_name:display tags:tags "
+            "capabilities:u64",
+            defaults={"capabilities": 0},
         ),
     ),
     2: ("accusation", fields("id:b16 subject:b16 incarnation:version")),
@@ -221,6 +232,7 @@ STATEMENTS: Final[Table] = {  # `id` is who signs: subject, accuser, issuer or o
         "key change",
         fields("id:b16 public_key:b32 step:step version:version rotation:flag key:key_or_id excluded:excluded"),
     ),
+    7: ("segment", fields("id:b16 run:run index:position first:position count:u8 part:u8 data:data")),
 }
 HELLO: Final = fields(
     "id:b16 public_key:b32 name:name license:license cluster:b16 host:host port:port purpose:u8 incarnation:version "
@@ -284,7 +296,7 @@ def read_statement(raw: bytes, cluster_id: bytes, public_key: bytes = b"") -> tu
     """Return the kind and body of a statement whose signature is right. Some kinds bring their key."""
     require(len(raw) >= 66 and raw[64] > 0, "no statement")
     name, schema = STATEMENTS.get(raw[64], ("unknown", None))
-    require(len(raw) <= (4096 if name == "fact" else 640), "too long")
+    require(len(raw) <= {"fact": 4096, "segment": 1240}.get(name, 640), "too long")
     if schema is None:
         return name, {"kind": raw[64]}
     body: dict[str, Any] = read(schema, unpack(raw[65:]))

@@ -49,6 +49,12 @@ MEANINGS: Final[dict[str, dict[str, Any]]] = {
     "no seat": {"winner": NODE},
     "twin ping": {"number": 7, "incarnation": 5, "start": 8, "host": bytes([10, 0, 0, 1]), "port": 7946},
     "keys shown": {"key_ids": b"key1key2", "view_hash": 8},
+    "segment request": {"id": NODE, "run": 1, "indexes": [5, 7]},
+    "log hash": {"hash": 8},
+    "log heads": {
+        "heads": [{"id": NODE, "run": 1, "end": 9, "age": 20, "floor": 5, "number": 40, "floor_age": 100}],
+        "wants_reply": True,
+    },
     "stream ping": {"number": 7},
     "stream pong": {"number": 7, "view_hash": 8},
     "sync root": {"view": COUNTING[16:32], "keyring": bytes(16)},
@@ -65,6 +71,7 @@ MEANINGS: Final[dict[str, dict[str, Any]]] = {
 }
 CLAIM: Final = {"raw": HEX["accusation"], "age": 3}
 WITHOUT_EXAMPLE: Final[dict[str, dict[str, Any]]] = {
+    "segment push": {"segment": HEX["segment"], "age": 3, "until": NODE},
     "join": {"record": {"raw": HEX["record"], "age": 0}},
     "join answer": {"record": {"raw": HEX["record"], "age": 0}, "reached": True},
     "sync buckets": {"buckets": bytes(4096), "keyring": bytes(16)},
@@ -121,6 +128,12 @@ def _statements() -> None:
     _statement("fact", "fact", key=b"web", value=b"80", version=TIME)
     assert seals.fact_id(ALICE.id, b"web") == HEX["fact-id"]
     assert seals.mark("fact", HEX["fact"]) == HEX["fact-mark"]
+
+
+@shows("segment")
+def _segment() -> None:
+    body = _statement("segment", "segment", run=1, index=0, first=1, count=1, part=0)
+    assert codec.unpack(body["data"]) == [[1, "deploy", b"v2", False, None]]
 
 
 @shows("key-id", "key-added", "key-used", "key-retired", "keyring-digest")
@@ -269,8 +282,8 @@ def test_second_codec_has_the_numbers_that_are_taken(what: str, table: codec.Tab
 @pytest.mark.parametrize("name", WITHOUT_EXAMPLE)
 def test_second_codec_reads_what_it_writes(name: str) -> None:
     """A message without an example in the page is read as it was written."""
-    raw = msgpack.packb(codec.write_message(STREAM, name, WITHOUT_EXAMPLE[name]))
-    assert codec.read_message(STREAM, codec.unpack(raw)) == (name, WITHOUT_EXAMPLE[name])
+    raw = msgpack.packb(codec.write_message(PACKET | STREAM, name, WITHOUT_EXAMPLE[name]))
+    assert codec.read_message(PACKET | STREAM, codec.unpack(raw)) == (name, WITHOUT_EXAMPLE[name])
 
 
 def test_second_codec_reads_statements_without_an_example() -> None:
@@ -304,7 +317,7 @@ def test_second_codec_ignores_what_later_versions_add() -> None:
         ("unknown", {"kind": 10}),
         ("unknown", {"kind": 200}),
     ]
-    assert codec.read_statement(bytes(64) + b"\7\x90", CLUSTER.id) == ("unknown", {"kind": 7})
+    assert codec.read_statement(bytes(64) + b"\xc8\x90", CLUSTER.id) == ("unknown", {"kind": 200})
 
 
 @pytest.mark.parametrize(

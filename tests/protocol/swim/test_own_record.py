@@ -171,6 +171,7 @@ def test_local_record_that_fits_has_room_for_every_refutation() -> None:
     with pytest.raises(InvalidRequest, match="at most 640"):
         for size in range(1_000):
             engine.set_tags(0.0, {"a": "x" * min(size, 255), "b": "x" * max(0, size - 255)}, ())
+    assert engine.local.record.capabilities
     deliver_claim(engine, 0.0, ME.record(FIRST + (1 << 40), begun=FIRST, start=(1 << 64) - 1))
     assert len(engine.local.record.tags[0][1] + engine.local.record.tags[1][1]) == size - 1
     assert len(engine.local.record.raw) == RECORD_SIZE_MAX
