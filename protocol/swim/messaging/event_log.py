@@ -119,7 +119,7 @@ class EventLog:
         log = self.window.open(now, segment.sender, segment.run, segment.index + 1, at)
         end = log.end
         self.window.add(now, log, segment, at)
-        if log.end // ACK_SEGMENTS > end // ACK_SEGMENTS and self._peers.is_direct:
+        if log.end // ACK_SEGMENTS > end // ACK_SEGMENTS and self._peers.is_direct and self.window.is_running(log):
             self._peers.send(now, log.sender, LogHeads((log.head(now),)))
         self.repair.watch(now, log, peer)
         self._announce(now)

@@ -207,3 +207,14 @@ def test_an_invalid_event_takes_no_number(arguments):
     with pytest.raises(InvalidRequest):
         cluster.engines[0].fire_event(0.0, *arguments)
     assert cluster.fire(0).number == 1
+
+
+def test_a_restarted_sender_reads_its_earlier_run_without_acknowledging_to_itself():
+    cluster = EventCluster(2)
+    fired = [cluster.fire(0, FULL) for _ in range(40)]
+    cluster.run(1)
+    del cluster.cursors[0], cluster.events[0]  # it crashed before storing them
+    cluster.start(0)
+    cluster.run(5)
+    assert cluster.events[0] == fired
+    assert all(source != target for source, target, _ in cluster.sent)
