@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim import effects
 from shoal.protocol.swim.effects import Effect, Send
+from shoal.protocol.swim.messaging import delivery, event
 from shoal.simulations.pool import compute_all
 from shoal.simulations.run import Run
 from shoal.simulations.scenario import Scenario
@@ -62,6 +63,15 @@ KINDS: dict[type[Effect], int] = {
     effects.DuplicateFound: 25,
     effects.Refuted: 26,
     effects.Synced: 27,
+    event.EventsDelivered: 28,
+    event.EventsLost: 29,
+    event.CursorDropped: 30,
+    delivery.MessageReceived: 31,
+    delivery.MessageEnded: 32,
+    delivery.QueryReceived: 33,
+    delivery.QueryAcked: 34,
+    delivery.QueryResponded: 35,
+    delivery.QueryEnded: 36,
 }
 """The number of each kind, for good: it stays when a class gets another name."""
 

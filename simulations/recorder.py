@@ -11,6 +11,7 @@ from shoal.protocol.swim.effects import (
     Dial,
     DuplicateFound,
     Expelled,
+    FactMerged,
     JoinEnded,
     RevocationMerged,
     Send,
@@ -46,6 +47,9 @@ class Recorder:
         self._world = world
         self.counts: Counter[str] = Counter()
         self.detections: list[Detection] = []
+        self.slowest_fact_s: dict[int, float] = {}
+        """By node, the longest time from the publication of a fact until the node merged it."""
+        self._published_at: dict[bytes, float] = {}
         self._moments: list[Moment] = []
         self._views: list[ViewSizes] = []
         self._died_at: dict[int, float] = {}
@@ -75,6 +79,8 @@ class Recorder:
                 self._see_change(step, effect)
             elif isinstance(effect, Dial):
                 self.counts[f"dials_{effect.purpose.name.lower()}"] += 1
+            elif isinstance(effect, FactMerged):
+                self._see_fact(step, effect)
             elif isinstance(effect, RevocationMerged):
                 self.counts["words_out" if effect.revocation.revoked else "words_in"] += 1
             elif isinstance(effect, Expelled):
@@ -100,6 +106,15 @@ class Recorder:
             died_at = self._died_at.get(subject.index)
             if died_at is not None and len(self.detections) < DETECTIONS_MAX:
                 self.detections.append(Detection(name, step.node.name, step.at - died_at))
+
+    def _see_fact(self, step: Step, effect: FactMerged) -> None:
+        if effect.fact is None:
+            return
+        if step.kind == "fact":
+            self._published_at[effect.fact.raw] = step.at
+        elif (published_at := self._published_at.get(effect.fact.raw)) is not None:
+            index = step.node.index
+            self.slowest_fact_s[index] = max(self.slowest_fact_s.get(index, 0.0), step.at - published_at)
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
         """Write down when processes end."""
@@ -137,6 +152,7 @@ class Recorder:
             self.counts["dropped_arrivals"] += node.dropped
             self.counts["datagrams"] += node.sent
         self.counts.update(world.network.counts)
+        self.counts.update(world.messaging.counts)
         self.counts["convictions"] += world.mute_count
 
     def result(self, plan: Plan, violations: list[Violation], wall_s: float, command: str) -> Result:

@@ -205,7 +205,7 @@ class Run:
         return len(roots) <= 1 and all(node.engine.membership.live_count == len(members) for node in members)
 
     def is_settled(self) -> bool:
-        """Return whether all views are equal, and right about each member's status, address and facts."""
+        """Return whether all views are equal and correct, and no event, query or message is outstanding."""
         return self.is_one_view() and next(self.disagreements(), None) is None
 
     def disagreement(self) -> str:
@@ -229,6 +229,7 @@ class Run:
             if len(self.world.revocations) and (text := _different_revocations(observer, members[0])):
                 yield text
             yield from self._other_facts(observer, members)
+        yield from self.world.messaging.outstanding(members)
 
     def _other_facts(self, observer: Node, members: list[Node]) -> Iterator[str]:
         """Compare the held facts of members with those that they were to publish; attackers are left out."""

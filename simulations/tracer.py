@@ -37,6 +37,15 @@ from shoal.protocol.swim.effects import (
     Synced,
     Traced,
 )
+from shoal.protocol.swim.messaging.delivery import (
+    MessageEnded,
+    MessageReceived,
+    QueryAcked,
+    QueryEnded,
+    QueryReceived,
+    QueryResponded,
+)
+from shoal.protocol.swim.messaging.event import CursorDropped, EventsDelivered, EventsLost
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.key_change import KeyChange
@@ -49,6 +58,7 @@ from shoal.simulations.result import Result
 from shoal.simulations.run import Run
 from shoal.simulations.scenario import Scenario
 from shoal.simulations.world import Node, Step, World
+from shoal.simulations.world.messaging import MessagingEffect
 from shoal.simulations.world.stream import claims_of
 
 LINES_MAX = 200_000
@@ -224,6 +234,9 @@ class Tracer:
 
     def _changes(self, effects: Sequence[Effect]) -> Iterator[str]:
         for effect in effects:
+            if isinstance(effect, MessagingEffect):
+                yield self._messaging(effect)
+                continue
             match effect:
                 case Changed(change):
                     yield f"{self._name(change.id)}={change.status.value}"
@@ -263,6 +276,27 @@ class Tracer:
                     continue
                 case _:
                     assert_never(effect)
+
+    def _messaging(self, effect: MessagingEffect) -> str:
+        match effect:
+            case EventsDelivered(events, cursor):
+                return f"{len(events)} events of {self._name(cursor.sender)} up to {cursor.number}"
+            case EventsLost(sender, _, count, cursor):
+                return f"lost {count} events of {self._name(sender)} up to {cursor.number}"
+            case CursorDropped(sender):
+                return f"forgets a run of {self._name(sender)}"
+            case MessageReceived(sender):
+                return f"message from {self._name(sender)}"
+            case MessageEnded(_, error):
+                return f"message failed: {error.value}" if error else "message acknowledged"
+            case QueryReceived(asker):
+                return f"query from {self._name(asker)}"
+            case QueryAcked(_, member):
+                return f"query ack from {self._name(member)}"
+            case QueryResponded(_, member):
+                return f"response from {self._name(member)}"
+            case QueryEnded():
+                return f"query ended, {len(effect.declined)} declined, {len(effect.unfinished)} unfinished"
 
 
 class TracedRun(Run):

@@ -4,7 +4,8 @@
 `status_history` (one observer and one member over time), `record` (statements are their authors'), `own_record` (a
 node's own record), `verdict` (when a member may be declared failed), `events` (what subscribers get), `consistency`
 (one engine's parts agree), `bound` (every bound holds), `silence` (who has left, and who is dead), `revocation`,
-`removal` (why members leave a list), `license_seats`, `fact`. `false_positives` differs from scenario to scenario.
+`removal` (why members leave a list), `license_seats`, `fact`, `user_events`, `transfers` (direct messages and
+queries). `false_positives` differs from scenario to scenario.
 """
 
 from shoal.simulations.checkers.bound import Bounds
@@ -19,6 +20,8 @@ from shoal.simulations.checkers.removal import RemovedWithCause
 from shoal.simulations.checkers.revocation import RevocationsGrow, RevokedStayOff
 from shoal.simulations.checkers.silence import QuietAboutTheDead, SilentAfterLeave
 from shoal.simulations.checkers.status_history import IncarnationGrows, LegalStates, NoResurrection
+from shoal.simulations.checkers.transfers import MessagesOnce, QueriesExact
+from shoal.simulations.checkers.user_events import EventsGenuine, EventsInOrder, NoOldEvents
 from shoal.simulations.checkers.verdict import StalledJudge, VerdictInTime
 from shoal.simulations.checkers.watch import Watch
 
@@ -44,6 +47,11 @@ ALL_CHECKERS: tuple[type[Checker], ...] = (
     Seats,
     FactsGenuine,
     FactsGrow,
+    EventsGenuine,
+    EventsInOrder,
+    NoOldEvents,
+    MessagesOnce,
+    QueriesExact,
 )
 
 __all__ = ["ALL_CHECKERS", "Checker", "Watch"]

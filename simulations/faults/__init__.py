@@ -1,6 +1,7 @@
 """Faults: what a plan can do to nodes (`process`, `joining`), the network (`link`) and keys (`key`).
 
 `revocation` has an operator's decisions about members, `fact` what members publish, `attack` a member that attacks.
+`messaging` has the events, queries and direct messages of programs.
 """
 
 from shoal.simulations.faults.attack import Attack
@@ -8,6 +9,7 @@ from shoal.simulations.faults.fact import PutFact, PutFacts, RemoveFact, RemoveF
 from shoal.simulations.faults.fault import Fault
 from shoal.simulations.faults.key import AddKey, ReplaceKey, RetireKeys, UseKey
 from shoal.simulations.faults.link import BlockDatagrams, Cut, Disorder, Flap, Lose
+from shoal.simulations.faults.messaging import Ask, Fire, ForgeEvents, SendMessage
 from shoal.simulations.faults.process import (
     Block,
     Crash,
@@ -27,6 +29,7 @@ from shoal.simulations.faults.revocation import Invite, Reinstate, Renew, Revoke
 
 AnyFault = (
     AddKey
+    | Ask
     | Attack
     | Block
     | BlockDatagrams
@@ -34,8 +37,10 @@ AnyFault = (
     | Cut
     | Disorder
     | Drift
+    | Fire
     | Flap
     | ForceLeave
+    | ForgeEvents
     | Invite
     | Join
     | Jump
@@ -53,6 +58,7 @@ AnyFault = (
     | Retag
     | RetireKeys
     | Revoke
+    | SendMessage
     | Start
     | Stutter
     | Twin
@@ -62,6 +68,7 @@ AnyFault = (
 __all__ = [
     "AddKey",
     "AnyFault",
+    "Ask",
     "Attack",
     "Block",
     "BlockDatagrams",
@@ -70,8 +77,10 @@ __all__ = [
     "Disorder",
     "Drift",
     "Fault",
+    "Fire",
     "Flap",
     "ForceLeave",
+    "ForgeEvents",
     "Invite",
     "Join",
     "Jump",
@@ -89,6 +98,7 @@ __all__ = [
     "Retag",
     "RetireKeys",
     "Revoke",
+    "SendMessage",
     "Start",
     "Stutter",
     "Twin",

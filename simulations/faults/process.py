@@ -1,10 +1,12 @@
 """What is done to one process: it ends, returns, is stopped, leaves, changes its tags."""
 
+from dataclasses import replace
 from typing import ClassVar
 
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.leave import LEAVE_LONGEST_S
+from shoal.protocol.wire.statement import CAPABILITIES
 from shoal.simulations.faults.fault import Fault
 from shoal.simulations.faults.joining import keep_joining
 from shoal.simulations.world import World
@@ -56,6 +58,8 @@ class Restart(NodeFault, frozen=True):
     """The node that it joins through; None: it finds its way back by its address book."""
     later: bool | None = None
     """Whether it runs the next protocol version from now on; None: the one that it ran."""
+    messaging: bool | None = None
+    """Whether it supports events, queries and direct messages from now on. None leaves that unchanged."""
 
     def apply_to(self, world: World, node: Node) -> None:
         """Start it, if it does not run, and its address is free to be bound."""
@@ -64,6 +68,8 @@ class Restart(NodeFault, frozen=True):
             return
         if self.later is not None:
             change_version(node, later=self.later)
+        if self.messaging is not None:
+            node.profile = replace(node.profile, capabilities=CAPABILITIES if self.messaging else 0)
         world.restart(node, keep_disk=self.keep_disk, address=where)
         if self.seed is not None:
             keep_joining(world, node, self.seed)
@@ -71,6 +77,8 @@ class Restart(NodeFault, frozen=True):
     def text(self) -> str:
         disk = "" if self.keep_disk else " without its disk"
         version = "" if self.later is None else f" with the {'next' if self.later else 'old'} protocol version"
+        if self.messaging is not None:
+            version += f" {'with' if self.messaging else 'without'} support for messaging"
         return f"n{self.node} starts again{disk}{version}" + (f" at {self.address}" if self.address else "")
 
 

@@ -27,6 +27,7 @@ MEANINGS = {
     "lost": "datagrams lost on the way",
     "probe_failures": "probes that had no answer on any path",
     "probes": "probes begun",
+    "query_responses": "responses that reached the asker of a query",
     "reaps": "members taken off a list after their time there",
     "refutations": "accusations that a running member answered with a higher incarnation",
     "restarts_seen": "times that a node saw a member come back faster than it was missed",
@@ -43,6 +44,9 @@ MEANINGS = {
 }
 FAMILIES = {
     "attack_": "what the malicious members did, or what honest ones suffered from it at the most",
+    "events_": "user events that were fired, delivered, reported as lost or delayed by backpressure",
+    "messages_": "direct messages, by outcome",
+    "queries_": "queries, by outcome",
     "fault_": "faults and actions that the plan had done",
     "dials_": "streams opened, by their purpose",
     "key-": "changes of the cluster's keys",

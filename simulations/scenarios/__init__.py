@@ -21,6 +21,7 @@ from shoal.simulations.scenarios.membership import (
     name_reuse,
     seats_partition,
 )
+from shoal.simulations.scenarios.messaging import event_flood, queries, user_events
 from shoal.simulations.scenarios.network import (
     asymmetric_link,
     lossy_links,
@@ -51,6 +52,7 @@ SCENARIOS: dict[str, Scenario] = {
         clock_jump,
         crash,
         crowd,
+        event_flood,
         facts,
         flip_flop,
         forger,
@@ -64,6 +66,7 @@ SCENARIOS: dict[str, Scenario] = {
         mass_restart,
         name_reuse,
         partition_heal,
+        queries,
         revocation,
         rolling_restart,
         rolling_upgrade,
@@ -74,6 +77,7 @@ SCENARIOS: dict[str, Scenario] = {
         stolen_key,
         twin,
         udp_blocked,
+        user_events,
     )
 }
 """All of them, by name, in the order of the alphabet."""

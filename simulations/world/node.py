@@ -9,6 +9,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import Change, Contact, Effect, Expelled, JoinEnded, SteppedDown
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.messaging.event import Cursor
 from shoal.protocol.swim.own_record import Profile
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
@@ -34,6 +35,16 @@ class Disk:
     """Published facts by key: the node publishes them again at each start."""
     keyring: Keyring | None = None
     """The cluster's keys, where messages are sealed; None until a process has run with this disk."""
+    cursors: dict[tuple[MemberId, int], Cursor] = field(default_factory=dict)
+    """How far the node has read each sender's run of user events."""
+    created_at: float = 0.0
+    """The virtual time of the first start with this disk. Only checkers read it."""
+    joined_at: float | None = None
+    """The virtual time at which a process with this disk first listed another member. Only checkers read it."""
+
+    def is_owed(self, fired_at: float) -> bool:
+        """Return whether the node must deliver an event that was fired at this time, or report it as lost."""
+        return self.joined_at is not None and fired_at >= self.joined_at
 
     def copy(self) -> "Disk":
         """Return what a copied data directory holds."""
@@ -45,6 +56,7 @@ class Disk:
             former_members=dict(self.former_members),
             facts=dict(self.facts),
             keyring=keyring,
+            cursors=dict(self.cursors),
         )
 
 
@@ -129,6 +141,7 @@ class Node:
             left=disk.left,
             revocations=list(disk.revocations.values()),
             former_members=disk.former_members,
+            cursors=list(disk.cursors.values()),
         )
 
     def is_stalled(self, now: float) -> bool:

@@ -5,6 +5,7 @@ from shoal.protocol.swim.effects import KeyChangeReceived, Send
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId, compose_ulid
 from shoal.protocol.wire.message import Claim, Packet
+from shoal.protocol.wire.segment import SegmentPush
 from shoal.protocol.wire.statement import Record, Revocation
 from shoal.simulations.world.later_version import add_message, is_later
 from shoal.simulations.world.node import Node
@@ -110,6 +111,9 @@ class ObjectTransport:
         revocations = target.engine.membership.revocations
         if len(revocations) and revocations.is_revoked(sender):  # the gate's own first look
             return
+        if world.messaging.fired and self._has_forged_segment(target, packet):
+            world.mute(target, sender)
+            return
         now = self._schedule.now * clock.rate + clock.offset_s
         if introduction is None and not packet.claims:
             world.perform(target, "packet", target.engine.handle_packet(now, sender, packet), (), packet)
@@ -125,6 +129,15 @@ class ObjectTransport:
                 return
         effects = target.engine.handle_introduced(now, sender, packet, introduction)
         world.perform(target, "packet", effects, claims, packet)
+
+    def _has_forged_segment(self, target: Node, packet: Packet) -> bool:
+        """Check the event segments whose signer the receiver knows. The engine drops the others."""
+        segments = (message.segment for message in packet.messages if type(message) is SegmentPush)
+        return any(
+            target.engine.public_key(segment.sender) is not None
+            and not self._world.signatures.is_signed_by(segment.sender, segment.raw)
+            for segment in segments
+        )
 
     # --- keys -----------------------------------------------------------------------------------
 

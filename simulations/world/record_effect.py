@@ -32,6 +32,15 @@ from shoal.protocol.swim.effects import (
     Synced,
     Traced,
 )
+from shoal.protocol.swim.messaging.delivery import (
+    MessageEnded,
+    MessageReceived,
+    QueryAcked,
+    QueryEnded,
+    QueryReceived,
+    QueryResponded,
+)
+from shoal.protocol.swim.messaging.event import CursorDropped, EventsDelivered, EventsLost
 from shoal.simulations.world.node import Disk, Node
 
 
@@ -39,7 +48,7 @@ def record_effect(node: Node, effect: Effect) -> None:
     """Store what a shell would write to disk or publish.
 
     Raises:
-        TypeError: the effect is for a transport.
+        TypeError: the effect is for a transport or a program.
     """
     match effect:
         case Changed(change):
@@ -66,8 +75,25 @@ def record_effect(node: Node, effect: Effect) -> None:
             node.refusals.append(effect)
         case FactMerged() | FactDropped() | OthersDropped() | Synced() | Traced() | DatagramsBlocked() | Refuted():
             pass  # the list shows the first four; the next are for logs; here addresses change by a fault alone
-        case Send() | Dial() | StreamVerdict() | StreamSend() | StreamClose() | KeyChangeReceived() | StartRaised():
-            raise TypeError(f"{type(effect).__name__} is the transport's")
+        case (
+            Send()
+            | Dial()
+            | StreamVerdict()
+            | StreamSend()
+            | StreamClose()
+            | KeyChangeReceived()
+            | StartRaised()
+            | EventsDelivered()
+            | EventsLost()
+            | CursorDropped()
+            | MessageReceived()
+            | MessageEnded()
+            | QueryReceived()
+            | QueryAcked()
+            | QueryResponded()
+            | QueryEnded()
+        ):
+            raise TypeError(f"{type(effect).__name__} is for a transport or a program")
         case _:
             assert_never(effect)
 

@@ -192,7 +192,7 @@ class SealedTransport:
             return
         sender, introduction = opened.sender, opened.introduction
         try:
-            packet = decode_packet(opened.payload, guard.verifier.open_statement)
+            packet = decode_packet(opened.payload, guard.verifier.open_statement, guard.verifier.open_segment)
         except MalformedMessage:
             self.drops[DropReason.MALFORMED.value] += 1
             return

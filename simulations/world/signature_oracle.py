@@ -26,10 +26,13 @@ class SignatureOracle:
 
     def is_genuine(self, statement: Statement) -> bool:
         """Return whether the author signed these bytes; those found good are recognised."""
-        raw = statement.raw
+        return statement.raw in self._genuine or self.is_signed_by(statement_author(statement), statement.raw)
+
+    def is_signed_by(self, author: MemberId, raw: bytes) -> bool:
+        """Return whether the bytes of a statement or an event segment begin with the author's signature."""
         if raw in self._genuine:
             return True
-        key = self._keys.get(statement_author(statement))
+        key = self._keys.get(author)
         if key is None or hash_signer(key)(raw[SIGNATURE_SIZE:]) != raw[:SIGNATURE_SIZE]:
             return False
         self._genuine.add(raw)

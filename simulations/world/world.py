@@ -11,6 +11,7 @@ from random import Random
 from shoal.protocol.address import Address
 from shoal.protocol.security.datagram import MUTE_S
 from shoal.protocol.swim.effects import (
+    Changed,
     Cloned,
     Dial,
     Effect,
@@ -31,6 +32,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Revocation, decode_statement
 from shoal.simulations.world.digest import Digest
+from shoal.simulations.world.messaging import Messaging, MessagingEffect
 from shoal.simulations.world.network import Latency, Network
 from shoal.simulations.world.node import Clock, Disk, Node
 from shoal.simulations.world.record_effect import record_effect
@@ -77,6 +79,7 @@ class World:
         self.by_id: dict[MemberId, Node] = {}
         """The first node started with each identity."""
         self.revocations = RevocationTruth()
+        self.messaging = Messaging(self)
         self.invited: set[MemberId] = set()
         """Every id that was ever invited."""
         self._at: dict[Address, Node] = {}
@@ -131,7 +134,7 @@ class World:
             license_id=chosen.license_id,
             tags=tags or {},
         )
-        return self._add_node(index, profile, chosen, key, Disk(), clock or Clock())
+        return self._add_node(index, profile, chosen, key, Disk(created_at=self.now), clock or Clock())
 
     def _add_node(self, index: int, profile: Profile, settings: Settings, key: bytes, disk: Disk, clock: Clock) -> Node:
         engine, profile, start = self._make_engine(profile, settings, key, disk, clock, index)
@@ -191,6 +194,7 @@ class World:
             incarnation = node.engine.local.incarnation
             node.engine = self._engine(node.profile, node.settings, incarnation, node.key, node.index, shared_view)
             node.disk.contacts = OverlayDict(shared_view.contacts)
+            node.disk.joined_at = self.now
             self.transport.start_process(node, incarnation)  # guards the engine that it finds
         for node in nodes:
             self.perform(node, "start", node.engine.start(node.now(self.now)))
@@ -243,7 +247,7 @@ class World:
     def restart(self, node: Node, *, keep_disk: bool = True, address: Address | None = None) -> None:
         """Start a crashed process again, with its identity; `keep_disk` keeps reserve and contacts."""
         if not keep_disk:
-            node.disk = Disk()
+            node.disk = Disk(created_at=self.now)
         self.notify("restart", node, "with its disk" if keep_disk else "without its disk")
         node.address = address or node.address
         profile = replace(node.profile, address=node.address, tags=node.engine.local.profile.tags)
@@ -465,13 +469,21 @@ class World:
                 transport.merge_key_change(node, effect)
             case StartRaised(incarnation):
                 transport.raise_start(node, incarnation)
+            case _ if isinstance(effect, MessagingEffect):
+                self.messaging.handle(node, effect)
             case _:
-                record_effect(node, effect)
-                if type(effect) is RevocationMerged:
-                    self.revocations.add(effect.revocation)
-                    transport.record_revocation(node, effect.revocation)
-                elif type(effect) is Cloned:  # the agent ends
-                    self.after(0.0, lambda: self.crash(node) if node.running else None)
+                self._record(node, effect)
+
+    def _record(self, node: Node, effect: Effect) -> None:
+        record_effect(node, effect)
+        if type(effect) is Changed:
+            if node.disk.joined_at is None and effect.change.id != node.id:
+                node.disk.joined_at = self.now
+        elif type(effect) is RevocationMerged:
+            self.revocations.add(effect.revocation)
+            self.transport.record_revocation(node, effect.revocation)
+        elif type(effect) is Cloned:  # the agent ends
+            self.after(0.0, lambda: self.crash(node) if node.running else None)
 
     def _send_next(self, sender: tuple[Node, int]) -> None:
         node, stream = sender

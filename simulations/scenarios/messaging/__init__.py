@@ -1,0 +1,1 @@
+"""Scenarios of user events, queries and direct messages."""
