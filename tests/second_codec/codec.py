@@ -184,6 +184,19 @@ TYPES["position"] = Value(int, 0, 2**48)
 TYPES["segment"] = _bytes(66, 1240)
 TYPES["data"] = _bytes(0, 1100)
 TYPES["head"] = fields("id:b16 run:run end:position age:u32 floor:position number:position floor_age:u32")
+TYPES["u63"] = Value(int, 0, 2**63 - 1)
+TYPES["lane"] = Value(int, 0, 127)
+TYPES["lead"] = Value(int, 0, 31)
+TYPES["remaining"] = Value(int, 0, 3_600_000)
+TYPES["body_size"] = Value(int, 0, 66_000)
+TYPES["blocks"] = _bytes(0, 66_000)
+TYPES["outcomes"] = _bytes(0, 32)
+TYPES["mask"] = _bytes(0, 14)
+TYPES["query_name"] = Value(str, 1, 255, lambda value: is_clean(value) and len(value.encode()) <= 255)
+TYPES["query_payload"] = _bytes(0, 8192)
+TYPES["response_payload"] = _bytes(0, 65_536)
+QUERY: Final = fields("id:u63 ltime:u63 name:query_name payload:query_payload")
+RESPONSE: Final = fields("id:u63 payload:response_payload", defaults={"payload": None})
 
 Table: TypeAlias = dict[int, tuple[str, Fields]]
 PACKET: Final[Table] = {
@@ -201,6 +214,14 @@ PACKET: Final[Table] = {
     27: ("segment request", fields("id:b16 run:run indexes:[position]32")),
     28: ("log hash", fields("hash:u64")),
     29: ("log heads", fields("heads:[head]18 wants_reply:flag")),
+    32: (
+        "fragment",
+        fields(
+            "sender:u64 receiver:u64 lane:lane number:u63 lead:lead remaining:remaining size:body_size block:u8 "
+            "data:blocks nonce:u32"
+        ),
+    ),
+    33: ("fragment ack", fields("sender:u64 lane:lane floor:u63 outcomes:outcomes number:u63 mask:mask nonce:u32")),
 }
 STREAM: Final[Table] = {
     16: ("stream ping", fields("number:u32")),

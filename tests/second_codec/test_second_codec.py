@@ -55,6 +55,19 @@ MEANINGS: Final[dict[str, dict[str, Any]]] = {
         "heads": [{"id": NODE, "run": 1, "end": 9, "age": 20, "floor": 5, "number": 40, "floor_age": 100}],
         "wants_reply": True,
     },
+    "fragment": {
+        "sender": 5,
+        "receiver": 8,
+        "lane": 0,
+        "number": 7,
+        "lead": 1,
+        "remaining": 5000,
+        "size": 2,
+        "block": 0,
+        "data": b"hi",
+        "nonce": 0,
+    },
+    "fragment ack": {"sender": 5, "lane": 0, "floor": 6, "outcomes": b"\0", "number": 7, "mask": b"\5", "nonce": 0},
     "stream ping": {"number": 7},
     "stream pong": {"number": 7, "view_hash": 8},
     "sync root": {"view": COUNTING[16:32], "keyring": bytes(16)},
@@ -134,6 +147,16 @@ def _statements() -> None:
 def _segment() -> None:
     body = _statement("segment", "segment", run=1, index=0, first=1, count=1, part=0)
     assert codec.unpack(body["data"]) == [[1, "deploy", b"v2", False, None]]
+
+
+@shows("query", "response")
+def _queries() -> None:
+    for name, schema, meaning in (
+        ("query", codec.QUERY, {"id": 9, "ltime": 3, "name": "load", "payload": b"?"}),
+        ("response", codec.RESPONSE, {"id": 9, "payload": b"ok"}),
+    ):
+        assert codec.read(schema, codec.unpack(HEX[name])) == meaning
+        assert msgpack.packb(codec.write(schema, meaning)) == HEX[name]
 
 
 @shows("key-id", "key-added", "key-used", "key-retired", "keyring-digest")

@@ -48,6 +48,7 @@ from shoal.protocol.wire.segment import SegmentMessage
 from shoal.protocol.wire.statement import Process
 from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX, decode_stream_message, encode_stream_message
 from shoal.protocol.wire.sync import CLAIMS_SIZE_MAX, KEY_CHANGES_MAX, SUMMARIES_MAX, WANTED_MAX
+from shoal.protocol.wire.transfer import Fragment, FragmentAck
 from tests.protocol.wire.sample import (
     addresses,
     ages,
@@ -116,7 +117,8 @@ stream_messages: st.SearchStrategy[StreamMessage] = st.one_of(
 
 def test_codec_is_tried_with_each_message() -> None:
     """The laws below hold for each message in datagrams: FIELDS has all of them."""
-    assert set(FIELDS) == set(get_args(Message)) - {Unknown, *get_args(SegmentMessage)}  # see test_segment
+    elsewhere = {Fragment, FragmentAck, *get_args(SegmentMessage)}  # see test_transfer and test_segment
+    assert set(FIELDS) == set(get_args(Message)) - {Unknown, *elsewhere}
 
 
 @given(packets)

@@ -41,6 +41,7 @@ from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.segment import SegmentMessage
 from shoal.protocol.wire.statement import Process
 from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
+from shoal.protocol.wire.transfer import Fragment, FragmentAck
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import author, open_any
 
@@ -179,7 +180,9 @@ def test_golden_bytes_are_of_each_message() -> None:
     """PACKETS has an example of each message in datagrams."""
     assert {type(one) for packet, _ in PACKETS.values() for one in packet.messages} == set(get_args(Message)) - {
         Unknown,
-        *get_args(SegmentMessage),  # their bytes are checked against docs/protocol.md
+        Fragment,  # the bytes of these are checked against docs/protocol.md
+        FragmentAck,
+        *get_args(SegmentMessage),
     }
 
 
