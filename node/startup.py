@@ -185,6 +185,7 @@ async def _make_node(config: Config, state: State, datagrams: DatagramSocket, ad
         stays_out=state.left and config.stay_out,
         revocations=revocations,
         former_members=state.store.load_former_members(),
+        cursors=state.cursors,
     )
     driver.perform(effects)
     node.catalog.nodes.update_member(engine.context.own_id)

@@ -53,7 +53,7 @@ def measure(node: Node) -> tuple[Metric, ...]:
     """Collect all metrics of a node."""
     return (
         *_identity(node), *_membership(node), *_services(node), *_license(node), *_engine(node), *_storage(node),
-        *_traffic(node), *_logging(),
+        *_traffic(node), *_user_events(node), *_unicast(node), *_logging(),
     )  # fmt: skip
 
 
@@ -257,6 +257,60 @@ def _engine(node: Node) -> tuple[Metric, ...]:
         _gauge("shoal_broadcast_queue", "Broadcasts waiting to be sent.", len(node.engine.gossip.queue)),
         _gauge("shoal_rumor_queue", "Deprecated name for shoal_broadcast_queue.", len(node.engine.gossip.queue)),
         _histogram("shoal_timer_lateness_seconds", "How late the gossip engine's timers fired.", lateness),
+    )
+
+
+def _user_events(node: Node) -> tuple[Metric, ...]:
+    events = node.messaging.events
+    outcomes = {
+        "delivered": events.delivered_count,
+        "filtered": events.filtered_count,
+        "coalesced": events.coalescer.superseded_count,
+        "lost": events.lost_count,
+    }
+    return (
+        _counter("shoal_user_events_fired_total", "User events that this node fired.", events.fired_count),
+        _counter(
+            "shoal_user_events_backpressure_total",
+            "User events that had to wait or were rejected, because they were fired too fast.",
+            events.backpressure_count,
+        ),
+        _counter_by("shoal_user_events_total", "User events from all members, by outcome.", "outcome", outcomes),
+    )
+
+
+def _unicast(node: Node) -> tuple[Metric, ...]:
+    messaging, counters = node.messaging, node.engine.counters.unicast
+    queries = {
+        "asked": counters.queries_started,
+        "incomplete": counters.queries_incomplete,
+        "received": counters.queries_received,
+        "overflow": messaging.responders.overflow_count,
+    }
+    messages = {
+        "sent": counters.messages_sent,
+        "failed": counters.messages_failed.total(),
+        "received": counters.messages_received,
+        "rejected": counters.messages_rejected,
+    }
+    return (
+        _counter_by(
+            "shoal_queries_total",
+            "Queries that this node asked, that ended before every member had finished, that it received, and that "
+            "did not fit in a responder's queue.",
+            "outcome",
+            queries,
+        ),
+        _gauge(
+            "shoal_queries_open", "Queries that this node has asked and that have not ended.", len(messaging.asker.open)
+        ),
+        _counter_by(
+            "shoal_direct_messages_total",
+            "Direct messages that this node sent, failed to send, received, or rejected because its inbox was full.",
+            "outcome",
+            messages,
+        ),
+        _gauge("shoal_direct_messages_unread", "Direct messages in this node's inbox.", messaging.inbox.waiting_count),
     )
 
 

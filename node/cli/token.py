@@ -24,7 +24,7 @@ def token() -> None:
     admin.token in its data directory.
 
     The scopes are admin (which allows everything), node:read, agent:read, agent:write, peers.read, peers.write,
-    service:read and service:write. A write scope does not include the matching read scope.
+    service:read, service:write, event:read and event:write. A write scope does not include the matching read scope.
     """
 
 

@@ -5,7 +5,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Self
 
-from shoal.node.messaging.effects import QueryAcked, QueryEnded, QueryResponded
 from shoal.node.messaging.filters import Matcher
 from shoal.node.messaging.mailbox import Mailbox
 from shoal.node.messaging.values import (
@@ -14,18 +13,20 @@ from shoal.node.messaging.values import (
     QueryResult,
     QuerySummary,
     TooManyQueries,
+    check_name,
     check_seconds,
     identify,
 )
 from shoal.node.transport.driver import Driver
-from shoal.protocol.error import Backpressure, InvalidRequest
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.messaging.delivery import QueryAcked, QueryEnded, QueryResponded
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import CAN_TRANSFERS
+from shoal.protocol.wire.transfer import TIMEOUT_S_MAX
 from shoal.protocol.wire.user_event import EventFilter
 from shoal.regexp import SlowRegexp
 
 OPEN_QUERIES_MAX = 256
-TIMEOUT_S_MAX = 3_600.0
 TIMEOUT_MULTIPLIER = 16
 """The default timeout is Serf's: gossip interval * 16 * ceil(log10(members + 1))."""
 
@@ -54,16 +55,19 @@ class RunningQuery(Mailbox[QueryResult]):
         self._members = members
         self._skipped = skipped
         self._cancel = cancel
+        self._acked: set[MemberId] = set()
         self._responded: list[MemberId] = []
 
     def handle(self, effect: QueryAcked | QueryResponded | QueryEnded) -> None:
         """Queue the result that one of the engine's effects reports."""
         if isinstance(effect, QueryAcked):
-            self._put(QueryAck(*self._members[effect.member]))
+            self._put_ack(effect.member)
         elif isinstance(effect, QueryResponded):
             self._responded.append(effect.member)
             self._put(QueryResponse(*self._members[effect.member], effect.payload))
         else:
+            for id in effect.declined:  # this node declines from within a handler, which overtakes its own ack
+                self._put_ack(id)
             responded, declined, unfinished = (
                 tuple(sorted(self._members[id][0] for id in ids))
                 for ids in (self._responded, effect.declined, effect.unfinished)
@@ -71,6 +75,11 @@ class RunningQuery(Mailbox[QueryResult]):
             unfinished = tuple(sorted(unfinished + self._skipped.unfinished))
             self._put(QuerySummary(responded, declined, unfinished, self._skipped.unsupported))
             self._end()
+
+    def _put_ack(self, id: MemberId) -> None:
+        if id not in self._acked:
+            self._acked.add(id)
+            self._put(QueryAck(*self._members[id]))
 
     def close(self) -> None:
         """Cancel the query if it is still running. Idempotent."""
@@ -90,12 +99,11 @@ class Asker:
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
         self.open: dict[int, RunningQuery] = {}
-        self.started_count = 0
-        self.timeout_count = 0
         driver.subscribe(self._on_result, QueryAcked, QueryResponded, QueryEnded)
 
     def start(self, name: str, payload: bytes, filter: EventFilter, timeout: float | None) -> RunningQuery:
         """Start a query. `Messaging.query` documents the contract."""
+        check_name(name)
         engine = self._driver.engine
         if timeout is None:
             scale = max(1, math.ceil(math.log10(engine.membership.live_count + 1)))
@@ -104,12 +112,8 @@ class Asker:
         if len(self.open) >= OPEN_QUERIES_MAX:
             raise TooManyQueries(f"{OPEN_QUERIES_MAX} queries are open, which is the limit: wait for one to end")
         members, skipped = self._select(filter)
-        try:
-            id, effects = engine.start_query(self._driver.now, tuple(members), name, payload, timeout)
-        except Backpressure:
-            raise TooManyQueries("too many queries and messages are in flight: wait for one to end") from None
+        id, effects = engine.start_query(self._driver.now, tuple(members), name, payload, timeout)
         self.open[id] = query = RunningQuery(members, skipped, timeout, partial(self._cancel, id))
-        self.started_count += 1
         self._driver.perform(effects)
         return query
 
@@ -139,7 +143,6 @@ class Asker:
             return
         if isinstance(effect, QueryEnded):
             del self.open[effect.id]
-            self.timeout_count += bool(effect.unfinished)
         query.handle(effect)
 
     def _cancel(self, id: int) -> None:

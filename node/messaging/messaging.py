@@ -125,7 +125,7 @@ class Messaging:
 
         Args:
             name: The query's name.
-            payload: The question.
+            payload: Up to 8 KiB.
             nodes: Ask only the members with these exact names or IDs.
             tags: Ask only the members whose tags match these patterns, as in `fire`.
             timeout: Seconds. The default grows with the cluster: 3.2 s for up to nine members on a LAN.
@@ -165,7 +165,7 @@ class Messaging:
             InvalidRequest: if the payload is too large.
             UnknownMember: if no live member has that name or ID.
             UnsupportedMember: if the member runs a version without direct messages.
-            SendFailed: if the member did not acknowledge the message within `timeout` seconds, or rejected it.
+            SendFailed: if the member did not acknowledge the message within `timeout` seconds, or its inbox is full.
         """
         await self.outbox.send(member, as_payload(payload), timeout)
 

@@ -6,10 +6,10 @@ none. A query that its responders ignore expires, and the asker reports this nod
 
 from typing import Self
 
-from shoal.node.messaging.effects import QueryReceived
 from shoal.node.messaging.mailbox import Mailbox
 from shoal.node.messaging.values import QueryClosed, TooManyQueries, as_payload, identify
 from shoal.node.transport.driver import Driver
+from shoal.protocol.swim.messaging.delivery import QueryReceived
 
 RESPONDERS_MAX = 1_024
 PENDING_MAX = 1_024
@@ -121,7 +121,6 @@ class Responders:
     def __init__(self, driver: Driver) -> None:
         self.driver = driver
         self.responders: dict[Responder, None] = {}
-        self.received_count = 0
         self.overflow_count = 0
         self._last_id = 0
         driver.subscribe(self._on_received, QueryReceived)
@@ -144,7 +143,6 @@ class Responders:
         self.driver.perform(self.driver.engine.respond(self.driver.now, received.asker, received.id, payload))
 
     def _on_received(self, received: QueryReceived) -> None:
-        self.received_count += 1
         responders = [responder for responder in self.responders if responder.name in (None, received.name)]
         if not responders:
             self.finish(received, None)

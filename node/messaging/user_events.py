@@ -16,7 +16,7 @@ from shoal.node.events.bus import EventBus
 from shoal.node.events.event import EventsLost, UserEvent
 from shoal.node.messaging.coalescer import Coalescer
 from shoal.node.messaging.filters import Matcher
-from shoal.node.messaging.values import identify
+from shoal.node.messaging.values import check_name, identify
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.state import State
@@ -65,6 +65,7 @@ class UserEvents:
         self, name: str, payload: bytes, filter: EventFilter, *, coalesce: bool, wait_s: float | None
     ) -> UserEvent:
         """Fire an event, waiting up to `wait_s` for capacity. `Messaging.fire` documents the contract."""
+        check_name(name)
         if filter != NO_FILTER:
             Matcher(filter)
         await trio.lowlevel.checkpoint()

@@ -69,7 +69,14 @@ class MessagesLost:
 
 
 class SendFailed(Exception):
-    """A direct message was not acknowledged. After a timeout, it may still have been delivered."""
+    """A direct message was not acknowledged. After a timeout, it may still have been delivered.
+
+    `code` names the reason for programs, such as "timeout" or "receiver_full".
+    """
+
+    def __init__(self, message: str, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
 
 
 class UnknownMember(SendFailed):
@@ -99,6 +106,12 @@ def as_payload(payload: object) -> bytes:
     if not isinstance(payload, bytes | bytearray | memoryview):
         raise InvalidRequest(f"a payload must be bytes, not {type(payload).__name__}")
     return bytes(payload)
+
+
+def check_name(name: object) -> None:
+    """Raise InvalidRequest unless the name of an event or query is a string. The engine checks its content."""
+    if not isinstance(name, str):
+        raise InvalidRequest(f"a name must be a string, not {type(name).__name__}")
 
 
 def check_seconds(what: str, value: object, maximum: float) -> None:

@@ -6,6 +6,7 @@ Engine, registry, catalog, tokens and SQLite are the production code. Only the o
   `n<number>`, has the tag `rack=r<number>` and listens on 127.0.0.1:(4646 + number). The node itself is member 1.
 * Nothing is sent or resolved. A join or an invitation succeeds for the address of any member number below 100, which
   adds that member, and is refused everywhere else.
+* Other members acknowledge every query and direct message at once. See `remote_responders` and `sent`.
 * The engine's timers never fire and checks never run, so a status changes only when a test changes it.
 """
 
@@ -13,7 +14,7 @@ import atexit
 import shutil
 import sqlite3
 import tempfile
-from collections.abc import Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from contextvars import ContextVar
 from functools import cache
 from hashlib import blake2b
@@ -47,10 +48,14 @@ from shoal.protocol.swim.effects import Dial
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.messaging.event import NO_FILTER, Cursor, EventFilter, EventsDelivered, EventsLost, UserEvent
+from shoal.protocol.swim.messaging.transfer_sender import unreachable
+from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.fact import encode_fact
 from shoal.protocol.wire.message import Claim, Packet
-from shoal.protocol.wire.statement import Process, decode_statement, encode_accusation, encode_record
+from shoal.protocol.wire.statement import CAPABILITIES, Process, decode_statement, encode_accusation, encode_record
+from shoal.protocol.wire.transfer import Lane, decode_query, decode_response, encode_query, encode_response
 from tests.node.node_harness import FakeDatagrams
 
 T = TypeVar("T")
@@ -227,6 +232,15 @@ class MemoryNode(Facade):
         """Every address that the node tried to join or invite."""
         self.join_blocks = False
         """Whether joins and invitations hang."""
+        self.remote_responders: dict[int, Callable[[str, bytes], bytes | None] | None] = {}
+        """By member number: returns its response to a query, or None to decline, as members without an entry do.
+
+        A member whose entry is None never finishes; see `expire_queries`."""
+        self.sent: list[tuple[int, bytes]] = []
+        """The direct messages that this node sent, with the member's number."""
+        self.responses: list[tuple[int, bytes | None]] = []
+        """How this node finished the queries of `ask`, with the asker's number. None means that it declined."""
+        self._event_counts: dict[int, int] = {}
         self._records: dict[int, dict[str, Any]] = {}
         self._version = CREATED_AT
         if trio.lowlevel.in_trio_task():
@@ -248,6 +262,7 @@ class MemoryNode(Facade):
         del node.driver._handlers[Dial]
         self._end_leaves_at_once()
         self._skip_http_lookups()
+        self._deliver_at_once()
         super().__init__(node)
         for number in range(2, member_count + 1):
             self.add_member(number)
@@ -265,6 +280,7 @@ class MemoryNode(Facade):
             "display_name": "",
             "protocol_range": (1, 1, 1),
             "has_left": False,
+            "capabilities": CAPABILITIES,
             "incarnation": self._records.get(number, {}).get("incarnation", CREATED_AT + number - 1),
         }
         statements = [self._next_record(number, fields)]
@@ -328,6 +344,80 @@ class MemoryNode(Facade):
         """Deliver signed statements in one gossip packet from a member."""
         packet = Packet((), tuple(Claim(decode_statement(raw)) for raw in statements))
         self.node.driver.perform(self.node.engine.handle_packet(self._tick(), identity(number).id, packet))
+
+    # --- messaging ------------------------------------------------------------------------------
+
+    def user_event(
+        self, number: int, name: str, payload: bytes = b"", filter: EventFilter = NO_FILTER, coalesce: bool = False
+    ) -> None:
+        """Let another member fire an event."""
+        cursor = self._advance(number, 1)
+        event = UserEvent(cursor.sender, cursor.run, cursor.number, cursor.ltime, name, payload, filter, coalesce)
+        self.node.driver.perform([EventsDelivered((event,), cursor)])
+
+    def lose_events(self, number: int, count: int) -> None:
+        """Let the engine report that events of another member are lost."""
+        cursor = self._advance(number, count)
+        self.node.driver.perform([EventsLost(cursor.sender, cursor.run, count, cursor)])
+
+    def release_coalesced(self) -> None:
+        """Let enough time pass for the coalescing events to be delivered."""
+        self._tick(1.0)
+        run_now(self.messaging.events.deliver())
+
+    def ask(self, number: int, name: str, payload: bytes = b"", timeout_s: float = 60.0) -> None:
+        """Let another member send this node a query. The result is appended to `responses`."""
+        self._version += 1
+        self._transfer(number, Lane.QUERY, encode_query(self._version, 1, name, payload), timeout_s)
+
+    def message(self, number: int, payload: bytes) -> bool:
+        """Let another member send this node a direct message, and return whether it was accepted."""
+        return self._transfer(number, Lane.MESSAGE, payload, 60.0)
+
+    def expire_queries(self) -> None:
+        """Let the queries that this node has asked time out."""
+        for id in list(self.messaging.asker.open):
+            self.node.driver.perform(self.node.engine.cancel_query(self._now, id))
+
+    def _advance(self, number: int, count: int) -> Cursor:
+        last = self._event_counts[number] = self._event_counts.get(number, 0) + count
+        return Cursor(identity(number).id, number, last, last, sum(self._event_counts.values()))
+
+    def _transfer(self, number: int, lane: Lane, body: bytes, timeout_s: float) -> bool:
+        engine = self.node.engine
+        error = engine.unicast._deliver(self._now, identity(number).id, lane, body, self._now + timeout_s)
+        self.node.driver.perform(engine.context.drain())
+        return error is None
+
+    def _receive_transfer(self, now: float, to: MemberId, lane: Lane, body: bytes, _deadline: float, done: Any) -> None:
+        """Play the member to which this node sends a message, a query or a response."""
+        number = next(number for number in self._records if identity(number).id == to)
+        done(now, error := unreachable(self.node.engine.context, to, number))
+        if error is not None:
+            return
+        if lane is Lane.MESSAGE:
+            self.sent.append((number, body))
+        elif lane is Lane.RESPONSE:
+            self.responses.append((number, decode_response(body)[1]))
+        elif (responder := self.remote_responders.get(number, lambda *_: None)) is not None:
+            id, _, name, payload = decode_query(body)
+            self.node.engine.unicast.queries.handle_response(to, encode_response(id, responder(name, payload)))
+
+    def _deliver_at_once(self) -> None:
+        """Stand in for the delivery task, the timer that batches fired events, and the receivers of transfers."""
+        engine, fire = self.node.engine, self.node.engine.fire_event
+
+        def fire_event(*arguments: Any) -> tuple[UserEvent, list[Any]]:
+            event, effects = fire(*arguments)
+            if (due := engine.context.timers.deadline(Timer.EVENT_FLUSH)) is not None:
+                self._tick(max(0.0, due - self._now))
+                engine.events.writer.handle_timer(self._now)
+            return event, effects + engine.context.drain()
+
+        engine.fire_event = fire_event  # type: ignore[method-assign]
+        engine.unicast.sender.enqueue = self._receive_transfer  # type: ignore[method-assign]
+        deliver = self.node.messaging.events.deliver
+        self.node.driver.subscribe(lambda _: run_now(deliver()), EventsDelivered, EventsLost)
 
     # --- the node's own state -------------------------------------------------------------------
 
