@@ -30,6 +30,20 @@ if TYPE_CHECKING:
     from shoal.node.events.event import CheckChange as CheckChange
     from shoal.node.events.event import ServiceChange as ServiceChange
     from shoal.node.events.event import ServiceChangeKind as ServiceChangeKind
+    from shoal.node.messaging.responding import Query as Query
+    from shoal.node.messaging.values import Backpressure as Backpressure
+    from shoal.node.messaging.values import EventFilter as EventFilter
+    from shoal.node.messaging.values import EventsLost as EventsLost
+    from shoal.node.messaging.values import Message as Message
+    from shoal.node.messaging.values import QueryAck as QueryAck
+    from shoal.node.messaging.values import QueryClosed as QueryClosed
+    from shoal.node.messaging.values import QueryResponse as QueryResponse
+    from shoal.node.messaging.values import QuerySummary as QuerySummary
+    from shoal.node.messaging.values import SendFailed as SendFailed
+    from shoal.node.messaging.values import TooManyQueries as TooManyQueries
+    from shoal.node.messaging.values import UnknownMember as UnknownMember
+    from shoal.node.messaging.values import UnsupportedMember as UnsupportedMember
+    from shoal.node.messaging.values import UserEvent as UserEvent
     from shoal.node.node import Node as Node
     from shoal.node.node import NodeEnded as NodeEnded
     from shoal.node.startup import open_node as open_node
@@ -50,6 +64,7 @@ if not os.path.isdir(f"{__path__[0]}/node"):  # noqa: PTH112 (pathlib is slow to
 
 _MODULES = {
     "AsyncClient": "shoal.node.client.async_client",
+    "Backpressure": "shoal.node.messaging.values",
     "Change": "shoal.protocol.swim.effects",
     "ChangeKind": "shoal.protocol.swim.effects",
     "CheckChange": "shoal.node.events.event",
@@ -59,21 +74,35 @@ _MODULES = {
     "ClientError": "shoal.node.client.error",
     "Config": "shoal.node.config.config",
     "ConfigError": "shoal.node.config.parse",
+    "EventFilter": "shoal.node.messaging.values",
+    "EventsLost": "shoal.node.messaging.values",
     "InvalidRequest": "shoal.protocol.error",
+    "JoinRefused": "shoal.node.cluster.seeds",
     "Member": "shoal.protocol.swim.members.member",
+    "Message": "shoal.node.messaging.values",
     "Node": "shoal.node.node",
     "NodeEnded": "shoal.node.node",
-    "JoinRefused": "shoal.node.cluster.seeds",
+    "Query": "shoal.node.messaging.responding",
+    "QueryAck": "shoal.node.messaging.values",
+    "QueryClosed": "shoal.node.messaging.values",
+    "QueryResponse": "shoal.node.messaging.values",
+    "QuerySummary": "shoal.node.messaging.values",
+    "SendFailed": "shoal.node.messaging.values",
     "Service": "shoal.protocol.catalog.service",
     "ServiceChange": "shoal.node.events.event",
     "ServiceChangeKind": "shoal.node.events.event",
     "Status": "shoal.protocol.status",
     "StoreError": "shoal.node.storage.error",
+    "TooManyQueries": "shoal.node.messaging.values",
+    "UnknownMember": "shoal.node.messaging.values",
+    "UnsupportedMember": "shoal.node.messaging.values",
+    "UserEvent": "shoal.node.messaging.values",
     "open_node": "shoal.node.startup",
 }
 
 __all__ = [
     "AsyncClient",
+    "Backpressure",
     "Change",
     "ChangeKind",
     "CheckChange",
@@ -83,16 +112,29 @@ __all__ = [
     "ClientError",
     "Config",
     "ConfigError",
+    "EventFilter",
+    "EventsLost",
     "InvalidRequest",
     "JoinRefused",
     "Member",
+    "Message",
     "Node",
     "NodeEnded",
+    "Query",
+    "QueryAck",
+    "QueryClosed",
+    "QueryResponse",
+    "QuerySummary",
+    "SendFailed",
     "Service",
     "ServiceChange",
     "ServiceChangeKind",
     "Status",
     "StoreError",
+    "TooManyQueries",
+    "UnknownMember",
+    "UnsupportedMember",
+    "UserEvent",
     "__version__",
     "open_node",
 ]

@@ -5,10 +5,39 @@ with shoal.blocking.Cluster(config) as cluster:
         print(change)
 """
 
-from shoal.node.embedding.blocking import Changes, Cluster
+from shoal.node.embedding.blocking import Changes, Cluster, Query, Stream
 from shoal.node.embedding.change import Lost, MemberChange
 from shoal.node.embedding.cluster import Instance
 from shoal.node.embedding.member import Member
 from shoal.node.events.event import CheckChange, ServiceChange
+from shoal.node.messaging.values import (
+    EventsLost,
+    Message,
+    QueryAck,
+    QueryClosed,
+    QueryResponse,
+    QuerySummary,
+    SendFailed,
+    UserEvent,
+)
 
-__all__ = ["Changes", "CheckChange", "Cluster", "Instance", "Lost", "Member", "MemberChange", "ServiceChange"]
+__all__ = [
+    "Changes",
+    "CheckChange",
+    "Cluster",
+    "EventsLost",
+    "Instance",
+    "Lost",
+    "Member",
+    "MemberChange",
+    "Message",
+    "Query",
+    "QueryAck",
+    "QueryClosed",
+    "QueryResponse",
+    "QuerySummary",
+    "SendFailed",
+    "ServiceChange",
+    "Stream",
+    "UserEvent",
+]

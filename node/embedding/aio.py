@@ -14,9 +14,14 @@ from typing import Any, Generic, Self, TypeVar, cast, overload
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.presence import JOIN_TIMEOUT_S
 from shoal.node.embedding.change import Lost, MemberChange, Watched
-from shoal.node.embedding.cluster import BaseCluster, Instance, Raised, join, list_instances
+from shoal.node.embedding.cluster import BaseCluster, Instance, Raised, identify, join, list_instances
+from shoal.node.embedding.feed import BaseStream
+from shoal.node.embedding.member import Member
+from shoal.node.embedding.messaging import BaseQuery, open_events, open_query, open_responder
 from shoal.node.embedding.view import MembersView
 from shoal.node.events.event import MEMBERS, Kinds, parse_kinds
+from shoal.node.messaging.direct import SEND_TIMEOUT_S
+from shoal.node.messaging.values import EventsLost, Message, QueryResult, UserEvent
 from shoal.node.node import Node, NodeEnded
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
@@ -118,6 +123,82 @@ class Cluster(BaseCluster):
         self._engine.check()
         return Changes(self._engine.view, parse_kinds(kinds))
 
+    async def fire(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        nodes: Sequence[str] = (),
+        tags: Mapping[str, str] | None = None,
+        service: str | None = None,
+        coalesce: bool = False,
+    ) -> UserEvent:
+        """Send an event to all members, including this one. Waits while this node's event window is full.
+
+        Args:
+            name: What subscribers select by.
+            payload: Up to 8 KiB.
+            nodes: If given, only members with these names deliver the event.
+            tags: Only members whose tags match these regular expressions deliver it.
+            service: Only members with a service that matches this regular expression deliver it.
+            coalesce: Lets receivers skip the event if a newer one with its name follows at once.
+
+        Raises:
+            InvalidRequest: a limit is exceeded or a filter is invalid; nothing was sent.
+        """
+        return await self.ask(
+            lambda _: self._facade.messaging.fire(
+                name, payload, nodes=nodes, tags=tags, service=service, coalesce=coalesce
+            )
+        )
+
+    def subscribe(self, name: str | None = None, *, replay: bool = False) -> "Stream[UserEvent | EventsLost]":
+        """Return an iterator over the user events from now on, or those with one name. Each reader gets all of them.
+
+        With `replay`, it starts with the past events that the node still has.
+        """
+        return Stream(open_events(self._engine, name, replay))
+
+    def query(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        nodes: Sequence[str] = (),
+        tags: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+    ) -> "Stream[QueryResult]":
+        """Send a query, and return an iterator over its acks and responses, which ends with a `QuerySummary`.
+
+        `nodes` and `tags` select members as in `fire`. The query ends when all of them have finished, or after
+        `timeout` seconds. Closing the iterator cancels it.
+
+        Raises:
+            InvalidRequest, TooManyQueries: from the first read, if the query was not sent.
+            NodeEnded: the node stopped before the query ended.
+        """
+        return Stream(open_query(self._engine, name, payload, nodes, tags, timeout))
+
+    def respond(self, name: str | None = None) -> "Stream[Query]":
+        """Register as a responder to all queries, or those with one name, and return an iterator over them.
+
+        Use it in a `with` block: until it is closed, askers wait for it to respond or decline.
+        """
+        return Stream(open_responder(self._engine, name, Query))
+
+    async def send(self, member: Member | str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:  # noqa: ASYNC109
+        """Send up to 64 KiB to a member, given as itself, by name or by ID. Returns when its node has acknowledged it.
+
+        Raises:
+            InvalidRequest: the payload is too large.
+            SendFailed: the member is not live, runs an older release, or did not acknowledge within `timeout` seconds.
+        """
+        await self.ask(lambda _: self._facade.messaging.send(identify(member), payload, timeout=timeout))
+
+    def messages(self) -> "Stream[Message]":
+        """Return an iterator over the node's unread direct messages. Each message goes to only one reader."""
+        return Stream(self._share_inbox(), is_shared=True)
+
     async def ask(self, function: Callable[[Node], Awaitable[T]]) -> T:
         """Run a Trio async function with the `Node` in its thread, for anything that `shoal.open_node` offers."""
         return await asyncio.wrap_future(self._engine.submit(function))
@@ -127,14 +208,8 @@ class Changes(Generic[T]):
     """An async iterator of changes that ends when the node stops."""
 
     def __init__(self, view: MembersView, kinds: Kinds = MEMBERS) -> None:
-        loop, self._news = asyncio.get_running_loop(), asyncio.Event()
-        news = self._news
-
-        def wake() -> None:
-            with suppress(RuntimeError):  # the loop is closed: nobody reads any more
-                loop.call_soon_threadsafe(news.set)
-
-        self._subscription = view.subscribe(wake, kinds)
+        self._news = asyncio.Event()
+        self._subscription = view.subscribe(_make_waker(self._news), kinds)
 
     def include_local(self) -> Self:
         """Also report when this node itself leaves or returns; return the iterator."""
@@ -153,3 +228,52 @@ class Changes(Generic[T]):
             if is_over:
                 raise StopAsyncIteration
             await self._news.wait()
+
+
+class Stream(BaseStream[T]):
+    """An async iterator that ends when it is closed or the node stops. A canceled read loses nothing."""
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *raised: *Raised) -> None:
+        self.close()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        news = asyncio.Event()
+        with self._feed.notifying(_make_waker(news)):
+            while (item := self._take()) is None:
+                await news.wait()
+                news.clear()
+        return item
+
+
+class Query(BaseQuery):
+    """A query for this node to respond to or decline."""
+
+    async def respond(self, payload: bytes) -> None:
+        """Send the response, of up to 64 KiB.
+
+        Raises:
+            InvalidRequest: the payload is too large; the query is still open.
+            QueryClosed: the query has timed out, or already has a response from this node.
+        """
+        await asyncio.wrap_future(self._call(lambda: self._query.respond(payload)))
+
+    async def decline(self) -> None:
+        """Finish without a response. Another responder on this node may still send one."""
+        await asyncio.wrap_future(self._call(self._query.decline))
+
+
+def _make_waker(news: asyncio.Event) -> Callable[[], None]:
+    """Return a function that sets an event of the running loop from any thread."""
+    loop = asyncio.get_running_loop()
+
+    def wake() -> None:
+        with suppress(RuntimeError):  # the loop is closed: nobody reads any more
+            loop.call_soon_threadsafe(news.set)
+
+    return wake

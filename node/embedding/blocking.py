@@ -15,9 +15,14 @@ from typing import Any, Generic, Self, TypeVar, cast, overload
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.presence import JOIN_TIMEOUT_S
 from shoal.node.embedding.change import Lost, MemberChange, Watched
-from shoal.node.embedding.cluster import BaseCluster, Instance, Raised, join, list_instances
+from shoal.node.embedding.cluster import BaseCluster, Instance, Raised, identify, join, list_instances
+from shoal.node.embedding.feed import BaseStream, Feed
+from shoal.node.embedding.member import Member
+from shoal.node.embedding.messaging import BaseQuery, open_events, open_query, open_responder
 from shoal.node.embedding.view import MembersView
 from shoal.node.events.event import MEMBERS, Kinds, parse_kinds
+from shoal.node.messaging.direct import SEND_TIMEOUT_S
+from shoal.node.messaging.values import EventsLost, Message, QueryResult, UserEvent
 from shoal.node.node import Node, NodeEnded
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
@@ -120,6 +125,89 @@ class Cluster(BaseCluster):
         self._engine.check()
         return Changes(self._engine.view, timeout, parse_kinds(kinds))
 
+    def fire(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        nodes: Sequence[str] = (),
+        tags: Mapping[str, str] | None = None,
+        service: str | None = None,
+        coalesce: bool = False,
+    ) -> UserEvent:
+        """Send an event to all members, including this one. Waits while this node's event window is full.
+
+        Args:
+            name: What subscribers select by.
+            payload: Up to 8 KiB.
+            nodes: If given, only members with these names deliver the event.
+            tags: Only members whose tags match these regular expressions deliver it.
+            service: Only members with a service that matches this regular expression deliver it.
+            coalesce: Lets receivers skip the event if a newer one with its name follows at once.
+
+        Raises:
+            InvalidRequest: a limit is exceeded or a filter is invalid; nothing was sent.
+        """
+        return self.ask(
+            lambda _: self._facade.messaging.fire(
+                name, payload, nodes=nodes, tags=tags, service=service, coalesce=coalesce
+            )
+        )
+
+    def subscribe(
+        self, name: str | None = None, *, replay: bool = False, timeout: float | None = None
+    ) -> "Stream[UserEvent | EventsLost | None]":
+        """Return an iterator over the user events from now on, or those with one name. Each reader gets all of them.
+
+        With `replay`, it starts with the past events that the node still has.
+        `timeout` works as in `watch`.
+        """
+        return Stream(open_events(self._engine, name, replay), timeout)
+
+    def query(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        nodes: Sequence[str] = (),
+        tags: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+    ) -> "Stream[QueryResult]":
+        """Send a query, and return an iterator over its acks and responses, which ends with a `QuerySummary`.
+
+        `nodes` and `tags` select members as in `fire`. The query ends when all of them have finished, or after
+        `timeout` seconds. Closing the iterator cancels it.
+
+        Raises:
+            InvalidRequest, TooManyQueries: the query was not sent.
+            NodeEnded: the node stopped before the query ended.
+        """
+        return Stream(open_query(self._engine, name, payload, nodes, tags, timeout).wait_open())
+
+    def respond(self, name: str | None = None, *, timeout: float | None = None) -> "Stream[Query | None]":
+        """Register as a responder to all queries, or those with one name, and return an iterator over them.
+
+        Use it in a `with` block: until it is closed, askers wait for it to respond or decline.
+        `timeout` works as in `watch`.
+        """
+        return Stream(open_responder(self._engine, name, Query), timeout)
+
+    def send(self, member: Member | str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:
+        """Send up to 64 KiB to a member, given as itself, by name or by ID. Returns when its node has acknowledged it.
+
+        Raises:
+            InvalidRequest: the payload is too large.
+            SendFailed: the member is not live, runs an older release, or did not acknowledge within `timeout` seconds.
+        """
+        self.ask(lambda _: self._facade.messaging.send(identify(member), payload, timeout=timeout))
+
+    def messages(self, *, timeout: float | None = None) -> "Stream[Message | None]":
+        """Return an iterator over the node's unread direct messages. Each message goes to only one reader.
+
+        `timeout` works as in `watch`.
+        """
+        return Stream(self._share_inbox(), timeout, is_shared=True)
+
     def ask(self, function: Callable[[Node], Awaitable[T]]) -> T:
         """Run a Trio async function with the `Node` in its thread, for anything that `shoal.open_node` offers."""
         return self._engine.submit(function).result()
@@ -142,7 +230,7 @@ class Changes(Generic[T]):
         return self
 
     def __next__(self) -> T | Lost | None:
-        deadline = None if self._timeout_s is None else time.monotonic() + self._timeout_s
+        deadline = _deadline(self._timeout_s)
         while True:
             self._news.clear()
             is_over = self._subscription.is_over
@@ -150,5 +238,51 @@ class Changes(Generic[T]):
                 return cast("T | Lost", item)
             if is_over:
                 raise StopIteration
-            if not self._news.wait(None if deadline is None else max(0.0, deadline - time.monotonic())):
+            if not _wait(self._news, deadline):
                 return None
+
+
+class Stream(BaseStream[T]):
+    """An iterator that ends when it is closed or the node stops. Any thread may read or close it."""
+
+    def __init__(self, feed: Feed[Any], timeout_s: float | None = None, *, is_shared: bool = False) -> None:
+        super().__init__(feed, is_shared=is_shared)
+        self._timeout_s = timeout_s
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> T:
+        deadline, news = _deadline(self._timeout_s), threading.Event()
+        try:
+            with self._feed.notifying(news.set):
+                while (item := self._take()) is None and _wait(news, deadline):
+                    news.clear()
+        except StopAsyncIteration:
+            raise StopIteration from None
+        return cast(T, item)  # with a timeout, T includes None
+
+
+class Query(BaseQuery):
+    """A query for this node to respond to or decline."""
+
+    def respond(self, payload: bytes) -> None:
+        """Send the response, of up to 64 KiB.
+
+        Raises:
+            InvalidRequest: the payload is too large; the query is still open.
+            QueryClosed: the query has timed out, or already has a response from this node.
+        """
+        self._call(lambda: self._query.respond(payload)).result()
+
+    def decline(self) -> None:
+        """Finish without a response. Another responder on this node may still send one."""
+        self._call(self._query.decline).result()
+
+
+def _deadline(timeout_s: float | None) -> float | None:
+    return None if timeout_s is None else time.monotonic() + timeout_s
+
+
+def _wait(news: threading.Event, deadline: float | None) -> bool:
+    return news.wait(None if deadline is None else max(0.0, deadline - time.monotonic()))

@@ -39,7 +39,17 @@ class Lost:
     """A lower bound on the number of missed changes."""
 
 
+@dataclass(frozen=True, slots=True)
+class Delivery:
+    """Data from a member. `shoal.kinship` reads these in one sequence with the member changes."""
+
+    sender: Member
+    payload: bytes
+    is_broadcast: bool
+
+
 Watched = MemberChange | ServiceChange | CheckChange
+Buffered = Watched | Delivery | Lost
 
 
 class Subscription:
@@ -50,14 +60,14 @@ class Subscription:
         self.kinds = kinds
         self._wake = wake
         self._lock = threading.Lock()
-        self._buffer: deque[Watched] = deque(maxlen=held_max)
+        self._buffer: deque[Buffered] = deque(maxlen=held_max)
         self._lost_count = 0
         self.is_over = False
         """Whether the node has stopped."""
         self.includes_local = False
         """Whether the reader also wants this node's own leave and return, which are not member events."""
 
-    def add(self, change: Watched) -> None:
+    def add(self, change: Buffered) -> None:
         """Append a change, dropping the oldest if the buffer is full."""
         with self._lock:
             self._lost_count += len(self._buffer) == self._buffer.maxlen
@@ -76,7 +86,7 @@ class Subscription:
         self.is_over = True
         self._wake()
 
-    def take(self) -> Watched | Lost | None:
+    def take(self) -> Buffered | None:
         """Pop the next item, or return None if the buffer is empty."""
         with self._lock:
             if self._lost_count:

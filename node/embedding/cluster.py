@@ -1,5 +1,6 @@
 """What the asyncio and blocking interfaces share: reads of the member list, and operations on the facade."""
 
+import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from math import inf
@@ -11,7 +12,10 @@ from shoal.api.facade.service_health import NodeChecks
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
 from shoal.node.embedding.engine_thread import EngineThread, configure_temporary
+from shoal.node.embedding.feed import Feed
 from shoal.node.embedding.member import Member, convert_member
+from shoal.node.embedding.messaging import open_inbox
+from shoal.node.messaging.values import Message
 from shoal.node.node import Node
 from shoal.protocol.address import format_host_port, split_host_port
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus
@@ -54,6 +58,8 @@ class BaseCluster:
     def __init__(self, config: Config, *, is_temporary: bool = False) -> None:
         self._config = config
         self._engine = EngineThread(config, configure_temporary if is_temporary else None)
+        self._inbox: Feed[Message] | None = None
+        self._inbox_lock = threading.Lock()
 
     @property
     def config(self) -> Config:
@@ -93,6 +99,18 @@ class BaseCluster:
             return function(node)
 
         return self._engine.submit(call).result()
+
+    def _share_inbox(self) -> Feed[Message]:
+        """Return the feed that all readers of messages share, so that one that goes away takes no message with it."""
+        self._engine.check()
+        with self._inbox_lock:
+            self._inbox = self._inbox or open_inbox(self._engine)
+            return self._inbox
+
+
+def identify(member: Member | str) -> str:
+    """Return the ID of a member, or the name or ID that was given."""
+    return member.id if isinstance(member, Member) else member
 
 
 async def join(facade: Facade, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:

@@ -102,6 +102,11 @@ class EngineThread:
             raise NodeEnded(self._reason) from None
         return future
 
+    def call_soon(self, function: Callable[[], None]) -> None:
+        """Call a function in the node's thread, unless the node has ended. This is safe in a finalizer."""
+        with suppress(NodeEnded, trio.RunFinishedError):
+            self.check().run_sync_soon(function)
+
     def stop(self, timeout_s: float | None = None) -> None:
         """Stop the node, and wait until its thread has ended; a second call does nothing."""
         if self._thread is None or self._pid != os.getpid():
@@ -134,10 +139,14 @@ class EngineThread:
         assert self._facade is not None
         return self._facade
 
-    def check(self) -> trio.lowlevel.TrioToken:
-        """Raise `NodeEnded` unless the node is running in this process; return the token of its event loop."""
+    def check_process(self) -> None:
+        """Raise `NodeEnded` if this process was forked from the one that started the node."""
         if self._pid not in (0, os.getpid()):
             raise NodeEnded(FORKED)
+
+    def check(self) -> trio.lowlevel.TrioToken:
+        """Raise `NodeEnded` unless the node is running in this process; return the token of its event loop."""
+        self.check_process()
         if self._token is None or self._node is None or self._is_over:
             raise NodeEnded(self._reason if self._is_over else NOT_STARTED)
         return self._token
@@ -179,6 +188,11 @@ class EngineThread:
                 finally:
                     self._nursery = None  # from now on, `_main` fails any pending call
                     nursery.cancel_scope.cancel()
+
+    def start_soon(self, function: Callable[..., Awaitable[object]], *arguments: object) -> None:
+        """Start a task that runs until it returns or the node stops. An exception in it stops the node."""
+        if self._nursery is not None:
+            self._nursery.start_soon(function, *arguments)
 
     def _begin(self, function: Callable[[Node], Awaitable[T]], future: Future[T]) -> None:
         self._pending.add(future)

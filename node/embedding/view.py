@@ -7,10 +7,11 @@ from weakref import WeakSet
 
 from shoal.api.facade import Facade
 from shoal.api.facade.members import Members
-from shoal.node.embedding.change import HELD_MAX, MemberChange, Subscription
+from shoal.node.embedding.change import HELD_MAX, Delivery, Lost, MemberChange, Subscription
 from shoal.node.embedding.member import Member, convert_member
 from shoal.node.events.bus import EventBus
-from shoal.node.events.event import CATALOG, MEMBERS, ChangeBatch, Kinds
+from shoal.node.events.event import CATALOG, MEMBERS, ChangeBatch, CheckChange, Kinds, ServiceChange
+from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.ulid import MemberId, format_ulid
@@ -37,8 +38,14 @@ class MembersView:
         """Return all members, by id. It takes no lock, so a signal handler that interrupts it can stop the node."""
         return sorted(self._members.copy().values(), key=lambda member: member.id)
 
+    def get(self, id: str) -> Member | None:
+        """Return a member by ID."""
+        return self._members.get(id)
+
     def subscribe(self, wake: Callable[[], None], kinds: Kinds = MEMBERS) -> Subscription:
-        """Return the changes from now on."""
+        """Return the changes from now on. Raise `InvalidRequest` for kinds other than members, services and checks."""
+        if kinds - MEMBERS - CATALOG:
+            raise InvalidRequest("watch() reports members, services and checks: use subscribe() for user events")
         subscription = Subscription(wake, self.held_max, kinds)
         with self._lock:
             subscription.is_over = self._is_over
@@ -75,6 +82,11 @@ class MembersView:
             self._forward_catalog(events)
             self._catalog_index = newest
 
+    def forward(self, item: Delivery | Lost) -> None:
+        """Pass an item to the subscribers of member changes."""
+        for subscription in self._readers(MEMBERS):
+            subscription.add(item)
+
     def _apply(self, members: Members, batch: ChangeBatch) -> None:
         if batch.gap:
             self._version = None
@@ -96,7 +108,7 @@ class MembersView:
                 subscription.lose(1)
                 continue
             for entry in batch.entries:
-                assert not isinstance(entry.change, Change)
+                assert isinstance(entry.change, ServiceChange | CheckChange)
                 subscription.add(entry.change)
 
     def _refresh(self, members: Members) -> None:
