@@ -1,9 +1,10 @@
 """The interface of kinship 0.4 over a node of Shoal.
 
-A program written for it runs after `import shoal.kinship as kinship`, unless it uses `send` or `broadcast`.
-docs/coming-from.md lists the other differences. New programs should use `shoal.aio` or `shoal.blocking`.
+A program written for it runs after `import shoal.kinship as kinship`. docs/coming-from.md lists the differences.
+New programs should use `shoal.aio` or `shoal.blocking`.
 
-Reading order: `config`, `event`, `run` (the operations), then `cluster` for asyncio and `blocking` for threads.
+Reading order: `config`, `event`, `run` and `messages` (the operations), then `cluster` for asyncio and `blocking` for
+threads.
 """
 
 from shoal.kinship import blocking, rendezvous, ring

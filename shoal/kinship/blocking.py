@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Self, TypeVar
 
 from shoal.kinship import run
-from shoal.kinship.event import Event, EventConverter
+from shoal.kinship.event import Event, EventConverter, Member
 from shoal.kinship.failure import KeyringError, KinshipClosed, KinshipError, MetaTooLarge, translated
 from shoal.kinship.values import Timeout, read_seconds, read_timeout
 from shoal.node.embedding import blocking
@@ -78,6 +78,23 @@ class Cluster(run.Base):
         if isinstance(timeout, str):  # only metadata can be a string
             changes, timeout = {**changes, "timeout": timeout}, None
         self._call(lambda node: self._update_meta(node, changes), timeout, MetaTooLarge)
+
+    def send(self, member: Member | str, data: bytes, *, timeout: Timeout = None) -> None:
+        """Queue a message for one member. A failed delivery is only counted, in `stats()`.
+
+        Raises:
+            NotAMember: the member is not live, is this node, or has restarted since the `Member` was read.
+            MessageTooLarge: the data exceeds `max_user_message`.
+        """
+        self._call(lambda _: self._messenger.send(member, data), timeout)
+
+    def broadcast(self, data: bytes, *, timeout: Timeout = None) -> None:
+        """Send a message to all other members.
+
+        Raises:
+            MessageTooLarge: the data exceeds `max_user_broadcast`.
+        """
+        self._call(lambda _: self._messenger.broadcast(data), timeout)
 
     def leave(self, timeout: float | timedelta = run.LEAVE_TIMEOUT_S) -> None:
         """Announce a leave and wait for it to spread. After the timeout, this logs a warning and returns."""

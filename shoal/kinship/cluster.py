@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Self, TypeVar
 
 from shoal.kinship import run
-from shoal.kinship.event import Event, EventConverter
+from shoal.kinship.event import Event, EventConverter, Member
 from shoal.kinship.failure import KeyringError, KinshipClosed, KinshipError, MetaTooLarge, translated
 from shoal.node.embedding import aio
 from shoal.node.embedding.change import MemberChange
@@ -72,6 +72,23 @@ class Cluster(run.Base):
     async def update_meta(self, **changes: str | None) -> None:
         """Change some keys of the metadata. None removes a key."""
         await self._call(lambda node: self._update_meta(node, changes), MetaTooLarge)
+
+    async def send(self, member: Member | str, data: bytes) -> None:
+        """Queue a message for one member. A failed delivery is only counted, in `stats()`.
+
+        Raises:
+            NotAMember: the member is not live, is this node, or has restarted since the `Member` was read.
+            MessageTooLarge: the data exceeds `max_user_message`.
+        """
+        await self._call(lambda _: self._messenger.send(member, data))
+
+    async def broadcast(self, data: bytes) -> None:
+        """Send a message to all other members.
+
+        Raises:
+            MessageTooLarge: the data exceeds `max_user_broadcast`.
+        """
+        await self._call(lambda _: self._messenger.broadcast(data))
 
     async def leave(self, timeout: float | timedelta = run.LEAVE_TIMEOUT_S) -> None:  # noqa: ASYNC109  # kinship's
         """Announce a leave and wait for it to spread. After the timeout, this logs a warning and returns."""

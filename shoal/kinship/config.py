@@ -156,6 +156,8 @@ class Config:
     """Allows a node without keys that other machines can reach. Anyone can then join its cluster."""
     resolve_timeout: float = 30.0
     max_meta_bytes: int = 512
+    max_user_message: int = 65_536
+    max_user_broadcast: int = 256
     event_buffer: int = 1_024
 
     # These tune the engine; see ENGINE_SETTINGS.
@@ -191,8 +193,6 @@ class Config:
     max_inbound_bytes_per_ip: int | None = None
     max_members: int = 8_192
     max_new_members_per_packet: int = 1_024
-    max_user_message: int = 65_536
-    max_user_broadcast: int = 256
     user_broadcast_queue: int = 256
     runtime_threads: int = 1
 

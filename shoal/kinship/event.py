@@ -7,7 +7,7 @@ from types import MappingProxyType
 
 from shoal.kinship.meta import from_tags
 from shoal.kinship.names import choose_holder, group_by_name, name_of
-from shoal.node.embedding.change import Lost, MemberChange
+from shoal.node.embedding.change import Delivery, Lost, MemberChange
 from shoal.node.embedding.member import Member as ShoalMember
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import ChangeKind
@@ -92,11 +92,15 @@ class NameConflict(_OfMember):
 
 @dataclass(frozen=True, slots=True)
 class UserMessage:
-    """Never emitted. It exists so that programs which match on it still run."""
+    """Data that another member sent to this node, or to all members if `broadcast` is true."""
 
     sender: Member
     data: bytes
     broadcast: bool
+
+    def __repr__(self) -> str:
+        kind = "broadcast" if self.broadcast else "message"
+        return f"UserMessage({kind} from {self.sender.name}, {len(self.data)} bytes)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,11 +139,14 @@ class EventConverter:
         self._read_members = read_members
         self._by_name = group_by_name(read_members())
 
-    def convert(self, change: MemberChange | Lost) -> Iterator[Event]:
+    def convert(self, change: MemberChange | Delivery | Lost) -> Iterator[Event]:
         """Yield the events for a change: none for this node itself, and two for a restart."""
         if isinstance(change, Lost):
             self._by_name = group_by_name(self._read_members())
             yield EventsLost(change.count)
+            return
+        if isinstance(change, Delivery):
+            yield UserMessage(convert_member(change.sender), change.payload, change.is_broadcast)
             return
         subject = change.member
         before, after = self._apply(change)

@@ -34,11 +34,11 @@ class MetaTooLarge(KinshipError, ValueError):
 
 
 class MessageTooLarge(KinshipError, ValueError):
-    """Never raised, because `send` and `broadcast` are not implemented."""
+    """The data exceeds `max_user_message`, or `max_user_broadcast` for a broadcast."""
 
 
 class NotAMember(KinshipError, LookupError):
-    """Never raised, because `send` is not implemented."""
+    """The recipient is unknown, dead, has left or has restarted, or is this node itself."""
 
 
 class JoinError(KinshipError):
@@ -50,7 +50,7 @@ class KeyringError(KinshipError):
 
 
 class KinshipClosed(KinshipError):
-    """The cluster is closed, or belongs to another process."""
+    """The cluster is closed or has left, or belongs to another process."""
 
 
 @contextmanager

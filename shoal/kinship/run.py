@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
@@ -12,6 +13,7 @@ from shoal.kinship.config import Config
 from shoal.kinship.event import EventConverter, Member, convert_member
 from shoal.kinship.failure import JoinError, KeyringError, KinshipClosed, MetaTooLarge, translated
 from shoal.kinship.log import LOGGER
+from shoal.kinship.messages import Messenger
 from shoal.kinship.meta import encoded_size, from_tags, read_meta, to_tags
 from shoal.kinship.names import choose_holder, group_by_name, name_of
 from shoal.kinship.stats import Stats, read_stats
@@ -26,6 +28,8 @@ from shoal.protocol.wire.key_change import KeyStep, derive_key_id
 
 T = TypeVar("T")
 LEAVE_TIMEOUT_S = 5.0
+FLUSH_TIMEOUT_S = 1.0
+"""How long a leave waits for the messages that were sent before it."""
 JOIN_TIMEOUT_S = 5.0
 """How long one join waits for its seeds. A node that reaches none at its start keeps trying in the background."""
 RESOLVE_INTERVAL_S = 0.5
@@ -39,6 +43,7 @@ class Base:
             raise TypeError(f"expected a shoal.kinship.Config, got {type(cfg).__name__}")
         self._config = cfg
         self._engine: EngineThread | None = None
+        self._messenger = Messenger(cfg)
 
     @property
     def config(self) -> Config:
@@ -62,7 +67,7 @@ class Base:
 
     def stats(self) -> Stats:
         """Return the node's counters."""
-        return self._read(read_stats)
+        return self._read(lambda node: replace(read_stats(node), **self._messenger.counters))
 
     def __repr__(self) -> str:
         state = "not running"
@@ -133,6 +138,7 @@ class Base:
     # --- in the node's thread -------------------------------------------------------------------
 
     async def _join_at_start(self, node: Node) -> None:
+        self._messenger.start(self._running)
         if seeds := list(self._config.seeds):
             attempts = await node.join(seeds, JOIN_TIMEOUT_S)
             if any(attempt.refusal is Refusal.NAME_IN_USE for attempt in attempts):
@@ -187,6 +193,8 @@ class Base:
     async def _leave(self, node: Node, limit: Timeout) -> None:
         timeout_s = read_timeout(limit)
         with trio.move_on_after(timeout_s) as scope:
+            with trio.move_on_after(min(timeout_s / 2, FLUSH_TIMEOUT_S)):
+                await self._messenger.flush()
             await node.leave(stay=True)
         if scope.cancelled_caught:
             LOGGER.warning("the node has left, but the announcement was still spreading after %g s", timeout_s)

@@ -23,7 +23,7 @@ class Stats:
     decode_errors: int = 0
     decrypt_failures: int = 0
     replays_dropped: int = 0
-    # Shoal does not count the rest, so they are always 0.
+    # Shoal does not count these, so they are always 0.
     indirect_probes: int = 0
     missed_nacks: int = 0
     misdirected: int = 0
@@ -36,6 +36,7 @@ class Stats:
     gossip_too_large: int = 0
     tcp_pings: int = 0
     tcp_ping_acks: int = 0
+    # These are counted in `messages`.
     user_messages_sent: int = 0
     user_messages_received: int = 0
     user_messages_dropped: int = 0
