@@ -18,6 +18,7 @@ from shoal import Config, Status, blocking
 from shoal.node.storage.key_file import write_key_file
 from shoal.simulations.processes.port_block import free_port
 from tests.end_to_end.agent_process import wait_until
+from tests.end_to_end.environment import run
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
@@ -139,3 +140,19 @@ def test_workers_share_jobs(seed: blocking.Cluster, tmp_path: Path) -> None:
         with running(tmp_path, program, str(ports[1]), seed.local.address):
             wait_until("they share the jobs", is_shared, 30.0)
         wait_until("one has them all", lambda: any(len(jobs) == 12 for jobs in latest().values()), 30.0)
+
+
+@pytest.mark.long
+def test_release_reaches_every_server(seed: blocking.Cluster, tmp_path: Path) -> None:
+    """A release succeeds once both servers report it, and fails when a server does not respond."""
+    program, address = str(EXAMPLES / "deploy.py"), seed.local.address
+
+    def release(version: str) -> tuple[int, list[str]]:
+        done = run(sys.executable, program, "release", version, address, cwd=tmp_path)
+        return done.returncode, [line.partition(": ")[2] for line in done.stdout.splitlines()]
+
+    with running(tmp_path, program, "serve", "0", address), running(tmp_path, program, "serve", "0", address):
+        wait_until("both respond", lambda: len([*seed.query("version")][-1].responded) == 2, 30.0)
+        assert release("v2") == (0, ["v2", "v2"])
+        seed.set_tags({"role": "server"})
+        assert release("v3") == (1, ["no response", "v3", "v3"])
