@@ -2,7 +2,7 @@
 
 Transfers to one process in one lane form a *channel*, and are numbered consecutively. A channel has a window of
 unacknowledged fragments, which grows with each ack and halves on a timeout. A fragment is presumed lost when one sent
-`REORDERING` places later is acknowledged, or when the channel makes no progress for a retransmission timeout.
+clearly later is acknowledged (as in TCP's RACK), or when the channel makes no progress for a retransmission timeout.
 
 Channels take turns, one datagram each, under one rate limit. A backlog for one member therefore does not delay another,
 and a query to 1,000 members is spread over a quarter of a second.
@@ -45,7 +45,8 @@ WINDOW_BYTES_MAX = 192 << 10
 FLIGHTS_MIN = 4
 FLIGHTS_MAX = 16
 """The range of a channel's window, in datagrams."""
-REORDERING = 2
+REORDERING_RTTS = 0.5
+"""How much earlier than an acknowledged fragment another may have been sent and still be merely late."""
 PACE_DATAGRAMS = 64
 PACE_S = 0.016
 """At most `PACE_DATAGRAMS` fragments are sent in this time, which leaves the event loop free for probes."""
@@ -78,6 +79,13 @@ class Transfer:
 
 
 @dataclass(slots=True, eq=False)
+class _Flight:
+    transfer: Transfer
+    blocks: int
+    sent_at: float
+
+
+@dataclass(slots=True, eq=False)
 class _Channel:
     id: int
     to: MemberId
@@ -86,9 +94,8 @@ class _Channel:
     next_number: int
     transfers: dict[int, Transfer] = field(default_factory=dict)
     size: int = 0
-    flights: dict[int, tuple[Transfer, int]] = field(default_factory=dict)
-    """The transfer and block mask of each unacknowledged fragment, by a serial number in sending order."""
-    sent: int = 0
+    flights: list[_Flight] = field(default_factory=list)
+    """The unacknowledged fragments, oldest first."""
     window: int = FLIGHTS_MIN
     timeouts: int = 0
     """Retransmission timeouts since the last ack."""
@@ -173,7 +180,7 @@ class TransferSender:
         channel.size -= len(transfer.body)
         self.queued -= 1
         self.queued_size -= len(transfer.body)
-        channel.flights = {serial: one for serial, one in channel.flights.items() if one[0] is not transfer}
+        channel.flights = [flight for flight in channel.flights if flight.transfer is not transfer]
         if channel.transfers:
             self._ready[channel] = None
         else:
@@ -248,10 +255,9 @@ class TransferSender:
         )
         context.emit(Send(to, address, Packet((fragment,))))
         self._counters.fragments_sent += 1
-        channel.sent += 1
         blocks = ((1 << count) - 1) << block
         transfer.in_flight |= blocks
-        channel.flights[channel.sent] = (transfer, blocks)
+        channel.flights.append(_Flight(transfer, blocks, now))
         if len(channel.flights) == 1:
             channel.retry_at = now + self._retry_s(channel)
             self._schedule(channel)
@@ -277,14 +283,14 @@ class TransferSender:
             acked.missing &= ~ack.blocks
         finished = range(ack.floor, ack.floor + len(ack.outcomes))
         arrived = [
-            serial
-            for serial, (transfer, blocks) in channel.flights.items()
-            if transfer.number in finished or (transfer is acked and not blocks & transfer.missing)
+            one
+            for one in channel.flights
+            if one.transfer.number in finished or (one.transfer is acked and not one.blocks & one.transfer.missing)
         ]
         if arrived:
-            for serial in arrived:
-                del channel.flights[serial]
-            self._presume_lost(channel, [serial for serial in channel.flights if serial <= arrived[-1] - REORDERING])
+            channel.flights = [flight for flight in channel.flights if flight not in arrived]
+            sent_at = arrived[-1].sent_at
+            self._presume_lost(channel, sent_at - REORDERING_RTTS * (now - sent_at))
             channel.window = min(channel.window + len(arrived), FLIGHTS_MAX)
             channel.timeouts = 0
             channel.retry_at = now + self._retry_s(channel)
@@ -293,11 +299,11 @@ class TransferSender:
                 self._finish(now, transfer, OUTCOMES[outcome] if outcome < len(OUTCOMES) else DeliveryError.UNSUPPORTED)
         self._schedule(channel)
 
-    def _presume_lost(self, channel: _Channel, serials: list[int]) -> None:
-        for serial in serials:
-            transfer, blocks = channel.flights.pop(serial)
-            transfer.in_flight &= ~blocks
-        self._counters.fragments_lost += len(serials)
+    def _presume_lost(self, channel: _Channel, sent_before: float) -> None:
+        while channel.flights and channel.flights[0].sent_at < sent_before:
+            flight = channel.flights.pop(0)
+            flight.transfer.in_flight &= ~flight.blocks
+            self._counters.fragments_lost += 1
 
     def handle_timer(self, now: float, id: int) -> None:
         """Fail a channel's overdue transfers, and schedule its unacknowledged fragments for retransmission."""
@@ -311,7 +317,7 @@ class TransferSender:
         if now >= channel.retry_at:
             channel.retry_at = inf
             if channel.flights:
-                self._presume_lost(channel, list(channel.flights))
+                self._presume_lost(channel, inf)
                 channel.window = max(channel.window // 2, FLIGHTS_MIN)
                 channel.timeouts += 1
                 if channel.timeouts % RETRIES_PER_RECORD == 0:

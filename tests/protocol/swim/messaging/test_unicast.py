@@ -43,6 +43,7 @@ class Link:
         self.engines, self.seen, self.answers = {}, defaultdict(list), {}
         self.in_flight, self.transfers = [], []
         self.drops = lambda message: False
+        self.jitter_s = loss / 10
         for id in IDS[:size]:
             self.boot(id)
         for id in IDS[:size]:
@@ -79,7 +80,7 @@ class Link:
                 is_lost = self.drops(message) or self.rng.random() < self.loss
                 copies = 0 if is_lost else 1 + (self.rng.random() < self.loss)
             for _ in range(copies):
-                at = self.now + 0.001 + self.rng.random() * self.loss / 10
+                at = self.now + 0.001 + self.rng.random() * self.jitter_s
                 heappush(self.in_flight, (at, next(self.order), id, send.to, payload))
         for query in only(QueryReceived, effects):
             if id in self.answers:
@@ -136,8 +137,9 @@ def test_messages_arrive_once_and_in_order_despite_loss(seed, room):
     assert link.is_drained()
 
 
-def test_nothing_is_retransmitted_without_loss():
+def test_slight_reordering_causes_no_retransmission():
     link = Link()
+    link.jitter_s = 0.0005
     link.send(LARGEST)
     link.run(1)
     assert sum(len(one.data) for _, _, one in link.transfers if isinstance(one, Fragment)) == len(LARGEST)
