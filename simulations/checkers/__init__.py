@@ -5,10 +5,11 @@
 node's own record), `verdict` (when a member may be declared failed), `events` (what subscribers get), `consistency`
 (one engine's parts agree), `bound` (every bound holds), `silence` (who has left, and who is dead), `revocation`,
 `removal` (why members leave a list), `license_seats`, `fact`, `user_events`, `transfers` (direct messages and
-queries). `false_positives` differs from scenario to scenario.
+queries), `capability`. `false_positives` differs from scenario to scenario.
 """
 
 from shoal.simulations.checkers.bound import Bounds
+from shoal.simulations.checkers.capability import CapabilityRespected
 from shoal.simulations.checkers.checker import Checker
 from shoal.simulations.checkers.consistency import PartsAgree
 from shoal.simulations.checkers.events import PublishedChanges
@@ -52,6 +53,7 @@ ALL_CHECKERS: tuple[type[Checker], ...] = (
     NoOldEvents,
     MessagesOnce,
     QueriesExact,
+    CapabilityRespected,
 )
 
 __all__ = ["ALL_CHECKERS", "Checker", "Watch"]

@@ -8,8 +8,8 @@ from shoal.protocol.swim.messaging.delivery import (
     QueryResponded,
 )
 from shoal.protocol.ulid import MemberId
-from shoal.simulations.checkers.checker import Checker
-from shoal.simulations.world import Step
+from shoal.simulations.checkers.checker import Checker, Report
+from shoal.simulations.world import Step, World
 from shoal.simulations.world.messaging import Query, Request
 
 LATE_S = 0.1
@@ -19,21 +19,28 @@ LATE_S = 0.1
 class RequestChecker(Checker):
     """The checks that messages and queries share. A checker sees each step before the programs do."""
 
+    def __init__(self, world: World, report: Report) -> None:
+        super().__init__(world, report)
+        self._received: set[tuple[MemberId, bytes]] = set()
+        self._ended: set[bytes] = set()
+
     def check_received(self, step: Step, sender: MemberId, payload: bytes) -> None:
         """Check that the payload was sent by this sender to this node, which has not received it before."""
         request = self.world.messaging.by_payload.get(payload)
         if request is None or request.sender.id != sender or step.node.id not in request.targets:
             self.violate(step.at, step.node, f"received {len(payload)} bytes that this sender did not send to it")
-        elif step.node.id in request.received:
+        elif (step.node.id, payload) in self._received:
             self.violate(step.at, step.node, f"received a request from {request.sender.name} twice")
+        self._received.add((step.node.id, payload))
 
     def check_ended(self, step: Step, request: Request) -> None:
         """Check that a request ends once, and by its deadline unless the sender was paused."""
         deadline = max(request.started_at + request.timeout_s, step.node.paused_until)
-        if request.ended_at is not None:
+        if request.payload in self._ended:
             self.violate(step.at, step.node, "ended a request twice")
         elif step.at > deadline + LATE_S:
             self.violate(step.at, step.node, f"ended a request {step.at - deadline:.3f} s after its deadline")
+        self._ended.add(request.payload)
 
 
 class MessagesOnce(RequestChecker):
@@ -53,7 +60,7 @@ class MessagesOnce(RequestChecker):
                     self.violate(step.at, node, "ended a message that it did not send")
                     continue
                 self.check_ended(step, message)
-                if effect.error is None and not message.received and message.targets != (node.id,):
+                if effect.error is None and not message.has_arrived and message.targets != (node.id,):
                     self.violate(step.at, node, "reported success for a message that did not arrive")
 
 

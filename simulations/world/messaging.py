@@ -64,8 +64,6 @@ class Request:
     started_at: float
     timeout_s: float
     ended_at: float | None = None
-    received: set[MemberId] = field(default_factory=set)
-    """The targets whose program got it."""
 
     @property
     def is_pending(self) -> bool:
@@ -77,6 +75,7 @@ class Request:
 class DirectMessage(Request):
     """A message to one member."""
 
+    has_arrived: bool = False
     is_acknowledged: bool = False
 
 
@@ -114,6 +113,11 @@ class Messaging:
         self.slowest_s: dict[tuple[int, MemberId], float] = {}
         """The longest time from firing to delivery, with the same keys."""
         self.counts: Counter[str] = Counter()
+
+    @property
+    def is_used(self) -> bool:
+        """Whether any program has fired or sent anything."""
+        return self._serial > 0
 
     # --- what programs ask for ------------------------------------------------------------------
 
@@ -178,13 +182,12 @@ class Messaging:
                 self.counts["events_lost"] += count
             case CursorDropped(sender, run):
                 node.disk.cursors.pop((sender, run), None)
-            case MessageReceived() if request := self.by_payload.get(effect.payload):
-                request.received.add(node.id)
+            case MessageReceived() if isinstance(sent := self.by_payload.get(effect.payload), DirectMessage):
+                sent.has_arrived = True
             case MessageEnded() if message := self.messages.get((node.id, node.life, effect.id)):
                 message.ended_at, message.is_acknowledged = self._world.now, effect.error is None
                 self.counts["messages_acked" if message.is_acknowledged else "messages_failed"] += 1
             case QueryReceived() if isinstance(asked := self.by_payload.get(effect.payload), Query):
-                asked.received.add(node.id)
                 if node.id not in asked.silent:
                     self._world.deliver(node, 0.0, self._answer, (node, effect, asked))
             case QueryResponded() if query := self.queries.get((node.id, node.life, effect.id)):

@@ -14,6 +14,8 @@ from shoal.simulations.scenarios.environment import need, positive, settle_in, s
 
 LOSS = 0.3
 CUT_AT_S, CUT_S = 15.0, 60.0
+CUT_OFF_MAX = 10
+"""The most members without a role on the smaller side of the partition."""
 SIZES = (8, 20, 20, 200, 1_500, 8_192)
 
 
@@ -39,7 +41,7 @@ def draw(draft: Draft) -> None:
         draft.at(at, Crash(restarted))
         draft.at(at + draft.between(0.1, 5.0), Restart(restarted, seed=steady))
     # The dying sender's last events reach only its own side. The other side must get them from `paused`.
-    others = draft.choose((draft.nodes - 6) // 2, steady, dying, paused, restarted, forger, old)
+    others = draft.choose(min((draft.nodes - 6) // 2, CUT_OFF_MAX), steady, dying, paused, restarted, forger, old)
     draft.at(CUT_AT_S, Cut(healed_at - CUT_AT_S, (dying, paused, *others), ()))
     dies_at = CUT_AT_S + (healed_at - CUT_AT_S) * draft.between(0.3, 0.9)
     draft.at(CUT_AT_S + 0.5, Fire(dying, 5, 300))

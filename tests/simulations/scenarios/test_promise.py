@@ -14,7 +14,7 @@ from shoal.simulations.scenarios import SCENARIOS
 from tests.effort import long_cases
 from tests.simulations.scenarios.finished import carry_out
 
-EXPENSIVE = ("crowd", "forger", "liar")
+EXPENSIVE = ("crowd", "event_flood", "forger", "liar")
 NODES_MAX = 12
 """Of a run here; a campaign has larger ones."""
 CAMPAIGN = [(False, 5), *long_cases((True, 5_000_005))]
