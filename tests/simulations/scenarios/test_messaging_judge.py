@@ -34,11 +34,11 @@ def test_window_that_does_not_outlast_the_partition_is_caught(monkeypatch):
 @pytest.mark.long
 def test_flood_that_delays_other_senders_is_caught(monkeypatch):
     """A sender waits here while another has a longer queue, as if all events shared one."""
-    queued = {}
+    writers = set()
 
-    def is_behind_another(self, now):
-        queued[self] = (self.queued_size, now)
-        return any(size > self.queued_size and now - at < 0.2 for size, at in queued.values())
+    def is_behind_another(self, _now):
+        writers.add(self)
+        return any(other.queued_size > self.queued_size for other in writers)
 
     monkeypatch.setattr(event_writer.EventWriter, "_is_blocked", is_behind_another)
     assert violated("event_flood") == {"promise"}
