@@ -4,7 +4,7 @@ Runs with gaps take turns, so a long backlog from one sender does not delay anot
 segment responds with its head, which counts as a denial. A gap is given up, and its events are reported as lost, when:
 
 * the sender itself has evicted it, or a peer has evicted it because of its age;
-* a peer has read past it, and `DENIERS_MAX` peers (or all) have denied it;
+* a peer has read past it, and `DENIERS_MAX` peers (or all, including failed ones) have denied it;
 * it has been denied for `GIVE_UP_S`, which outlasts a short partition from its only holder.
 """
 
@@ -20,6 +20,7 @@ from shoal.protocol.swim.messaging.run_log import Floor, RunLog, age_ms
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.segment import REQUEST_SEGMENTS_MAX, Head, LogHeads, SegmentPush, SegmentRequest
+from shoal.protocol.wire.statement import CAN_EVENTS
 
 ROUND_SHARE = 0.1
 """The interval between repair rounds, as a fraction of the probe timeout: 50 ms in the lan profile."""
@@ -106,14 +107,24 @@ class EventRepair:
     def _consider_giving_up(self, now: float, log: RunLog, gap: Gap) -> None:
         is_overdue = now - gap.since >= GIVE_UP_S and gap.denials >= GIVE_UP_DENIALS
         if gap.floor is not None:
-            needed = OLD_DENIERS_MAX if self._reader.is_old(now, log, gap.floor) else DENIERS_MAX
-            if is_overdue or len(gap.deniers) >= min(needed, len(self._peers.ring)):
+            if is_overdue or self._is_denied_by_enough(now, log, gap.floor, gap.deniers):
                 self._window.skip(now, log, gap.floor)
         elif is_overdue:
             if (stored := log.first_unread()) is not None:
                 self._window.skip_gap(now, log, stored)
             else:  # nothing waits behind the gap, and the holder's heads will reopen it if it returns
                 log.known_end = log.end
+
+    def _is_denied_by_enough(self, now: float, log: RunLog, floor: Floor, deniers: set[MemberId]) -> bool:
+        """Failed members count as possible holders: just after a partition heals, the real ones are among them."""
+        context = self._context
+        if self._reader.is_old(now, log, floor):
+            return len(deniers) >= min(OLD_DENIERS_MAX, len(self._peers.ring))
+        return len(deniers) >= DENIERS_MAX or all(
+            record.id in deniers or record.id == context.own_id or record.has_left
+            for record in (member.record for member in context.membership)
+            if record.capabilities & CAN_EVENTS
+        )
 
     def handle_timer(self, now: float) -> None:
         """Run a round of requests."""

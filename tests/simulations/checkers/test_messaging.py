@@ -124,3 +124,16 @@ def test_engine_that_ignores_capabilities_is_caught(monkeypatch):
 def test_wrong_outcome_of_a_request_is_caught(monkeypatch, kind, alter, law):
     alter_effects(monkeypatch, kind, alter)
     assert broken_laws(REQUESTS, 2.0) == {law}
+
+
+def test_gap_is_kept_open_while_its_only_holder_is_considered_failed():
+    """The sender has restarted, so the only member that n2 can reach at first denies the gap."""
+    faults = (
+        (0.0, Crash(3)),
+        (0.0, Cut(20.0, (2,), ())),
+        (0.5, Fire(0)),
+        (2.0, Crash(0)),
+        (2.1, Restart(0)),
+        (6.0, Cut(30.0, (1,), ())),
+    )
+    assert broken_laws(faults, 50.0) == set()
