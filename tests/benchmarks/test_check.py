@@ -251,7 +251,7 @@ def test_micro_counts_instructions(capsys: pytest.CaptureFixture[str]) -> None:
     """A count is of the call alone: the start and the preparation, a thousand times more, are not in it."""
     assert main(["micro", "--instructions", "--only", "broadcast", "--only", "udp", "--tiny", "--json"]) == 0
     out, err = capsys.readouterr()
-    assert "no kernel whose instructions are counted: udp" in err
+    assert "cannot count instructions for: udp" in err
     counts = [one["median"] for one in json.loads(out)["subjects"]["broadcast"]]
     assert len(counts) == 2
     assert all(1_000 < count < 1_000_000 for count in counts)
