@@ -96,7 +96,7 @@ class EventBus:
             ring.floor, ring.whole_since = evicted.index, evicted.at
         self._newest += 1
         ring.events.append(event := Event(self._newest, at, change))
-        self._wake(kind)
+        self.wake(kind)
         if isinstance(change, Change):
             self.member_count += 1
             self.notify_members_changed()
@@ -112,14 +112,15 @@ class EventBus:
         self._newest += 1
         for kind in set(EventKind) - {EventKind.USER}:
             self._rings[kind] = _Ring(self._newest, at)
-            self._wake(kind)
+            self.wake(kind)
 
     def notify_members_changed(self, _cause: object = None) -> None:
         """Wake `wait_members_changed`. Some changes to the member list, such as our own leave, are not events."""
         self._members_changed.set()
         self._members_changed = trio.Event()
 
-    def _wake(self, kind: EventKind) -> None:
+    def wake(self, kind: EventKind) -> None:
+        """Wake the readers of a kind."""
         for kinds in [kinds for kinds in self._waiters if kind in kinds]:
             self._waiters.pop(kinds).set()
 
@@ -179,7 +180,11 @@ class EventBus:
     async def wait_above(self, index: int, kinds: Kinds = MEMBERS) -> None:
         """Wait until there is an event or a gap after `index`."""
         while self.last_index(kinds) <= index:
-            await self._waiters.setdefault(kinds, trio.Event()).wait()
+            await self.wait_woken(kinds)
+
+    async def wait_woken(self, kinds: Kinds) -> None:
+        """Wait for the next event of these kinds, or for a call to `wake`."""
+        await self._waiters.setdefault(kinds, trio.Event()).wait()
 
     async def wait_members_changed(self) -> None:
         """Wait for the next change to the member list, whether or not it is an event."""

@@ -81,10 +81,9 @@ class Messaging:
 
         Args:
             name: Only events with exactly this name. By default, all events.
-            replay: Start with the events that this node still holds, including those from before it joined.
+            replay: Also yield the events that the node or the cluster still holds, even from before the join.
         """
-        earlier = self.events.earlier() if replay else ()
-        return Subscription(self._bus, self.start_index(name, replay=replay), name, earlier)
+        return Subscription(self._bus, self.start_index(name, replay=replay), name, self.events if replay else None)
 
     def start_index(self, name: str | None = None, *, replay: bool = False) -> int:
         """Return the bus index at which a new subscription starts. The call counts as a subscription to `name`."""
@@ -99,7 +98,7 @@ class Messaging:
 
     def earlier(self, name: str | None = None) -> list[UserEvent]:
         """Return what a replay yields before the bus's history: events from before the join or the restart."""
-        return [event for event in self.events.earlier() if name in (None, event.name)]
+        return [event for event in self.events.earlier({}) if name in (None, event.name)]
 
     def recent(self, limit: int = 256, name: str | None = None) -> list[Event]:
         """Return the latest user events in the history, oldest first."""

@@ -1,13 +1,14 @@
 """A reader of user events. It is only a position in the event bus, so a slow reader costs the node nothing."""
 
 from collections import deque
-from collections.abc import Iterable
 from typing import Self
 
 import trio
 
 from shoal.node.events.bus import EventBus
 from shoal.node.events.event import USER, EventKind, EventsLost, UserEvent
+from shoal.node.messaging.user_events import UserEvents
+from shoal.node.storage.store import RunKey
 
 BATCH_MAX = 512
 TOO_SLOW = "the reader fell behind the node's history"
@@ -19,13 +20,16 @@ class Subscription:
     A loss report counts events of all names, because the names of lost events are unknown.
     """
 
-    def __init__(self, bus: EventBus, index: int, name: str | None, first: Iterable[UserEvent] = ()) -> None:
-        """Yield the events in `first`, then those after `index` on the bus."""
+    def __init__(self, bus: EventBus, index: int, name: str | None, replay: UserEvents | None = None) -> None:
+        """Yield the events after `index` on the bus, and the earlier ones from `replay` as the node fetches them."""
         self._bus = bus
         self._index = index
         self._position = bus.position(EventKind.USER, index)
         self._name = name
-        self._ready: deque[UserEvent | EventsLost] = deque(event for event in first if name in (None, event.name))
+        self._ready: deque[UserEvent | EventsLost] = deque()
+        self._replay = replay
+        self._replayed: dict[RunKey, int] = {}
+        self._skipped_count = -1
 
     def __aiter__(self) -> Self:
         return self
@@ -44,8 +48,14 @@ class Subscription:
     async def _fill(self) -> None:
         await trio.lowlevel.checkpoint()
         while not self._ready:
-            await self._bus.wait_above(self._index, USER)
-            self._read()
+            if self._replay is not None and self._skipped_count != self._replay.skipped_count:
+                self._skipped_count = self._replay.skipped_count
+                earlier = self._replay.earlier(self._replayed)
+                self._ready.extend(event for event in earlier if self._name in (None, event.name))
+            elif self._bus.last_index(USER) > self._index:
+                self._read()
+            else:
+                await self._bus.wait_woken(USER)
 
     def _read(self) -> None:
         lost_count = self._bus.position(EventKind.USER, self._index) - self._position

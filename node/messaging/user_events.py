@@ -13,7 +13,7 @@ from hashlib import blake2b
 import trio
 
 from shoal.node.events.bus import EventBus
-from shoal.node.events.event import EventsLost, UserEvent
+from shoal.node.events.event import EventKind, EventsLost, UserEvent
 from shoal.node.messaging.coalescer import Coalescer
 from shoal.node.messaging.filters import Matcher
 from shoal.node.messaging.values import check_name, identify
@@ -51,6 +51,8 @@ class UserEvents:
         self._first_numbers: dict[RunKey, int] = {}
         """The first event of each run that the engine delivered to this process."""
         self.coalescer = Coalescer()
+        self.skipped_count = 0
+        """Increases whenever the engine has fetched events from before the join, which only a replay shows."""
         self.fired_count = 0
         self.backpressure_count = 0
         self.delivered_count = 0
@@ -98,6 +100,9 @@ class UserEvents:
         if isinstance(delivery, engine.EventsDelivered) and delivery.events:
             first = delivery.events[0]
             self._first_numbers.setdefault((first.sender, first.run), first.number)
+        elif isinstance(delivery, engine.EventsDelivered):
+            self.skipped_count += 1
+            self._bus.wake(EventKind.USER)
         self._queue.append(delivery)
         self._queued.set()
 
@@ -133,13 +138,18 @@ class UserEvents:
                 self._route(describe(event, *sender), verdicts[event.filter])
         self._release_due()
 
-    def earlier(self) -> list[UserEvent]:
-        """Return the events in the engine's window that this process will not deliver, and that select this node."""
+    def earlier(self, taken: dict[RunKey, int]) -> list[UserEvent]:
+        """Return the events in the engine's window that this process will not deliver, and that select this node.
+
+        `taken` holds the last number that earlier calls returned of each run, and is updated.
+        """
         membership, verdicts = self._driver.engine.membership, {NO_FILTER: True}
         events = []
         for event in self._driver.engine.replay_events(self._driver.now):
-            if event.number >= self._first_numbers.get((event.sender, event.run), math.inf):
+            run = (event.sender, event.run)
+            if not taken.get(run, 0) < event.number < self._first_numbers.get(run, math.inf):
                 continue
+            taken[run] = event.number
             if event.filter not in verdicts:
                 verdicts[event.filter] = self._evaluate(event.filter) is True
             if verdicts[event.filter]:

@@ -21,7 +21,7 @@ def start(tmp_path):
         bind = addresses.get(name, "127.0.0.1:0")
         async with open_node(Config.lan(name=name, data_dir=tmp_path / name, bind=bind, key_file=key_file)) as node:
             addresses[name] = str(node.address)
-            with trio.fail_after(60):
+            with trio.fail_after(30):
                 if seed is not None:
                     await node.join([str(seed.address)])
                     await until(lambda: (seen := seed.membership.find(name)) and seen.record == node.local.record)
@@ -79,12 +79,13 @@ async def test_restart_repeats_nothing_and_catches_up(start):
 async def test_newcomer_gets_old_events_only_by_replay(start):
     async with start("a") as a:
         old = await a.fire("old")
-        await trio.sleep(3)
+        await trio.sleep(0.5)
         async with start("b", a) as b:
             replay, events = b.subscribe(replay=True), b.subscribe()
+            assert await anext(replay) == old
             new = await a.fire("new")
-            assert await anext(events) == new
-            assert await take(replay, 2) == [old, new]
+            assert await anext(events) == await anext(replay) == new
+            assert await take(b.subscribe(replay=True), 2) == [old, new]
 
 
 @pytest.mark.long
