@@ -1,5 +1,6 @@
 """Events, queries and messages between real nodes on loopback."""
 
+import shutil
 from contextlib import asynccontextmanager
 
 import pytest
@@ -8,6 +9,7 @@ import trio
 from shoal.node.config.config import Config
 from shoal.node.messaging.values import Backpressure, QueryResponse, QuerySummary
 from shoal.node.startup import open_node
+from shoal.node.storage.backup import restore_backup, write_backup
 
 
 @pytest.fixture
@@ -112,3 +114,26 @@ async def test_query_names_a_responder_that_stays_silent(start):
         with a.respond():
             results = [result async for result in a.query("q", timeout=0.05)]
         assert results[-1] == QuerySummary(unfinished=("a",))
+
+
+async def test_restored_backup_resumes_at_its_cursors(start, tmp_path):
+    async with start("a") as a:
+        async with start("b", a) as b:
+            events = b.subscribe()
+            assert await a.fire("seen") == await anext(events)
+            write_backup(tmp_path / "b", tmp_path / "backup")
+        shutil.rmtree(tmp_path / "b")
+        restore_backup(tmp_path / "backup", tmp_path / "b")
+        missed = await a.fire("missed")
+        async with start("b", a) as b:
+            assert await anext(b.subscribe()) == missed
+
+
+async def test_events_are_delivered_while_writes_fail(start, tmp_path):
+    async with start("a") as a:
+        events = a.subscribe()
+        (tmp_path / "a").rename(tmp_path / "moved")
+        for _ in range(2):
+            assert await a.fire("e") == await anext(events)
+        assert a.storage_failure
+        (tmp_path / "moved").rename(tmp_path / "a")
