@@ -4,11 +4,12 @@
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from hashlib import shake_128
-from typing import TYPE_CHECKING
+from typing import Protocol
 
+from shoal.protocol.swim.effects import Effect
 from shoal.protocol.swim.messaging.delivery import (
     MessageEnded,
     MessageReceived,
@@ -21,9 +22,6 @@ from shoal.protocol.swim.messaging.event import CursorDropped, EventsDelivered, 
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import CAN_EVENTS
 from shoal.simulations.world.node import Node
-
-if TYPE_CHECKING:
-    from shoal.simulations.world.world import World
 
 RunKey = tuple[MemberId, int]
 """A sender and one start of its process."""
@@ -95,10 +93,26 @@ class Query(Request):
     """The targets that the asker named as unfinished when the query ended."""
 
 
+class Host(Protocol):
+    """The part of `World` that the programs use."""
+
+    by_id: dict[MemberId, Node]
+
+    @property
+    def now(self) -> float:
+        """The virtual time."""
+
+    def perform(self, node: Node, kind: str, effects: list[Effect]) -> None:
+        """Carry out the effects of a step."""
+
+    def deliver(self, node: Node, delay_s: float, handler: Callable[..., None], argument: object = None) -> None:
+        """Call a handler once the node's process can run it."""
+
+
 class Messaging:
     """Drives the messaging inputs of all engines. Every payload is unique, so it identifies its request."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: Host) -> None:
         self._world = world
         self._serial = 0
         self.fired: dict[RunKey, list[FiredEvent]] = {}
