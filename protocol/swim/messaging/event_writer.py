@@ -24,9 +24,9 @@ from shoal.protocol.wire.user_event import EventBody, encode_event, join_events
 
 QUEUE_SIZE_MAX = 64 * 1024
 """Bytes of events that wait to be sent: a third of a second at the full rate."""
-BATCH_S = 0.02
+BATCH_S = 0.1
 BATCH_BURST = 4
-"""Segments that are not full: four at once, then one per 20 ms."""
+"""Segments that are not full: four at once, then one per 100 ms. Each costs every member a wakeup and a disk write."""
 SEGMENT_PAUSE_S = 0.005
 DATAGRAM_PAUSE_S = 0.0005
 """A sender signs at most 200 segments, and pushes at most 2,000 datagrams, per second."""
