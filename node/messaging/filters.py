@@ -1,12 +1,12 @@
 """Selects members for events and queries. Patterns have Go's syntax and are not anchored, as in Serf and Consul.
 
 Patterns come from other members, so matching must take bounded time. RE2 guarantees that, but it is an optional extra.
-Without it, Python's `re` evaluates the simple patterns that mean the same in both and cannot backtrack exponentially.
+Without it, `pattern` evaluates all but the rarely used parts of the syntax.
 """
 
-import re
 from collections.abc import Callable, Iterable, Mapping
 
+from shoal.node.messaging.pattern import Pattern
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
@@ -16,15 +16,6 @@ from shoal.protocol.wire.user_event import EventFilter
 from shoal.regexp import BadRegexp, MissingRe2, Regexp, TimeSpent
 
 TAG_PATTERNS_MAX = 32
-SIMPLE_LENGTH_MAX = 256
-"""Characters in a pattern that is evaluated without RE2."""
-
-_ATOM = r"(?:[^\\\[\](){}*+?|^$]|\\[^\w\s]|\\[dw]|\[\^?[\w./](?:-?[\w./])*-?\])"
-_PLAIN = rf"(?:{_ATOM}|[|^$])*"
-_REPEATED = rf"{_PLAIN}(?:{_ATOM}[*+?]{_PLAIN})?"
-_GROUP = rf"(?:\({_PLAIN}\))"
-_SIMPLE = rf"{_REPEATED}|{_REPEATED}{_GROUP}{_PLAIN}|{_PLAIN}{_GROUP}{_REPEATED}"
-"""At most one group, and one repetition of a single character outside it."""
 
 
 def build_filter(
@@ -84,19 +75,16 @@ def _compile(what: str, pattern: str, spent: TimeSpent) -> Callable[[str], bool]
     try:
         return Regexp(pattern, spent).is_in
     except MissingRe2:
-        return _compile_simple(what, pattern)
+        return _compile_without_re2(what, pattern, spent)
     except BadRegexp as error:
         raise InvalidRequest(f"invalid {what} filter: {error}") from None
 
 
-def _compile_simple(what: str, pattern: str) -> Callable[[str], bool]:
-    if len(pattern) > SIMPLE_LENGTH_MAX or not re.fullmatch(_SIMPLE, pattern):
-        raise InvalidRequest(
-            f"the {what} filter {quote(pattern)} is invalid, or too complex to evaluate without google-re2: "
-            "simplify it, or pip install 'shoal[matches]' on every member"
-        )
+def _compile_without_re2(what: str, pattern: str, spent: TimeSpent) -> Callable[[str], bool]:
     try:
-        compiled = re.compile(pattern, re.ASCII)
-    except re.error as error:
-        raise InvalidRequest(f"invalid {what} filter {quote(pattern)}: {error}") from None
-    return lambda text: compiled.search(text) is not None
+        return Pattern(pattern, spent).is_in
+    except BadRegexp as error:
+        raise InvalidRequest(
+            f"cannot evaluate the {what} filter {quote(pattern)}: {error}. If it is valid in Go, "
+            "simplify it, or pip install 'shoal[matches]' on every member"
+        ) from None

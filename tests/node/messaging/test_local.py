@@ -68,6 +68,7 @@ async def test_subscriber_gets_later_events_with_its_name(node):
         (EventFilter(service="^web$"), True),
         (EventFilter(service="^id-1$", service_tag="^blu.*"), True),
         (EventFilter(service="web", service_tag="green"), False),
+        (EventFilter(service=".*e.*", service_tag=r"(?i)^B\w{3}$"), True),
         (EventFilter(service="db"), False),
     ],
 )
@@ -82,9 +83,9 @@ async def test_receiver_applies_the_filter(node, request, filter, is_selected, h
 
 
 @pytest.mark.parametrize(
-    "pattern", ["(a+)+$", "a*a*b", "(a|a)(a|a)", r"(a)\1", "(?i)a", "a{9}", "[[:alpha:]]", "(", "*"]
+    "pattern", [r"(a)\1", "(?s)a", "(a{999}){999}", "[[:alpha:]]", "[z-a]", "(" * 500, "(", ")", "*"]
 )
-def test_only_simple_patterns_work_without_re2(without_re2, pattern):
+def test_unsupported_patterns_are_rejected_without_re2(without_re2, pattern):
     with pytest.raises(InvalidRequest):
         Matcher(EventFilter(node=pattern))
 

@@ -1,0 +1,45 @@
+"""Filter patterns on a node without RE2 select what RE2 would."""
+
+import random
+
+import pytest
+
+from shoal.node.messaging.pattern import Pattern
+from shoal.regexp import LISTING_S_MAX, BadRegexp, Regexp, SlowRegexp, TimeSpent
+
+TEXTS = ["", "web", "WEB-1", "my-web-01", "db-12", "1.4.22", "a b", "ab\n", "aab", "b\v", "é"]
+TOKENS = [*"ab1-.^$|()*+? ", "(?:", "{2}", "{0,1}", "{1,}", "[", "[^", "]", "[a-z]", r"\d", r"\s", r"\S", r"\b", r"\."]
+
+
+def assert_agrees(text):
+    ours, theirs = Pattern(text, TimeSpent()), Regexp(text, TimeSpent())
+    assert [ours.is_in(one) for one in TEXTS] == [theirs.is_in(one) for one in TEXTS], text
+
+
+@pytest.mark.parametrize(
+    "text", [".*web.*", "^db-[0-9]+$", "a|b", r"^1\.\d+\.\d+$", "(?i)^web", r"^(my|db)-(web-)?\d{2}$", r"^[\w-]+$"]
+)
+def test_everyday_patterns(text):
+    assert_agrees(text)
+
+
+def test_random_patterns_are_rejected_or_agree_with_re2():
+    rng, accepted = random.Random(1), 0
+    for _ in range(600):
+        text = "".join(rng.choices(TOKENS, k=rng.randint(1, 6)))
+        try:
+            Pattern(text, TimeSpent())
+        except BadRegexp:
+            continue
+        accepted += 1
+        assert_agrees(text)
+    assert accepted > 100
+
+
+def test_nested_repetition_does_not_backtrack():
+    assert not Pattern("(a+)+$", TimeSpent()).is_in("a" * 100 + "b")
+
+
+def test_matching_stops_when_the_time_is_spent():
+    with pytest.raises(SlowRegexp):
+        Pattern("a", TimeSpent(2 * LISTING_S_MAX)).is_in("a")
