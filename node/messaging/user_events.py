@@ -3,6 +3,9 @@
 Delivery cursors reach the disk before readers see the events, so a restart never repeats one. Deliveries that arrive
 during a write share the next one. If the disk is full or hangs, events are delivered anyway, and a restart before the
 next successful write may repeat them.
+
+The cursor after a coalescing event is stored only on its release, so a node that restarts meanwhile fetches it again.
+A later plain event of the same sender cannot wait for that, and moves the cursor past both.
 """
 
 import logging
@@ -50,6 +53,8 @@ class UserEvents:
         """Held by the first caller that waits under backpressure, so that events keep the order of the calls."""
         self._first_numbers: dict[RunKey, int] = {}
         """The first event of each run that the engine delivered to this process."""
+        self._held_cursors: dict[RunKey, engine.Cursor] = {}
+        """The cursors that are stored when the coalescer releases its events."""
         self.coalescer = Coalescer()
         self.skipped_count = 0
         """Increases whenever the engine has fetched events from before the join, which only a replay shows."""
@@ -108,6 +113,7 @@ class UserEvents:
 
     def _forget_run(self, effect: engine.CursorDropped) -> None:
         self._first_numbers.pop((effect.sender, effect.run), None)
+        self._held_cursors.pop((effect.sender, effect.run), None)
         self._state.drop_cursor(effect)
 
     async def run(self) -> None:
@@ -120,11 +126,12 @@ class UserEvents:
     async def deliver(self) -> None:
         """Store the cursors of the queued deliveries, then publish their events and the coalesced ones that are due."""
         deliveries, self._queue, self._queued = self._queue, [], trio.Event()
-        if deliveries:
-            for delivery in deliveries:
-                self._state.put_cursor(delivery.cursor)
-            with trio.move_on_after(STORE_WAIT_S), suppress(StoreError):  # the store logs the failure and retries
-                await self._state.flush()
+        cursors: dict[RunKey, engine.Cursor] = {}
+        for delivery in deliveries:
+            run = (delivery.cursor.sender, delivery.cursor.run)
+            self._held_cursors.pop(run, None)
+            (self._held_cursors if _is_held(delivery) else cursors)[run] = delivery.cursor
+        await self._store(cursors)
         verdicts: dict[EventFilter, bool | str] = {NO_FILTER: True}
         for delivery in deliveries:
             sender = identify(self._driver.engine.membership, delivery.cursor.sender)
@@ -136,7 +143,18 @@ class UserEvents:
                     verdicts[event.filter] = self._evaluate(event.filter)
                     await trio.lowlevel.checkpoint()  # so that a run of expensive filters cannot delay probes
                 self._route(describe(event, *sender), verdicts[event.filter])
-        self._release_due()
+                await self._release_due()
+        await self._release_due()
+        if self.coalescer.deadline == math.inf:  # filters have excluded the coalescing events
+            await self._store(self._held_cursors)
+
+    async def _store(self, cursors: dict[RunKey, engine.Cursor]) -> None:
+        """Move cursors from a dictionary to the disk."""
+        if cursors:
+            while cursors:
+                self._state.put_cursor(cursors.popitem()[1])
+            with trio.move_on_after(STORE_WAIT_S), suppress(StoreError):  # the store logs the failure and retries
+                await self._state.flush()
 
     def earlier(self, taken: dict[RunKey, int]) -> list[UserEvent]:
         """Return the events in the engine's window that this process will not deliver, and that select this node.
@@ -173,12 +191,12 @@ class UserEvents:
             self.filtered_count += 1
         elif event.coalesce:
             self.coalescer.add(self._driver.now, event)
-            self._release_due()
         else:
             self._publish(event)
 
-    def _release_due(self) -> None:
+    async def _release_due(self) -> None:
         if self.coalescer.deadline <= self._driver.now:
+            await self._store(self._held_cursors)
             for event in self.coalescer.release():
                 self._publish(event)
 
@@ -190,6 +208,11 @@ class UserEvents:
         self.lost_count += loss.count
         _log.warning("lost %d user events from %s: %s", loss.count, loss.sender, loss.reason)
         self._bus.publish(loss)
+
+
+def _is_held(delivery: Delivery) -> bool:
+    events = delivery.events if isinstance(delivery, engine.EventsDelivered) else ()
+    return bool(events) and all(event.coalesce for event in events)
 
 
 def describe(event: engine.UserEvent, sender: str, sender_id: str) -> UserEvent:

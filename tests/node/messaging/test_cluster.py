@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from shoal.node.config.config import Config
+from shoal.node.messaging import coalescer
 from shoal.node.messaging.values import Backpressure, QueryResponse, QuerySummary
 from shoal.node.startup import open_node
 from shoal.node.storage.backup import restore_backup, write_backup
@@ -75,6 +76,19 @@ async def test_restart_repeats_nothing_and_catches_up(start):
             later = await a.fire("later")
             assert await take(first, 4) == [*missed, later]
             assert await anext(second) == later
+
+
+async def test_held_event_survives_a_restart_and_is_delivered_once(start, monkeypatch):
+    async with start("a") as a:
+        async with start("b", a) as b:
+            held = await a.fire("held", coalesce=True)
+            await until(lambda: b.messaging.events.coalescer.deadline < float("inf"))
+        monkeypatch.setattr(coalescer, "QUIET_S", 0.01)
+        async with start("b", a) as b:
+            assert await anext(b.subscribe()) == held
+        later = await a.fire("later", coalesce=True)
+        async with start("b", a) as b:
+            assert await anext(b.subscribe()) == later
 
 
 @pytest.mark.long
