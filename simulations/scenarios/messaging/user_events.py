@@ -30,7 +30,7 @@ def draw(draft: Draft) -> None:
     draft.lasts_s = healed_at + 10.0
     draft.at(0.0, Crash(old))
     draft.at(0.0, Restart(old, seed=steady, messaging=False))
-    draft.at(0.0, Lose(draft.lasts_s, (), share(draft, "loss", LOSS)))
+    draft.at(0.0, Lose(positive(draft, "loss_s", draft.lasts_s), (), share(draft, "loss", LOSS)))
     draft.at(0.0, ForgeEvents(forger, CUT_AT_S))
     for sender in (steady, dying, paused, restarted):
         for first, last in ((0.0, 2.0), (2.0, CUT_AT_S), (CUT_AT_S, healed_at), (healed_at, draft.lasts_s)):
@@ -75,5 +75,9 @@ SCENARIO = Scenario(
     false_positives=FalsePositivePolicy.NOBODY,
     sizes=(6, 20),
     reached=("events_delivered", "events_repaired_late", "convictions", "restart", "pause", "cut", "lost"),
-    options={"loss": "the share of datagrams that are lost", "cut_s": "the duration of the partition, in seconds"},
+    options={
+        "loss": "the share of datagrams that are lost",
+        "loss_s": "how long they are lost, in seconds; by default, for the whole run",
+        "cut_s": "the duration of the partition, in seconds",
+    },
 )
