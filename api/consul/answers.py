@@ -22,6 +22,20 @@ class ConsulMember(TypedDict):
     DelegateCur: int
 
 
+class ConsulEvent(TypedDict):
+    """A user event."""
+
+    ID: str
+    Name: str
+    Payload: bytes | None
+    NodeFilter: str
+    ServiceFilter: str
+    TagFilter: str
+    Version: int
+    LTime: int
+    """The Lamport time; 0 in the response to firing the event."""
+
+
 class ConsulCoordinate(TypedDict):
     """A network coordinate. The distance between two coordinates estimates the round-trip time in seconds."""
 

@@ -17,6 +17,7 @@ from shoal.api.consul.catalog.external import ExternalRoutes
 from shoal.api.consul.catalog.health import HealthRoutes
 from shoal.api.consul.catalog.listing import Lister
 from shoal.api.consul.catalog.status import StatusRoutes
+from shoal.api.consul.event import EventRoutes
 from shoal.api.consul.request import check_request
 from shoal.api.consul.stubs import Stubs
 from shoal.api.facade import Facade
@@ -59,6 +60,7 @@ def add_consul_routes(app: HttpApp, facade: Facade, access: Access, counter: Req
     catalog, external = CatalogRoutes(facade, access), ExternalRoutes(facade, access)
     health, local_health = HealthRoutes(facade, access), LocalHealthRoutes(facade, access)
     coordinates, status = CoordinateRoutes(facade, access), StatusRoutes(facade, access)
+    events = EventRoutes(facade, access)
     blocking = Lister(facade, access).handler
     routes: tuple[Route, ...] = (
         ("/", ("GET", "HEAD", "OPTIONS", "PUT", "POST", "DELETE"), agent.root),
@@ -103,6 +105,8 @@ def add_consul_routes(app: HttpApp, facade: Facade, access: Access, counter: Req
         ("/v1/coordinate/nodes", GET, blocking(coordinates.nodes)),
         ("/v1/coordinate/node/<rest:name>", GET, blocking(coordinates.node)),
         ("/v1/coordinate/update", PUT, external.set_coordinate),
+        ("/v1/event/fire/<rest:name>", PUT, events.fire),
+        ("/v1/event/list", GET, events.list),
         ("/v1/status/leader", GET, status.leader),
         ("/v1/status/peers", GET, status.peers),
         *Stubs(facade, access).routes(),

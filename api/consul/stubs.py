@@ -43,10 +43,6 @@ NO_SESSIONS: Final = (
     "there are no sessions or locks here: a check with a TTL, registered with PUT /v1/agent/check/register, "
     "shows whether its owner lives"
 )
-NO_EVENTS: Final = (
-    "there are no user events here: GET /v1/cluster/events streams what happens to members, "
-    "and blocking queries what happens to services"
-)
 NO_QUERIES: Final = (
     "there are no prepared queries here: GET /v1/health/service/<name>?passing&near=_agent lists what is well, "
     "the nearest first"
@@ -105,8 +101,6 @@ class Stubs(Handlers):
             ("PUT", "session/create", _reject(NO_SESSIONS)),
             ("PUT", "session/destroy/<rest:id>", _reject(NO_SESSIONS)),
             ("PUT", "session/renew/<rest:id>", _reject(NO_SESSIONS)),
-            ("GET", "event/list", nothing),
-            ("PUT", "event/fire/<rest:name>", _reject(NO_EVENTS)),
             ("GET", "query", nothing),
             ("POST", "query", _reject(NO_QUERIES)),
             ("GET", "query/<rest:id>", self.prepared_query),

@@ -9,7 +9,6 @@ from shoal.node.messaging.values import (
     EventFilter,
     EventsLost,
     Message,
-    MessagesLost,
     QueryAck,
     QueryResponse,
     QueryResult,
@@ -19,7 +18,7 @@ from shoal.node.messaging.values import (
 from shoal.protocol.wire.user_event import EVENT_PAYLOAD_SIZE_MAX
 
 __all__ = [
-    "EVENT_PAYLOAD_SIZE_MAX", "SEND_TIMEOUT_S", "EventFilter", "EventsLost", "Inbox", "Message", "MessagesLost",
+    "EVENT_PAYLOAD_SIZE_MAX", "SEND_TIMEOUT_S", "EventFilter", "EventsLost", "Inbox", "Message",
     "Messaging", "Query", "QueryAck", "QueryResponse", "QueryResult", "QuerySummary", "Responder", "RunningQuery",
     "Subscription", "UserEvent",
 ]  # fmt: skip

@@ -1,6 +1,7 @@
 """The HTTP status and error code for each error of the facade."""
 
 from http import HTTPStatus
+from math import ceil
 from typing import Final
 
 from shoal.api.facade import errors
@@ -16,6 +17,12 @@ STATUSES: Final[dict[type[Exception], tuple[HTTPStatus, str]]] = {
     errors.CannotDeleteLocal: (HTTPStatus.UNPROCESSABLE_ENTITY, "CANNOT_DELETE_LOCAL"),
     errors.InvitationFailed: (HTTPStatus.UNPROCESSABLE_ENTITY, "HANDSHAKE_FAILED"),
     errors.OperatorKeyRequired: (HTTPStatus.UNPROCESSABLE_ENTITY, "OPERATOR_KEY_REQUIRED"),
+    errors.UnknownMember: (HTTPStatus.NOT_FOUND, "NOT_FOUND"),
+    errors.QueryClosed: (HTTPStatus.NOT_FOUND, "NOT_FOUND"),
+    errors.UnsupportedMember: (HTTPStatus.UNPROCESSABLE_ENTITY, "UNSUPPORTED_MEMBER"),
+    errors.Backpressure: (HTTPStatus.TOO_MANY_REQUESTS, "BACKPRESSURE"),
+    errors.TooManyQueries: (HTTPStatus.TOO_MANY_REQUESTS, "TOO_MANY_QUERIES"),
+    errors.SendFailed: (HTTPStatus.GATEWAY_TIMEOUT, "NOT_ACKNOWLEDGED"),
     errors.StoreError: (HTTPStatus.INTERNAL_SERVER_ERROR, "NOT_STORED"),
     errors.NotKept: (HTTPStatus.INSUFFICIENT_STORAGE, "NOT_KEPT"),
 }
@@ -40,5 +47,7 @@ def as_problem(error: BaseException) -> Problem | None:
     status, code = STATUSES[kind]
     if isinstance(error, errors.InvitationFailed):
         code = _REFUSAL_CODES.get(error.refusal, code)
+    if isinstance(error, errors.Backpressure):
+        return Problem(status, code, str(error), {"Retry-After": str(max(1, ceil(error.retry_after_s)))})
     hint = ": use DELETE /v1/peers/self" if isinstance(error, errors.CannotDeleteLocal) else ""
     return Problem(status, code, f"{error}{hint}")

@@ -97,14 +97,18 @@ class OpenStreams:
         self._subject = subject
         self._count = 0
 
+    def require_capacity(self, limit: int) -> None:
+        """Raise the 429 of `respond` in advance, for a handler that has side effects."""
+        if self._count >= limit:
+            raise Problem(429, "TOO_MANY_STREAMS", f"the limit of {limit} open {self._subject} streams is reached")
+
     def respond(self, body: AsyncIterator[bytes], content_type: str, limit: int, end: Callable[[], None]) -> Response:
         """Return a streaming response; `end` is called when the stream is over.
 
         Raises:
             Problem: 429, `limit` streams are already open; `end` is not called.
         """
-        if self._count >= limit:
-            raise Problem(429, "TOO_MANY_STREAMS", f"the limit of {limit} open {self._subject} streams is reached")
+        self.require_capacity(limit)
         self._count += 1
 
         def release() -> None:

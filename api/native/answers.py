@@ -242,7 +242,37 @@ class CheckEventAnswer(EventHeader):
     output: str
 
 
-AnyEventAnswer = EventAnswer | ServiceEventAnswer | CheckEventAnswer
+class FiredAnswer(TypedDict):
+    """A user event that has been fired."""
+
+    id: str
+    """A UUID, which is the same on every member."""
+    name: str
+    ltime: int
+    """The Lamport time, which is above that of every event that the sender had seen."""
+    sender: str
+    """The name of the member that fired the event."""
+    sender_id: str
+
+
+class UserEventAnswer(EventHeader, FiredAnswer):
+    """A user event. `time` is when this node delivered it."""
+
+    event: Literal["user-event"]
+    payload: bytes
+    coalesce: bool
+
+
+class EventsLostAnswer(EventHeader):
+    """A report of user events that this node can no longer get."""
+
+    event: Literal["user-lost"]
+    sender: str
+    sender_id: str
+    count: int
+
+
+AnyEventAnswer = EventAnswer | ServiceEventAnswer | CheckEventAnswer | UserEventAnswer | EventsLostAnswer
 
 
 class HistoryAnswer(TypedDict):
@@ -253,6 +283,107 @@ class HistoryAnswer(TypedDict):
     index: int
     """Start an event stream at this index to receive every later change."""
     events: Sequence[EventAnswer]
+
+
+# --- user events, queries and direct messages ---------------------------------------------------
+
+
+class UserEventsAnswer(TypedDict):
+    """Recent user events, oldest first."""
+
+    index: int
+    """Start an event stream at this index to receive every later event."""
+    events: Sequence[UserEventAnswer]
+
+
+class GapAnswer(TypedDict):
+    """The reader fell behind the agent's history, or the agent restarted, so events may be missing."""
+
+    event: Literal["gap"]
+    since: int
+    until: int
+
+
+class QueryAckAnswer(TypedDict):
+    """A member has received the query."""
+
+    event: Literal["ack"]
+    member: str
+    member_id: str
+
+
+class QueryResponseAnswer(TypedDict):
+    """A member's response to the query."""
+
+    event: Literal["response"]
+    member: str
+    member_id: str
+    payload: bytes
+
+
+class QueryDoneAnswer(TypedDict):
+    """The end of a query. The name of each addressed member is in one of the lists."""
+
+    event: Literal["done"]
+    responded: Sequence[str]
+    declined: Sequence[str]
+    """They have no responder for the query, or their responders declined it."""
+    unfinished: Sequence[str]
+    """They did not finish before the timeout."""
+    unsupported: Sequence[str]
+    """They run a release without queries."""
+
+
+QueryProgressAnswer = QueryAckAnswer | QueryResponseAnswer | QueryDoneAnswer
+"""msgspec has no schema for a union of dicts, so the API reference shows `QueryStreamAnswer`."""
+
+
+class QueryStreamAnswer(TypedDict):
+    """One event of a running query: an `ack`, a `response`, or the final `done`."""
+
+    event: Literal["ack", "response", "done"]
+    member: NotRequired[str]
+    """In `ack` and `response`, as is `member_id`."""
+    member_id: NotRequired[str]
+    payload: NotRequired[bytes]
+    """In `response`."""
+    responded: NotRequired[Sequence[str]]
+    """In `done`, which names each addressed member in this list or one of the next three."""
+    declined: NotRequired[Sequence[str]]
+    """Members without a responder for the query, or whose responders declined it."""
+    unfinished: NotRequired[Sequence[str]]
+    """Members that did not finish before the timeout."""
+    unsupported: NotRequired[Sequence[str]]
+    """Members that run a release without queries."""
+
+
+class QueryAnswer(TypedDict):
+    """A query that awaits a response from this node."""
+
+    event: Literal["query"]
+    id: int
+    name: str
+    payload: bytes
+    sender: str
+    sender_id: str
+    ltime: int
+    timeout_s: float
+    """The time that is left to respond."""
+
+
+class MessageAnswer(TypedDict):
+    """A direct message."""
+
+    event: Literal["message"]
+    sender: str
+    sender_id: str
+    payload: bytes
+
+
+class AcceptedAnswer(TypedDict):
+    """A success that has nothing more to report."""
+
+    ok: bool
 
 
 # --- who may be in the cluster -----------------------------------------------------------------

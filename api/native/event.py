@@ -7,10 +7,13 @@
 A stream carries member events unless `?kind=` selects others. A client resumes with `?index=N` or `Last-Event-ID`,
 whichever is larger; index 0 replays all retained events. If it has missed some, it first gets a `gap` event and should
 read the current state again. When its token is revoked or expires, it gets a final `end` event.
+
+User events (`?kind=user`) can be selected by `?name=`. Reports of lost events always pass, since their names are
+unknown. `?replay=true` goes back further than index 0, to events from before this node joined or restarted.
 """
 
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from datetime import datetime
 from functools import lru_cache, partial
 from typing import Final
@@ -22,13 +25,16 @@ from shoal.api.facade import Facade
 from shoal.api.facade.events import (
     MEMBERS,
     RING_MAX,
+    USER,
     ChangeKind,
     CheckChange,
     Event,
     EventBus,
     EventKind,
+    EventsLost,
     Kinds,
     ServiceChange,
+    UserEvent,
     parse_kinds,
 )
 from shoal.api.facade.tokens import Scope
@@ -40,21 +46,30 @@ from shoal.api.http.request import Request, parse_index
 from shoal.api.http.responses import OpenStreams, Response, quote_input, write_response
 from shoal.api.native.answers import AnyEventAnswer, EventAnswer, EventHeader, HistoryAnswer
 from shoal.api.native.handlers import Handlers
-from shoal.api.openapi.parameters import EVENT_KIND, EVENTS_INDEX, PRETTY, SINCE
+from shoal.api.openapi.parameters import EVENT_KIND, EVENT_NAME, EVENTS_INDEX, PRETTY, REPLAY, SINCE
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import format_ulid
-from shoal.scheduler import Steps
+from shoal.scheduler import Steps, yield_if_busy
 
 EVENTS_TYPE: Final = "text/event-stream"
 STREAMS_MAX: Final = 256
 """Half of a listener's connections. Each stream is also a task that wakes for every event."""
 PACE_S: Final = 0.1
 """The minimum time between writes to one stream. It batches bursts, and caps 256 readers at 2,560 writes a second."""
+USER_PACE_S: Final = 0.005
+"""The same after a write that had user events, which programs act on."""
 BATCH_MAX: Final = 128
 """Events per write, which bounds what is buffered for a slow client."""
 HEARTBEAT_S: Final = 15.0
 """The interval of keepalive comments. Proxies close idle connections after 30 or 60 s."""
+
+SCOPES: Final = {
+    EventKind.MEMBER: Scope.NODE_READ,
+    EventKind.SERVICE: Scope.SERVICE_READ,
+    EventKind.CHECK: Scope.SERVICE_READ,
+    EventKind.USER: Scope.EVENT_READ,
+}
 
 END_TEXT: Final = b'event: end\ndata: {"reason": "the right to follow has ended"}\n\n'
 
@@ -67,22 +82,33 @@ class EventRoutes(Handlers):
         self._counter = counter
         self._streams = OpenStreams("event")
 
-    @operation(Scope.NODE_READ, EVENTS_INDEX, EVENT_KIND, answer=EventAnswer, content_type=EVENTS_TYPE)
+    @operation(
+        Scope.NODE_READ, EVENTS_INDEX, EVENT_KIND, EVENT_NAME, REPLAY, answer=EventAnswer, content_type=EVENTS_TYPE
+    )
     async def stream(self, request: Request) -> Response:
-        """Stream changes to members, or to services and checks, as server-sent events."""
-        kinds = parse_kinds(request.query().every("kind") or MEMBERS)
-        scopes = [Scope.NODE_READ if kind is EventKind.MEMBER else Scope.SERVICE_READ for kind in sorted(kinds)]
+        """Stream changes to members, services and checks, and user events, as server-sent events."""
+        query, bus, messaging = request.query(), self._facade.events, self._facade.messaging
+        kinds = parse_kinds(query.every("kind") or MEMBERS)
+        scopes = [SCOPES[kind] for kind in sorted(kinds)]
         for scope in scopes:
             self._access.require(scope, request)
-        given = filter(None, (request.query().first("index"), request.headers().get("Last-Event-ID")))
+        name, replay = query.first("name") or None, query.flag("replay")
+        if replay and kinds != USER:
+            raise InvalidRequest("replay needs kind=user alone: use index=0 to replay other kinds")
+        given = filter(None, (query.first("index"), request.headers().get("Last-Event-ID")))
         try:
-            index = max(map(parse_index, given), default=self._facade.events.last_index(kinds))
+            index = max(map(parse_index, given), default=None)
         except ValueError as error:
             raise InvalidRequest(f"index: {error}") from None
         if request.method == "HEAD":
             return Response(b"", 200, EVENTS_TYPE)
+        earlier = messaging.earlier(name) if replay and index is None else ()
+        if index is None:
+            index = messaging.start_index(name, replay=replay) if kinds == USER else bus.last_index(kinds)
         checks = [self._access.follow(scope, request) for scope in scopes]
-        body = follow(self._facade.events, index, request.closing, lambda: all(check() for check in checks), kinds)
+        body = follow(
+            bus, index, request.closing, lambda: all(check() for check in checks), kinds, name=name, earlier=earlier
+        )
         response = self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, self._end)
         self._counter.streams += 1
         return response
@@ -116,10 +142,23 @@ def read_moment(text: str) -> float:
 
 
 async def follow(
-    bus: EventBus, index: int, closing: trio.Event, may_follow: Callable[[], bool], kinds: Kinds = MEMBERS
+    bus: EventBus,
+    index: int,
+    closing: trio.Event,
+    may_follow: Callable[[], bool],
+    kinds: Kinds = MEMBERS,
+    *,
+    name: str | None = None,
+    earlier: Sequence[UserEvent] = (),
 ) -> AsyncIterator[bytes]:
-    """Yield the stream's body from `index` on, until `closing` is set or `may_follow` returns False."""
+    """Yield the stream's body from `index` on, until `closing` is set or `may_follow` returns False.
+
+    `name` selects user events. The `earlier` events come first; they are not on the bus, so they all carry `index`.
+    """
     yield b"retry: 2000\nid: %d\n\n" % index
+    for start in range(0, len(earlier), BATCH_MAX):
+        yield b"".join(_event_text(Event(index, time.time(), one)) for one in earlier[start : start + BATCH_MAX])
+        await yield_if_busy()
     while not closing.is_set():
         if not may_follow():
             yield END_TEXT
@@ -131,14 +170,20 @@ async def follow(
             if since > 0:  # index 0 asks for whatever is retained, so nothing is missing
                 yield b"event: gap\ndata: %b\n\n" % encode_json({"since": since, "until": until})
         if batch.entries:
-            yield b"".join(map(_event_text, batch.entries))
             index = batch.entries[-1].index
-            with trio.move_on_after(PACE_S):
+            selected = [event for event in batch.entries if _has_name(event, name)]
+            yield b"".join(map(_event_text, selected)) or b"id: %d\n\n" % index  # keeps the resume position current
+            has_user_events = any(isinstance(event.change, UserEvent) for event in batch.entries)
+            with trio.move_on_after(USER_PACE_S if has_user_events else PACE_S):
                 await closing.wait()
         elif (
             not await wait_unless_closing(partial(bus.wait_above, index, kinds), closing, HEARTBEAT_S) and may_follow()
         ):
             yield b":\n\n"
+
+
+def _has_name(event: Event, name: str | None) -> bool:
+    return not isinstance(event.change, UserEvent) or name in (None, event.change.name)
 
 
 @lru_cache(RING_MAX)
@@ -147,13 +192,30 @@ def _event_json(event: Event) -> bytes:
 
 
 def _event_text(event: Event) -> bytes:
-    return b"id: %d\nevent: %b\ndata: %b\n\n" % (event.index, event.change.kind.value.encode(), _event_json(event))
+    # caching user events would keep a second copy of their payloads
+    data = encode_json(event_answer(event)) if isinstance(event.change, UserEvent) else _event_json(event)
+    return b"id: %d\nevent: %b\ndata: %b\n\n" % (event.index, event.change.kind.value.encode(), data)
 
 
 def event_answer(event: Event) -> AnyEventAnswer:
     """Serialize an event."""
     change = event.change
     header: EventHeader = {"index": event.index, "time": format_moment(event.at), "at": event.at}
+    if isinstance(change, UserEvent):
+        return {
+            **header,
+            "event": "user-event",
+            "id": change.id,
+            "name": change.name,
+            "payload": change.payload,
+            "sender": change.sender,
+            "sender_id": change.sender_id,
+            "ltime": change.ltime,
+            "coalesce": change.coalesce,
+        }
+    if isinstance(change, EventsLost):
+        sender, sender_id = change.sender, change.sender_id
+        return {**header, "event": "user-lost", "sender": sender, "sender_id": sender_id, "count": change.count}
     if isinstance(change, ServiceChange):
         return {
             **header,

@@ -7,6 +7,7 @@ from shoal.api.native.cluster import ClusterRoutes
 from shoal.api.native.event import EventRoutes
 from shoal.api.native.key import KeyRoutes
 from shoal.api.native.license import LicenseRoutes
+from shoal.api.native.messaging import MessagingRoutes
 from shoal.api.native.probe import add_probe_routes
 from shoal.api.native.revocation import RevocationRoutes
 from shoal.api.native.service import ServiceListRoutes
@@ -27,6 +28,7 @@ def add_native_routes(app: HttpApp, facade: Facade, access: Access, counter: Req
         SignInRoutes(facade, access),
         ServiceListRoutes(facade, access),
     )
+    messaging = MessagingRoutes(facade, access, counter)
     routes = (
         ("/v1/cluster/identity", GET_HEAD, cluster.identity),
         ("/v1/cluster/members", GET_HEAD, cluster.members),
@@ -40,6 +42,14 @@ def add_native_routes(app: HttpApp, facade: Facade, access: Access, counter: Req
         ("/v1/cluster/tags", PUT, cluster.tags),
         ("/v1/cluster/events", GET_HEAD, events.stream),
         ("/v1/cluster/history", GET_HEAD, events.history),
+        ("/v1/cluster/user-events", GET_HEAD, messaging.recent),
+        ("/v1/cluster/user-events", POST, messaging.fire),
+        ("/v1/cluster/queries", GET_HEAD, messaging.receive_queries),
+        ("/v1/cluster/queries", POST, messaging.query),
+        ("/v1/cluster/queries/<query_id>/response", POST, messaging.respond),
+        ("/v1/cluster/queries/<query_id>/decline", POST, messaging.decline),
+        ("/v1/cluster/messages", GET_HEAD, messaging.receive_messages),
+        ("/v1/cluster/messages", POST, messaging.send),
         ("/v1/cluster/keys", GET_HEAD, keys.list),
         ("/v1/cluster/keys", POST, keys.add),
         ("/v1/cluster/keys/<key_id>/use", POST, keys.use),

@@ -26,7 +26,7 @@ CODES_MAX: Final = 16
 TOKEN_NAME: Final = "page"
 TOKEN_LASTS_S: Final = 8 * 3_600.0
 """One working day. The dashboard keeps the token only in memory, so closing the tab also discards it."""
-TOKEN_SCOPES: Final = (Scope.NODE_READ.value, Scope.SERVICE_READ.value)
+TOKEN_SCOPES: Final = (Scope.NODE_READ.value, Scope.SERVICE_READ.value, Scope.EVENT_READ.value)
 """Just enough for what the dashboard shows."""
 
 

@@ -20,6 +20,7 @@ GROUPS: Final = (
     ("shoal.api.nomad.", "Nomad", "Nomad's agent API and its service discovery."),
     ("shoal.api.consul.agent.", "Consul agent", "Consul's agent API: this node, its services and checks."),
     ("shoal.api.consul.catalog.", "Consul catalog", "The services, checks and coordinates of the whole cluster."),
+    ("shoal.api.consul.event", "Consul events", "Fire and list user events."),
     ("shoal.api.consul.", "Consul, without effect", "Stubs for Consul features that Shoal does not have."),
     ("shoal.api.", "Pages", "The dashboard and this API reference."),
 )

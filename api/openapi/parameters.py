@@ -22,8 +22,15 @@ MEMBER_TAG: Final = Parameter("tag", "Filter by tag, as `key` or `key=value`. Re
 SERVICE_TAG: Final = Parameter("tag", "Filter by service tag. Repeat to require all.", list[str])
 EVENTS_INDEX: Final = Parameter("index", "Start after this event. Use 0 to replay all retained events.", Index)
 EVENT_KIND: Final = Parameter(
-    "kind", "Any of `member` (the default), `service` and `check`. The last two need `service:read`.", list[str]
+    "kind",
+    "Any of `member` (the default), `service` and `check`, which need `service:read`, and `user`, which needs "
+    "`event:read`.",
+    list[str],
 )
+EVENT_NAME: Final = Parameter("name", "Only user events with this exact name.")
+EVENT_LIMIT: Final = Parameter("limit", "The maximum number of events. The default is 256, the limit 4,096.", Index)
+REPLAY: Final = Parameter("replay", "With `kind=user` and no index, begin with all events that the node holds.", bool)
+QUERY_NAME: Final = Parameter("name", "Only queries with this exact name.")
 SINCE: Final = Parameter("since", "An RFC 3339 time, or an age such as `15m`. The default is one hour ago.")
 STAY: Final = Parameter("stay", "Keep the agent running, so that it can rejoin later.", bool)
 FORCE: Final = Parameter("force", "Proceed even if a member has not confirmed the key and may be cut off.", bool)
@@ -71,6 +78,11 @@ SERVICES: Final = Parameter("name", "Service name. Repeatable.", list[str], is_r
 SOURCE: Final = Parameter("source", "Name of the source service.", is_required=True)
 DESTINATION: Final = Parameter("destination", "Name of the destination service.", is_required=True)
 SOURCE_KIND: Final = Parameter("source-type", "Must be `consul`.")
+EVENT_FILTERS: Final = (
+    Parameter("node", "A regular expression for the names of the members that deliver the event."),
+    Parameter("service", "A regular expression. Only members with a matching service deliver the event."),
+    Parameter("tag", "A regular expression for a tag of that service. Requires `service`."),
+)
 BLOCKING: Final = (INDEX, WAIT, STALE, CONSISTENT, DC, PRETTY)
 """The parameters of every blocking query."""
 CHOICE: Final = (*BLOCKING, NEAR, NODE_META)
@@ -81,6 +93,7 @@ PATH_PARAMETERS: Final = {
     "node": "A member's name, `name.region` or ID.",
     "key_id": "Key ID (8 hex digits), from GET /v1/cluster/keys.",
     "token_id": "Token ID, from GET /v1/cluster/tokens.",
+    "query_id": "Query ID, from GET /v1/cluster/queries.",
     "peer_id": "Peer ID (26 characters), from GET /v1/peers.",
     "address": "A member's gossip address (host:port).",
     "state": "`passing`, `warning`, `critical` or `any`.",

@@ -1,17 +1,21 @@
 """`shoal monitor`: prints an agent's event stream."""
 
+import base64
 from typing import Any
 
 import click
 
-from shoal.node.cli.output import format_time, paint_status, print_json_line, print_text
+from shoal.node.cli.output import format_payload, format_time, paint_status, print_json_line, print_text
 from shoal.node.cli.session import Session, agent_command
+from shoal.node.client.error import RefusedError
 from shoal.node.client.event_feed import EventFeed
 from shoal.node.client.server_event import ServerEvent
 from shoal.protocol.escape import escape
 
 MEMBER_WIDTH = len("member-conflict")
 CATALOG_WIDTH = len("service-deregister")
+PAYLOAD_SHOWN_MAX = 200
+"""Characters of a payload in the text form. --json has all of it."""
 
 
 @click.command()
@@ -22,14 +26,16 @@ CATALOG_WIDTH = len("service-deregister")
     "--kind",
     "kinds",
     multiple=True,
-    default=["member"],
     metavar="KINDS",
-    help="Events to show: member (the default), service or check. Separate several with commas.",
+    help="Events to show: member, user, service or check. Separate several with commas.",
 )
 @click.option("--count", type=click.IntRange(min=1), metavar="N", help="Exit after N events.")
 @agent_command
 def monitor(session: Session, index: int | None, kinds: tuple[str, ...], count: int | None) -> None:
     """Stream cluster events from the agent until you press Ctrl-C.
+
+    By default it shows member events, and also user events if the token may read them. With --json the default is
+    member events alone, and payloads are in base64.
 
     If the connection drops, the command reconnects and resumes where it stopped. A `gap` event means that some events
     were lost. With --json, each event is one line and has more fields, such as a member's ID and incarnation.
@@ -40,14 +46,25 @@ def monitor(session: Session, index: int | None, kinds: tuple[str, ...], count: 
       shoal monitor --kind service,check
       shoal monitor --json | jq -r 'select(.event == "member-failed").name'
     """
-    width = MEMBER_WIDTH if kinds == ("member",) else CATALOG_WIDTH
-    for seen, event in enumerate(_follow(session, index, kinds), start=1):
+    width = MEMBER_WIDTH if kinds in ((), ("member",)) else CATALOG_WIDTH
+    feed = _follow(session, index, kinds) if kinds else _follow_default(session, index)
+    for seen, event in enumerate(feed, start=1):
         if session.as_json:
             print_json_line(_as_line(event))
         else:
             _print_event(event, width)
         if seen == count:
             return
+
+
+def _follow_default(session: Session, index: int | None) -> EventFeed:
+    if not session.as_json:
+        try:
+            return _follow(session, index, ("member", "user")).open()
+        except RefusedError as error:
+            if error.status not in (400, 403):  # an agent without user events, or a token without event:read
+                raise
+    return _follow(session, index, ("member",))
 
 
 def _follow(session: Session, index: int | None, kinds: tuple[str, ...]) -> EventFeed:
@@ -81,6 +98,10 @@ def _columns(kind: str, data: dict[str, Any]) -> tuple[str, ...]:
         return escape(str(data.get(key) or ""))
 
     status = paint_status(str(data.get("status") or "removed"))
+    if kind == "user-event":
+        return text("name"), f"from {text('sender')}", _show_payload(data.get("payload"))
+    if kind == "user-lost":
+        return (f"{text('count')} from {text('sender')}",)
     if kind.startswith("service-"):
         instance = "" if text("service_id") == text("service") else f"id={text('service_id')}"
         details = (f"{key}={text(key)}" for key in ("address", "port") if text(key))
@@ -91,3 +112,12 @@ def _columns(kind: str, data: dict[str, Any]) -> tuple[str, ...]:
         service = text("service") or text("service_id")  # the name is unknown once the service is gone
         return text("node"), service, text("check_id"), f"{text('previous') or 'new'} -> {status}"
     return text("name") or "?", text("address"), status
+
+
+def _show_payload(encoded: object) -> str:
+    try:
+        payload = base64.b64decode(str(encoded or ""))
+    except ValueError:
+        return "?"
+    shown = format_payload(payload)
+    return shown if len(shown) <= PAYLOAD_SHOWN_MAX else f"{shown[:PAYLOAD_SHOWN_MAX]}... ({len(payload):,} bytes)"

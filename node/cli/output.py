@@ -125,6 +125,14 @@ def paint_status(status: str) -> str:
     return click.style(shown, fg=style) if style else shown
 
 
+def format_payload(payload: bytes) -> str:
+    r"""Show any bytes on one line: as escaped text if they are UTF-8, and otherwise with `\xNN` for all but ASCII."""
+    try:
+        return escape(payload.decode())
+    except UnicodeDecodeError:
+        return payload.decode("latin-1").encode("unicode_escape").decode()
+
+
 def format_duration(seconds: float) -> str:
     """Format a duration in a single unit, such as 350 us, 3.2 s or 2 h. Invalid values become "-"."""
     if not 0 <= seconds < SECONDS_MAX:  # NaN too

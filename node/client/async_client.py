@@ -2,13 +2,15 @@
 
 import os
 import sys
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from dataclasses import fields
 from functools import partial, wraps
 from pathlib import Path
 from typing import Concatenate, ParamSpec, Self, TypedDict, TypeVar, Unpack
 
 from shoal.node.client.exchange import DEFAULT_URL, Params
 from shoal.node.client.http import Client, ClusterEvent, ClusterEvents, E, MemberEvent
+from shoal.node.client.stream import Query, ReceivedQuery, Stream, payload_fields
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -43,6 +45,67 @@ def _in_thread(
         return await run_in_thread(partial(method, self.client, *args, **keywords))
 
     return run
+
+
+class AsyncStream(AsyncIterator[T]):
+    """The async version of `Stream`. It connects on entering `async with`, or else when the iteration begins.
+
+    Cancelling the wait for an item closes the stream.
+    """
+
+    def __init__(self, connect: Callable[[], Stream[T]]) -> None:
+        self._connect = connect
+        self._stream: Stream[T] | None = None
+
+    async def __aenter__(self) -> Self:
+        await self._open()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def __anext__(self) -> T:
+        stream = await self._open()
+        try:
+            item: T | None = await run_in_thread(partial(next, stream, None))
+        except BaseException:
+            stream.close()  # releases the thread that is waiting for an item
+            raise
+        if item is None:
+            raise StopAsyncIteration
+        return item
+
+    async def aclose(self) -> None:
+        """End the iteration, even if another task is waiting for the next item."""
+        if self._stream is not None:
+            self._stream.close()
+
+    async def _open(self) -> Stream[T]:
+        if self._stream is None:
+            self._stream = await run_in_thread(self._connect)
+        return self._stream
+
+
+class AsyncQuery(ReceivedQuery):
+    """The async version of `Query`."""
+
+    async def respond(self, payload: bytes = b"") -> None:
+        """Send a response of up to 64 KiB."""
+        await run_in_thread(partial(self._finish, "response", payload_fields(payload)))
+
+    async def decline(self) -> None:
+        """Finish without a response, so that the sender need not wait for the timeout."""
+        await run_in_thread(partial(self._finish, "decline"))
+
+
+def _as_stream(
+    method: Callable[Concatenate[Client, P], Stream[T]],
+) -> Callable[Concatenate["AsyncClient", P], AsyncStream[T]]:
+    @wraps(method)
+    def stream(self: "AsyncClient", /, *args: P.args, **keywords: P.kwargs) -> AsyncStream[T]:
+        return AsyncStream(partial(method, self.client, *args, **keywords))
+
+    return stream
 
 
 class AsyncClient:
@@ -90,6 +153,22 @@ class AsyncClient:
         """The async version of `Client.watch`."""
         return _iterate(self.client.watch(index, kinds=kinds))
 
+    def respond(self, name: str | None = None) -> AsyncStream[AsyncQuery]:
+        """The async version of `Client.respond`."""
+
+        def connect() -> Stream[AsyncQuery]:
+            queries = self.client.respond(name)
+            copies = (AsyncQuery(*(getattr(query, one.name) for one in fields(Query))) for query in queries)
+            return Stream(copies, queries.close)
+
+        return AsyncStream(connect)
+
+    subscribe = _as_stream(Client.subscribe)
+    query = _as_stream(Client.query)
+    messages = _as_stream(Client.messages)
+    fire = _in_thread(Client.fire)
+    user_events = _in_thread(Client.user_events)
+    send = send_message = _in_thread(Client.send_message)
     identity = _in_thread(Client.identity)
     members = _in_thread(Client.members)
     history = _in_thread(Client.history)

@@ -13,7 +13,7 @@ class Deadline:
 
     def __init__(self, limit_s: float) -> None:
         self.limit_s = limit_s
-        self._is_ended = False
+        self.is_ended = False
         self._socket: socket.socket | None = None
         self.renew()
 
@@ -23,13 +23,13 @@ class Deadline:
     def remaining_s(self) -> float:
         """Return the seconds left. Raises TimeoutError if the deadline has passed or `end` was called."""
         remaining = self._at - time.monotonic()
-        if remaining <= 0 or self._is_ended:
+        if remaining <= 0 or self.is_ended:
             raise TimeoutError
         return remaining
 
     def end(self) -> None:
         """Expire the deadline now, and wake any thread that is blocked on the socket. Thread-safe."""
-        self._is_ended = True
+        self.is_ended = True
         if self._socket is not None:
             with contextlib.suppress(OSError):  # it is closed
                 socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # bypasses TLS, which is not thread-safe

@@ -1,8 +1,9 @@
 """Follows an agent's event stream across reconnects."""
 
 import contextlib
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from threading import Event
+from typing import Self
 
 from shoal.node.client.deadline import Deadline
 from shoal.node.client.error import StreamBrokenError, UnreachableError
@@ -18,13 +19,22 @@ RETRY_PAUSE_MAX_S = 10.0
 class EventFeed(Iterator[ServerEvent]):
     """Iterates over server-sent events. When the stream breaks, it reconnects and resumes from the last index.
 
-    It starts after the event `index`. Pass 0 for all retained events, or None for new events only.
+    It starts after the event `index`. Pass 0 for all retained events, or None for new events only. `path` selects
+    another stream than the cluster's events, and `params` are added to every request.
 
     Raises:
         ClientError: if the first connection fails, or the agent rejects a later one.
     """
 
-    def __init__(self, client: HttpClient, index: int | None = None, kinds: str | Iterable[str] = "member") -> None:
+    def __init__(
+        self,
+        client: HttpClient,
+        index: int | None = None,
+        kinds: str | Iterable[str] = "member",
+        *,
+        path: str = EVENTS_PATH,
+        params: Mapping[str, str] | None = None,
+    ) -> None:
         self.index = index
         self.when_open: Callable[[], None] | None = None
         """Called after each successful connection."""
@@ -32,12 +42,19 @@ class EventFeed(Iterator[ServerEvent]):
         """Called with the reason for a disconnect and the seconds until the next attempt."""
         self._kinds = kinds if isinstance(kinds, str) else ",".join(kinds)
         self._client = client
+        self._path = path
+        self._params = dict(params or {})
         self._closed = Event()
         self._deadline: Deadline | None = None
         self._events = self._follow()
 
     def __next__(self) -> ServerEvent:
-        return next(self._events)
+        return next(filter(None, self._events))
+
+    def open(self) -> Self:
+        """Connect now instead of at the first `next`, so that nothing that happens after this call is missed."""
+        next(self._events, None)
+        return self
 
     def close(self) -> None:
         """End the iteration, even if another thread is waiting for the next event. Thread-safe."""
@@ -47,14 +64,17 @@ class EventFeed(Iterator[ServerEvent]):
         with contextlib.suppress(ValueError):  # another thread waits in it, and will find it closed
             self._events.close()
 
-    def _follow(self) -> Generator[ServerEvent]:
+    def _follow(self) -> Generator[ServerEvent | None]:
+        """Yield the events, and None whenever a connection has been made."""
         met, pause_s = False, RETRY_PAUSE_S
         while not self._closed.is_set():
             is_connected = False
             try:
                 for event in self._connect():
-                    if not is_connected and self.when_open is not None:
-                        self.when_open()
+                    if not is_connected:
+                        if self.when_open is not None:
+                            self.when_open()
+                        yield None
                     is_connected, met, pause_s = True, True, RETRY_PAUSE_S
                     self.index = event.index if event.index is not None else self.index
                     if event.data is not None:
@@ -80,7 +100,7 @@ class EventFeed(Iterator[ServerEvent]):
         params = {} if self.index is None else {"index": str(self.index)}
         if self._kinds != "member":
             params["kind"] = self._kinds
-        return self._client.events(EVENTS_PATH, params, deadline=self._deadline)
+        return self._client.events(self._path, params | self._params, deadline=self._deadline)
 
     def _pause(self, duration_s: float) -> None:
         self._closed.wait(duration_s)

@@ -84,9 +84,16 @@ class HttpClient:
             return Response(response.status, _read_body(response))
 
     def events(
-        self, path: str, params: Params = (), silence_max_s: float = 0.0, deadline: Deadline | None = None
+        self,
+        path: str,
+        params: Params = (),
+        silence_max_s: float = 0.0,
+        deadline: Deadline | None = None,
+        body: object = None,
     ) -> Iterator[ServerEvent]:
         """Yield server-sent events until the server closes the stream or `deadline.end` is called.
+
+        The request is a GET, or a POST if it has a `body`.
 
         Raises:
             StreamBrokenError: if the stream breaks, or stays silent for `silence_max_s` seconds.
@@ -94,7 +101,8 @@ class HttpClient:
         silence_max_s = silence_max_s or EVENTS_SILENCE_MAX_S
         deadline = deadline or Deadline(min(silence_max_s, self.timeout_s))
         with self._translate_errors(deadline), contextlib.closing(self._connection(deadline)) as connection:
-            response = self._request(connection, "GET", path, params, None, accept="text/event-stream")
+            method = "GET" if body is None else "POST"
+            response = self._request(connection, method, path, params, body, accept="text/event-stream")
             if response.status != 200:
                 self.refuse(Response(response.status, _read_body(response)))
             deadline.limit_s = silence_max_s

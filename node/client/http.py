@@ -1,17 +1,20 @@
 """`Client`, with a typed method for each route of the native API."""
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self, TypeVar, cast, overload
 
 import msgspec
 
 from shoal.api.native import answers
-from shoal.node.client.error import ClientError
+from shoal.node.client.deadline import Deadline
+from shoal.node.client.error import ClientError, StreamBrokenError
 from shoal.node.client.event_feed import EventFeed
 from shoal.node.client.exchange import DEFAULT_URL, HttpClient, Params, segment
+from shoal.node.client.server_event import ServerEvent
+from shoal.node.client.stream import QUERIES_PATH, Query, Stream, payload_fields
 from shoal.node.client.token_file import find_token
 from shoal.node.config.text import read_path, unquote, unquote_path
 
@@ -21,8 +24,24 @@ ROTATE_TIMEOUT_S = 60.0
 """A rotation waits for all members to confirm the new key."""
 WAIT_S = 60.0
 """The default duration of a blocking query."""
+SEND_TIMEOUT_S = 10.0
+"""How long a direct message waits for its acknowledgment by default."""
 
 _EVENT_TYPES: dict[str, Any] = {"service": answers.ServiceEventAnswer, "check": answers.CheckEventAnswer}
+"""By the first word of the event's name."""
+_MESSAGING_TYPES: dict[str, Any] = {
+    "user-event": answers.UserEventAnswer,
+    "user-lost": answers.EventsLostAnswer,
+    "gap": answers.GapAnswer,
+    "ack": answers.QueryAckAnswer,
+    "response": answers.QueryResponseAnswer,
+    "done": answers.QueryDoneAnswer,
+    "query": answers.QueryAnswer,
+    "message": answers.MessageAnswer,
+}
+
+Delivery = answers.UserEventAnswer | answers.EventsLostAnswer | answers.GapAnswer
+"""What `subscribe` yields. The `event` field tells them apart."""
 
 T = TypeVar("T")
 
@@ -63,7 +82,8 @@ class ClusterEvents(Iterator[E]):
             if event.kind == "gap":
                 return self._item(_convert(event.data, dict[str, int])["until"] - 1, None)
             if event.kind != "end":  # the agent repeats the reason when it rejects the next connection
-                change = _convert(event.data, _EVENT_TYPES.get(event.kind.partition("-")[0], answers.EventAnswer))
+                kind = _MESSAGING_TYPES.get(event.kind) or _EVENT_TYPES.get(event.kind.partition("-")[0])
+                change: Any = _convert(event.data, kind or answers.EventAnswer)
                 return self._item(change["index"], change)
         raise StopIteration
 
@@ -170,7 +190,7 @@ class Client(HttpClient):
         return MemberEvents(EventFeed(self, index))
 
     def watch(self, index: int | None = None, *, kinds: str | Iterable[str] = "member") -> ClusterEvents[ClusterEvent]:
-        """Like `member_events`, but for any of the kinds "member", "service" and "check"."""
+        """Like `member_events`, but for any of the kinds "member", "service", "check" and "user"."""
         return ClusterEvents(EventFeed(self, index, kinds), ClusterEvent)
 
     def history(self, since: str = "1h") -> answers.HistoryAnswer:
@@ -254,6 +274,137 @@ class Client(HttpClient):
         timeout_s = wait_s * 17 / 16 + self.timeout_s  # the agent adds up to a sixteenth as jitter
         return self.request("GET", path, params, answer=answer, timeout_s=timeout_s)
 
+    # --- user events, queries and direct messages -------------------------------------------------
+
+    def fire(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        nodes: Sequence[str] = (),
+        tags: Mapping[str, str] | None = None,
+        service: str | None = None,
+        coalesce: bool = False,
+    ) -> answers.FiredAnswer:
+        """Fire a user event.
+
+        Args:
+            name: the event's name.
+            payload: any bytes, up to 8 KiB.
+            nodes: deliver it only on the members with these names.
+            tags: deliver it only on members whose tags match these regular expressions.
+            service: deliver it only on members that have a service matching this regular expression.
+            coalesce: let members skip the event if a newer one with the same name follows soon.
+
+        Raises:
+            RefusedError: with status 429 if the agent is firing faster than the cluster can take. Try again later.
+        """
+        body = _addressed(name, payload, nodes, tags) | {"service": service, "coalesce": coalesce}
+        return self.request("POST", "/v1/cluster/user-events", body=body, answer=answers.FiredAnswer)
+
+    def user_events(self, name: str | None = None, *, limit: int = 256) -> answers.UserEventsAnswer:
+        """Return the latest user events that the agent has delivered, oldest first."""
+        params = _name_filter(name) | {"limit": str(limit)}
+        return self.request("GET", "/v1/cluster/user-events", params, answer=answers.UserEventsAnswer)
+
+    def subscribe(self, name: str | None = None, *, replay: bool = False) -> Stream[Delivery]:
+        """Iterate over user events from now on, or with `replay` from the oldest that is retained.
+
+        The stream reconnects and resumes if the connection breaks. Items whose `event` is "user-lost" or "gap"
+        report events that could not be delivered.
+        """
+        params = _name_filter(name) | ({"replay": "true"} if replay else {})
+        feed = EventFeed(self, kinds="user", params=params).open()
+        return Stream(_typed(feed), feed.close)
+
+    def query(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        nodes: Sequence[str] = (),
+        tags: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+    ) -> Stream[answers.QueryProgressAnswer]:
+        """Send a query, and iterate over its "ack" and "response" items as they arrive. The last item is "done".
+
+        The filters work as in `fire`, and `timeout` is in seconds. Closing the stream cancels the query.
+
+        Raises:
+            UnreachableError: from the iteration, if the connection breaks before the query is done.
+        """
+        body = _addressed(name, payload, nodes, tags) | {"timeout": None if timeout is None else f"{timeout:f}s"}
+        deadline = Deadline(self.timeout_s)
+        events = self.events(QUERIES_PATH, deadline=deadline, body=body)
+        next(events, None)  # sends the request
+
+        def progress() -> Generator[answers.QueryProgressAnswer]:
+            try:
+                for item in _typed(events):
+                    yield item
+                    if item["event"] == "done":
+                        return
+                raise StreamBrokenError(f"{self.url} closed the stream before the query was done")
+            except StreamBrokenError:
+                if not deadline.is_ended:
+                    raise
+
+        return Stream(progress(), deadline.end)
+
+    def respond(self, name: str | None = None) -> Stream[Query]:
+        """Register as a responder, and iterate over the queries for the agent's node, reconnecting as needed.
+
+            with client.respond("load") as queries:
+                for query in queries:
+                    query.respond(b"0.42")
+
+        Closing the stream declines the queries that are still open.
+        """
+        feed = EventFeed(self, path=QUERIES_PATH, params=_name_filter(name)).open()
+        fields = ({key: value for key, value in item.items() if key != "event"} for item in _typed(feed))
+        return Stream((Query(**one, _client=self) for one in fields), feed.close)
+
+    def send_message(self, member: str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:
+        """Send up to 64 KiB to one member, and return once its node has acknowledged them.
+
+        Raises:
+            RefusedError: if the member is unknown, or has not acknowledged the message within `timeout` seconds. In the
+                second case the message may still have arrived.
+        """
+        body = {"to": member, "timeout": f"{timeout:f}s"} | payload_fields(payload)
+        self.call("POST", "/v1/cluster/messages", body=body, timeout_s=max(timeout, 0) + self.timeout_s)
+
+    @overload
+    def send(self, member: str, payload: bytes, /, *, timeout: float = SEND_TIMEOUT_S) -> None: ...
+    @overload
+    def send(self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0) -> Any: ...
+    def send(
+        self,
+        method: str,
+        path: str | bytes,
+        params: Params = (),
+        body: object = None,
+        timeout_s: float = 0.0,
+        *,
+        timeout: float = SEND_TIMEOUT_S,
+    ) -> Any:
+        """`send(member, payload)` is `send_message`; the payload must be bytes.
+
+        `send(method, path, ...)` sends `body` to any route and returns the decoded JSON. Prefer `request` for that.
+        """
+        if isinstance(path, str):
+            return super().send(method, path, params, body, timeout_s)
+        return self.send_message(method, path, timeout=timeout)
+
+    def messages(self) -> Stream[answers.MessageAnswer]:
+        """Iterate over the direct messages for the agent's node, beginning with those that are waiting.
+
+        The node has one inbox, so each message goes to one reader. Messages that the agent has already written to this
+        stream are lost if it is closed or breaks.
+        """
+        feed = EventFeed(self, path="/v1/cluster/messages").open()
+        return Stream(_typed(feed), feed.close)
+
     # --- keys, revocations and tokens -------------------------------------------------------------
 
     def keys(self) -> answers.KeysAnswer:
@@ -304,6 +455,22 @@ class Client(HttpClient):
     def revoke_token(self, token_id: str) -> answers.RevokedTokenAnswer:
         """Revoke a token immediately and permanently."""
         return self.request("DELETE", f"/v1/cluster/tokens/{segment(token_id)}", answer=answers.RevokedTokenAnswer)
+
+
+def _addressed(name: str, payload: bytes, nodes: Sequence[str], tags: Mapping[str, str] | None) -> dict[str, object]:
+    names = [nodes] if isinstance(nodes, str) else list(nodes)
+    return {"name": name, "nodes": names, "tags": dict(tags or {})} | payload_fields(payload)
+
+
+def _name_filter(name: str | None) -> dict[str, str]:
+    return {"name": name} if name else {}
+
+
+def _typed(events: Iterable[ServerEvent]) -> Generator[Any]:
+    """Validate the events of the messaging streams, and skip those of other kinds."""
+    for event in events:
+        if event.data is not None and event.kind in _MESSAGING_TYPES:
+            yield _convert({"event": event.kind} | _convert(event.data, dict), _MESSAGING_TYPES[event.kind])
 
 
 def _decode(body: bytes, kind: type[T]) -> T:

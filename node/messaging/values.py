@@ -9,7 +9,7 @@ from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.user_event import EventFilter
 
 __all__ = [
-    "Backpressure", "EventFilter", "EventsLost", "Message", "MessagesLost", "QueryAck", "QueryClosed", "QueryResponse",
+    "Backpressure", "EventFilter", "EventsLost", "Message", "QueryAck", "QueryClosed", "QueryResponse",
     "QueryResult", "QuerySummary", "SendFailed", "TooManyQueries", "UnknownMember", "UnsupportedMember", "UserEvent",
 ]  # fmt: skip
 
@@ -59,13 +59,6 @@ class Message:
     sender: str
     sender_id: str
     payload: bytes
-
-
-@dataclass(frozen=True, slots=True)
-class MessagesLost:
-    """Messages were discarded because the inbox was full."""
-
-    count: int
 
 
 class SendFailed(Exception):

@@ -25,12 +25,16 @@ REFUSAL = "refuses every request"
 SLOW: dict[str, dict[str, str]] = {
     "http": {
         "/v1/cluster/events": STREAM,
+        "/v1/cluster/queries": STREAM,
+        "/v1/cluster/messages": STREAM,
         "/v1/event/stream": STREAM,
         "/v1/agent/monitor": STREAM,
         "/v1/service/": REFUSAL,
     },
     "consul": {
         "/v1/cluster/events": STREAM,
+        "/v1/cluster/queries": STREAM,
+        "/v1/cluster/messages": STREAM,
         "/v1/agent/monitor": STREAM,
         "/v1/agent/host": FILES,
         "/v1/agent/join/<rest:address>": CHANGE,

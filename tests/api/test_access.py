@@ -44,6 +44,11 @@ ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/cluster/explain/<path:node>": {"GET": Scope.NODE_READ},
     "/v1/cluster/events": {"GET": Scope.NODE_READ},
     "/v1/cluster/history": {"GET": Scope.NODE_READ},
+    "/v1/cluster/user-events": {"GET": Scope.EVENT_READ, "POST": Scope.EVENT_WRITE},
+    "/v1/cluster/queries": {"GET": Scope.EVENT_WRITE, "POST": Scope.EVENT_WRITE},
+    "/v1/cluster/queries/<query_id>/response": {"POST": Scope.EVENT_WRITE},
+    "/v1/cluster/queries/<query_id>/decline": {"POST": Scope.EVENT_WRITE},
+    "/v1/cluster/messages": {"GET": Scope.EVENT_READ, "POST": Scope.EVENT_WRITE},
     "/v1/cluster/force-leave": {"POST": Scope.ADMIN},
     "/v1/cluster/maintenance": {"GET": Scope.NODE_READ, "PUT": Scope.ADMIN},
     "/v1/cluster/leave": {"POST": Scope.ADMIN},
@@ -141,8 +146,8 @@ CONSUL_ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/connect/ca/configuration": {"GET": OPEN, "PUT": OPEN},
     "/v1/connect/ca/roots": {"GET": OPEN},
     "/v1/discovery-chain/<rest:name>": {"GET": OPEN, "POST": OPEN},
-    "/v1/event/list": {"GET": OPEN},
-    "/v1/event/fire/<rest:name>": {"PUT": OPEN},
+    "/v1/event/list": {"GET": Scope.EVENT_READ},
+    "/v1/event/fire/<rest:name>": {"PUT": Scope.EVENT_WRITE},
     "/v1/session/list": {"GET": OPEN},
     "/v1/session/node/<rest:node>": {"GET": OPEN},
     "/v1/session/info/<rest:id>": {"GET": OPEN},
@@ -166,10 +171,13 @@ CONSUL_ROUTES: dict[str, dict[str, Scope | None]] = {
 FILTERED = {
     rule
     for rule, methods in CONSUL_ROUTES.items()
-    if rule in ("/v1/agent/members", "/v1/agent/services", "/v1/agent/checks")
+    if rule in ("/v1/agent/members", "/v1/agent/services", "/v1/agent/checks", "/v1/event/list")
     or (rule.startswith(("/v1/catalog/", "/v1/health/", "/v1/coordinate/")) and "GET" in methods)
 }
 """Lists of Consul's dialect that are answered as empty without the right."""
+
+STREAMS = ("/v1/cluster/events", "/v1/cluster/queries", "/v1/cluster/messages")
+"""Native routes whose GET does not end."""
 
 BEHIND = {"/v1/peers/self": {"GET", "PUT"}}
 """Methods that a more general rule serves for a path."""
@@ -223,7 +231,7 @@ def _bearer(token: str) -> dict[str, str]:
 
 async def _ask(app: QuartTrio, method: str, rule: str, headers: dict[str, str]) -> HttpResponse:
     target = concrete(rule, "nobody") + ARGUMENTS.get(rule, "")
-    if "events" in rule and method == "GET":  # a stream without end: its head is enough
+    if rule in STREAMS and method == "GET":  # a stream without end: its head is enough
         method = "HEAD"
     return await fetch_app(app, method, target, headers)
 
@@ -389,7 +397,7 @@ async def test_access_consul_query_opens_no_native_route(rule: str) -> None:
         view = _node()
         before, lookups = snapshot(view), count_calls(view.node.tokens, "find")
         target = concrete(rule, "nobody") + f"?token={ADMIN_TOKEN}"
-        asked_as = "HEAD" if "events" in rule else method
+        asked_as = "HEAD" if rule in STREAMS and method == "GET" else method
         answer = await fetch_app(make_consul_app(view, acl=True), asked_as, target)
         assert lookups == [], "nor is it looked up"
         assert snapshot(view) == before

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from tests.api.http_client import ADMIN, HttpResponse, fetch
 from tests.api.memory_node import MemoryNode
-from tests.api.test_access import ROUTES, concrete
+from tests.api.test_access import ROUTES, STREAMS, concrete
 from tests.effort import examples
 
 SENTENCE_LENGTH_MAX = 400
@@ -68,7 +68,7 @@ def _check(answer: HttpResponse) -> None:
 
 @settings(max_examples=examples(150), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(
-    rule=st.sampled_from(sorted(set(ROUTES) - {"/v1/cluster/events", "/v1/event/stream", "/v1/agent/monitor"})),
+    rule=st.sampled_from(sorted(set(ROUTES) - {*STREAMS, "/v1/event/stream", "/v1/agent/monitor"})),
     segment=_segments,
     method=_methods,
     query=_queries,

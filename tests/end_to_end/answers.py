@@ -22,7 +22,7 @@ from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.consul_cluster import CONSUL, consul_port
 
 TIMEOUT_S = 15.0
-STREAMS = ("/v1/cluster/events", "/v1/agent/monitor", "/v1/event/stream")
+STREAMS = ("/v1/cluster/events", "/v1/cluster/queries", "/v1/cluster/messages", "/v1/agent/monitor", "/v1/event/stream")
 """Responses without an end: only their heads are compared."""
 ENDS = {"/v1/cluster/leave", "/v1/agent/leave", "/v1/peers/self", "/v1/cluster/keys/rotate"}
 """Requests made only without a token, because with one they would end the agents or replace their keys."""
@@ -51,6 +51,7 @@ BODIES: dict[str, tuple[Any, ...]] = {
     "/v1/catalog/deregister": ({"Node": "printer"}, {}),
     "/v1/cluster/tags": ({"set": {"rack": "r1"}}, {"set": {"rack": 1}}, {"colour": "red"}),
     "/v1/cluster/tokens": ({"name": "reader", "scopes": ["node:read"]}, {"name": "reader", "scopes": ["all"]}),
+    "/v1/cluster/user-events": ({"name": "deploy", "text": "v2"}, {"name": "deploy", "payload": "*"}),
     "/v1/cluster/keys": ({}, {"key": "short"}),
     "/v1/cluster/revocations": ({"id": "short"},),
     "/v1/cluster/license": ({"license": "none"},),

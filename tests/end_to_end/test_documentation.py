@@ -11,7 +11,7 @@ from tests.end_to_end.consul_cluster import CONSUL, consul_port
 
 pytestmark = pytest.mark.end_to_end
 
-UNASKED = "leave|events|event/stream|monitor|peers/self"
+UNASKED = "leave|cluster/events|queries$|messages|event/stream|monitor|peers/self"
 """Routes that end the node, or do not end themselves."""
 AT_ONCE = '[parameters]\n"query.index" = 0\n'
 """With another index an answer waits for a change, which nobody makes."""

@@ -50,9 +50,9 @@ export async function change(method, path, body) {
   return (await send(path, { method, body: JSON.stringify(body) })).json();
 }
 
-/** Follow the events after an index for as long as the stream lasts; `seen` gets each kind and its data. */
-export async function follow(index, seen, signal) {
-  const answer = await send(`/v1/cluster/events?index=${index}`, { signal });
+/** Follow the events of some kinds after an index for as long as the stream lasts; `seen` gets each kind and its data. */
+export async function follow(index, kinds, seen, signal) {
+  const answer = await send(`/v1/cluster/events?index=${index}&kind=${kinds}`, { signal });
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   for (;;) {

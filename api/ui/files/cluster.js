@@ -14,10 +14,13 @@ const PAINTS_PER_SECOND = 4;
 const HOUR_S = 3600;
 /** Events kept for the timeline: a large cluster that starts makes one for each member. */
 const EVENTS_MAX = 20000;
+/** The latest user events, which the timeline marks and lists. */
+const USER_EVENTS_MAX = 200;
 
 export class Cluster extends EventTarget {
   members = new Map();
   events = [];
+  userEvents = [];
   about = {};
   #index = 0;
   #paint = 0;
@@ -37,7 +40,7 @@ export class Cluster extends EventTarget {
     for (;;) {
       this.#tell("live", "live");
       try {
-        await follow(this.#index, (kind, event) => this.#see(kind, event), this.#closing.signal);
+        await this.#follow();
         this.#tell("live", "disconnected");
       } catch (error) {
         if (this.#closing.signal.aborted) return;
@@ -46,6 +49,17 @@ export class Cluster extends EventTarget {
       }
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       await this.list().catch(() => undefined);
+    }
+  }
+
+  /** Follow member and user events, or member events alone if the token lacks `event:read`. */
+  async #follow() {
+    const open = (kinds) => follow(this.#index, kinds, (kind, event) => this.#see(kind, event), this.#closing.signal);
+    try {
+      await open("member,user");
+    } catch (error) {
+      if (error.status !== 403) throw error;
+      await open("member");
     }
   }
 
@@ -75,6 +89,11 @@ export class Cluster extends EventTarget {
     if (kind === "end") return;
     this.#index = event.index;
     event.at = readTime(event.time);
+    if (kind.startsWith("user-")) {
+      if (this.userEvents.push(event) > USER_EVENTS_MAX) this.userEvents.shift();
+      this.#changed();
+      return;
+    }
     this.events.push(event);
     if (this.events.length > EVENTS_MAX || this.events[0].at < Date.now() / 1000 - HOUR_S) {
       const since = Date.now() / 1000 - HOUR_S;

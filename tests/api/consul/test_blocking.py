@@ -40,7 +40,7 @@ LISTINGS = (
 )
 VACANT = (
     *("/v1/kv/x", "/v1/kv/x?recurse", "/v1/kv/?recurse", "/v1/kv/x?keys", "/v1/kv/?keys", "/v1/kv/x?raw"),
-    *("/v1/event/list", "/v1/event/list?name=x", "/v1/session/list", "/v1/session/node/n1", "/v1/query"),
+    *("/v1/session/list", "/v1/session/node/n1", "/v1/query"),
     *("/v1/session/info/c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0", "/v1/config/service-defaults", "/v1/config/"),
     *("/v1/config/proxy-defaults/global", "/v1/connect/intentions"),
 )

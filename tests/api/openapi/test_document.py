@@ -20,7 +20,7 @@ from tests.api.http_client import ADMIN, HttpResponse, fetch, fetch_app
 from tests.api.memory_node import ADMIN_TOKEN, WEAK_TOKEN, MemoryNode, id_of, member_id
 from tests.api.openapi.http_page import PAGE, render
 from tests.api.read_routes import GIVEN, make_view, target_of
-from tests.api.test_access import APPS
+from tests.api.test_access import APPS, STREAMS
 
 ROUTES = {name: {(one.path, one.method): one for one in read_routes(build(MemoryNode(), False))}
           for name, (build, _) in APPS.items()}  # fmt: skip
@@ -42,6 +42,8 @@ PATHS = GIVEN | {
     "/v1/cluster/tokens/<token_id>": id_of(WEAK_TOKEN),
     "/v1/peers/<path:peer_id>": member_id(2),
     "/v1/kv/<rest:key>": "",
+    "/v1/cluster/queries/<query_id>/response": "1/response",
+    "/v1/cluster/queries/<query_id>/decline": "1/decline",
     "/v1/query/<rest:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
     "/v1/connect/intentions/<rest_of_intentions:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
 }
@@ -51,6 +53,9 @@ DOCKER_CHECK = {"Name": "web", "Interval": "10s", "Script": "true", "Shell": "/b
 EXTERNAL = {"Node": "printer", "Address": "10.0.0.9"}
 BODIES: dict[tuple[str, str], Any] = {
     ("/v1/cluster/keys", "POST"): {},
+    ("/v1/cluster/user-events", "POST"): {"name": "deploy"},
+    ("/v1/cluster/queries", "POST"): {"name": "load"},
+    ("/v1/cluster/messages", "POST"): {"to": "n2"},
     ("/v1/cluster/revocations", "POST"): {"id": member_id(2), "revoked": True},
     ("/v1/cluster/tokens", "POST"): {"name": "x", "scopes": ["node:read"]},
     ("/v1/cluster/force-leave", "POST"): {"node": "n3"},
@@ -112,11 +117,14 @@ async def ask(name: str, path: str, method: str, body: object = None, recorder: 
     if path.startswith("/v1/cluster/keys/"):
         view = MemoryNode(1)  # alone, so that no other member has to confirm a key
         target = target.replace("web", (await view.keys.add(None)).id)
+    if path.startswith("/v1/cluster/queries/"):
+        view.messaging.respond()
+        view.ask(2, "load")
     app = APPS[name][0](view, False)
     if recorder is not None:
         recorder.types.clear()  # the node decoded JSON when it started
     sent = b"" if body is None else msgspec.json.encode(body)
-    return await fetch_app(app, "HEAD" if path.endswith("/events") else method, target, ADMIN, sent)
+    return await fetch_app(app, "HEAD" if path in STREAMS and method == "GET" else method, target, ADMIN, sent)
 
 
 def _operation(name: str, path: str, method: str) -> Operation:

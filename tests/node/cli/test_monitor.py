@@ -1,5 +1,6 @@
 """`shoal monitor`: events, and reconnecting."""
 
+import base64
 import json
 import re
 from collections.abc import Sequence
@@ -12,6 +13,7 @@ from tests.node.cli.conftest import Run
 from tests.node.cli.fake_agent import ID_3, Asked, FakeAgent, Reply
 
 EVENTS = "GET /v1/cluster/events"
+KINDS = ("kind", "member,user")
 OPENING = b"retry: 2000\nid: 40\n\n"
 
 
@@ -86,7 +88,7 @@ def test_monitor_goes_on_where_the_stream_broke(agent: FakeAgent, run: Run) -> N
 
     result = run("monitor", "--count", "2")
 
-    assert [asked.params for asked in agent.asked] == [[], [("index", "41")]]
+    assert [asked.params for asked in agent.asked] == [[KINDS], [("index", "41"), KINDS]]
     assert len(result.stdout.splitlines()) == 2
     assert "closed the stream; trying again in 1 s" in result.stderr
 
@@ -96,7 +98,7 @@ def test_monitor_resumes_from_the_opening_if_nothing_happened(agent: FakeAgent, 
     in_turn(agent, [stream(OPENING), stream(event(41), holds=True)])
 
     assert run("monitor", "--count", "1").exit_code == 0
-    assert agent.last().params == [("index", "40")]
+    assert agent.last().params == [("index", "40"), KINDS]
 
 
 def test_monitor_ends_when_the_agent_refuses(agent: FakeAgent, run: Run) -> None:
@@ -160,3 +162,25 @@ def test_monitor_shows_service_and_check_events(agent: FakeAgent, run: Run) -> N
     assert all(word in service for word in ("n3", "web-1", "8080", "v1"))
     assert all(word in check for word in ("n3", "web", "up", "passing", "critical"))
     assert ("kind", "service,check") in agent.asked[0].params
+
+
+@pytest.mark.parametrize("status", [400, 403])
+def test_monitor_falls_back_to_member_events(agent: FakeAgent, run: Run, status: int) -> None:
+    """An older agent, or a token without event:read, still gives member events, unless user events were requested."""
+    refused = Reply(status, b'{"error": "no", "code": "FORBIDDEN"}')
+    in_turn(agent, [refused, stream(OPENING, event(41), holds=True), refused])
+
+    assert "n3" in run("monitor", "--count", "1").stdout
+    assert [asked.params for asked in agent.asked] == [[KINDS], []]
+    assert run("monitor", "--kind", "user").exit_code == 1
+
+
+@pytest.mark.parametrize("payload", [b"\x1b[2J\nv2", bytes(range(256)) * 32])
+def test_monitor_shows_a_user_event_on_one_safe_line(agent: FakeAgent, run: Run, payload: bytes) -> None:
+    data = {"name": "deploy", "sender": "n3", "payload": base64.b64encode(payload).decode()}
+    agent.routes[EVENTS] = stream(OPENING, b"event: user-event\ndata: %b\n\n" % msgspec.json.encode(data), holds=True)
+
+    line = run("monitor", "--count", "1").stdout.removesuffix("\n")
+
+    assert line.isprintable()
+    assert all(word in line for word in ("deploy", "n3", "\\x1b"))

@@ -1,0 +1,112 @@
+"""Consul's user events. They are the same events as those of the native API.
+
+The list's index is not a counter but a hash of the last event's ID. `consul watch` computes that hash for each listed
+event to find where it left off, and would run its handler on the whole list again if it found no match.
+"""
+
+from functools import partial
+from typing import Final
+from uuid import UUID
+
+from shoal.api.consul.answers import ConsulEvent
+from shoal.api.consul.handlers import Handlers, failed, json_response
+from shoal.api.consul.query_options import read_block_options, read_datacenter
+from shoal.api.consul.request import path_parameter
+from shoal.api.facade.events import USER
+from shoal.api.facade.messaging import EVENT_PAYLOAD_SIZE_MAX, UserEvent
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.encoding import JsonList, write_json
+from shoal.api.http.fire import fire_with_bounded_wait
+from shoal.api.http.operation import operation
+from shoal.api.http.pipeline import MustWait
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Response
+from shoal.api.openapi.parameters import BLOCKING, DC, EVENT_FILTERS, EVENT_NAME, PRETTY
+from shoal.protocol.error import InvalidRequest
+from shoal.regexp import BadRegexp, Regexp, TimeSpent
+from shoal.scheduler import Steps
+
+LISTED_MAX: Final = 256
+"""As in Consul, `?name` selects among these."""
+REMOTE_EXEC: Final = "_rexec"
+"""The event of `consul exec`, which Consul never lists."""
+
+
+class EventRoutes(Handlers):
+    """The handlers for /v1/event."""
+
+    @operation(Scope.EVENT_WRITE, *EVENT_FILTERS, DC, PRETTY, body=str, is_body_optional=True, answer=ConsulEvent)
+    async def fire(self, request: Request, name: str) -> Response:
+        """Fire a user event in the whole cluster. The body is its payload: any bytes, up to 8 KiB."""
+        self._access.require(Scope.EVENT_WRITE, request)
+        name, query = path_parameter(name, request, "Missing name"), request.query()
+        read_datacenter(self._facade.catalog, query)
+        node, service, tag = (query.first(key) or None for key in ("node", "service", "tag"))
+        if tag and not service:
+            raise failed("Cannot provide tag filter without service filter")
+        if len(request.body) > EVENT_PAYLOAD_SIZE_MAX:
+            raise failed(f"user event exceeds configured limit of {EVENT_PAYLOAD_SIZE_MAX} bytes before encoding")
+        try:
+            event = await fire_with_bounded_wait(
+                self._facade, request, name, request.body, node=node, service=service, service_tag=tag
+            )
+        except InvalidRequest as error:
+            raise failed(_explain_filters(node=node, service=service, tag=tag) or str(error)) from None
+        return json_response(request, _serialize(event) | {"LTime": 0})  # Consul responds before it stamps the event
+
+    @operation(Scope.EVENT_READ, EVENT_NAME, *BLOCKING, answer=list[ConsulEvent])
+    def list(self, request: Request) -> Steps[Response]:
+        """List the last 256 user events, oldest first. The request blocks only while `index` equals the list's."""
+        options = read_block_options(self._facade.catalog, request.query())
+        name, bus = options.query.first("name"), self._facade.events
+        recent = self._facade.messaging.recent(LISTED_MAX) if self._access.shows(Scope.EVENT_READ, request) else ()
+        events = [
+            event
+            for event in (entry.change for entry in recent)
+            if isinstance(event, UserEvent) and event.name != REMOTE_EXEC and (not name or event.name == name)
+        ]
+        index = index_of_event(events[-1].id) if events else 1
+        if index == options.index and request.waited_s < options.wait_s:
+            raise MustWait(partial(bus.wait_above, bus.last_index(USER), USER), options.wait_s - request.waited_s)
+        return self._respond(JsonList(map(_serialize, events)), index, options.is_pretty)
+
+    def _respond(self, events: JsonList, index: int, is_pretty: bool) -> Steps[Response]:
+        headers = (
+            ("X-Consul-Index", str(index)),
+            # Consul omits the rest on this route, but earlier releases of Shoal sent them
+            ("X-Consul-KnownLeader", "true" if self._facade.catalog.has_leader() else "false"),
+            ("X-Consul-LastContact", "0"),
+            ("X-Consul-Effective-Consistency", "stale"),
+        )
+        return Response((yield from write_json(events, is_pretty)), extra=headers)
+
+
+def index_of_event(id: str) -> int:
+    """Return Consul's index for an event: the upper half of its ID, XOR the lower half."""
+    upper, lower = divmod(UUID(id).int, 1 << 64)
+    return upper ^ lower
+
+
+def _serialize(event: UserEvent) -> ConsulEvent:
+    return {
+        "ID": event.id,
+        "Name": event.name,
+        "Payload": event.payload or None,
+        "NodeFilter": event.filter.node,
+        "ServiceFilter": event.filter.service,
+        "TagFilter": event.filter.service_tag,
+        "Version": 1,
+        "LTime": event.ltime,
+    }
+
+
+def _explain_filters(**filters: str | None) -> str:
+    """Return Consul's message for the first malformed expression, or an empty string if there is none."""
+    for kind, expression in filters.items():
+        try:
+            if expression:
+                Regexp(expression, TimeSpent())
+        except BadRegexp as error:
+            _, marker, reason = str(error).partition("error parsing regexp")
+            return f"Invalid {kind} filter: {marker + reason or error}"
+    return ""

@@ -1,0 +1,294 @@
+"""Routes for user events, queries and direct messages. `event` streams the user events.
+
+A request gives its payload as `payload`, in base64, or as `text`. Responses always use base64. Whatever arrives over
+time is a stream of server-sent events, which begins with a bare `id: 0` once the client is registered.
+"""
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from typing import Annotated, Any, Final, TypeVar
+
+import msgspec
+import trio
+
+from shoal.api.facade import Facade
+from shoal.api.facade.events import USER
+from shoal.api.facade.messaging import (
+    Message,
+    Query,
+    QueryAck,
+    QueryResponse,
+    QuerySummary,
+)
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.body import json_response, read_body
+from shoal.api.http.encoding import JsonList, JsonObject, encode_json
+from shoal.api.http.fire import fire_with_bounded_wait
+from shoal.api.http.operation import operation
+from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
+from shoal.api.http.request import Request, parse_index
+from shoal.api.http.responses import OpenStreams, Problem, Response, write_response
+from shoal.api.native import answers
+from shoal.api.native.event import END_TEXT, EVENTS_TYPE, HEARTBEAT_S, event_answer
+from shoal.api.native.handlers import Handlers
+from shoal.api.openapi.parameters import EVENT_LIMIT, EVENT_NAME, PRETTY, QUERY_NAME
+from shoal.protocol.catalog.duration import SECOND, parse_duration
+from shoal.protocol.error import InvalidRequest
+from shoal.scheduler import Steps
+
+STREAMS_MAX: Final = 128
+"""Running queries, responders and message readers together: a quarter of a listener's connections."""
+LISTED_DEFAULT: Final = 256
+LISTED_MAX: Final = 4_096
+"""Up to 45 MiB of JSON. A stream can replay more."""
+
+T = TypeVar("T")
+
+
+class PayloadRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """A payload, which is empty unless one of the two fields is given."""
+
+    payload: bytes | None = None
+    """Any bytes, in base64."""
+    text: str | None = None
+    """An alternative to `payload`, sent as UTF-8."""
+
+    def content(self) -> bytes:
+        """Return the payload's bytes."""
+        if self.text is None:
+            return self.payload or b""
+        if self.payload is not None:
+            raise InvalidRequest("give either payload or text, not both")
+        return self.text.encode()
+
+
+class AddressedRequest(PayloadRequest, frozen=True, kw_only=True):
+    """What events and queries have in common. A member must match all filters."""
+
+    name: str
+    nodes: list[str] = []
+    """Exact member names. The default is every member."""
+    tags: dict[str, str] = {}
+    """Tag keys, each with a regular expression that must match somewhere in the tag's value."""
+
+
+class FireRequest(AddressedRequest, frozen=True, kw_only=True):
+    """A user event, with a payload of up to 8 KiB."""
+
+    service: str | None = None
+    """A regular expression. Only members with a matching service deliver the event."""
+    coalesce: bool = False
+    """Let receivers deliver only the latest of several events with this name that arrive close together."""
+
+
+class QueryRequest(AddressedRequest, frozen=True, kw_only=True):
+    """A query."""
+
+    timeout: str | None = None
+    """How long to wait for responses, such as `5s`."""
+
+
+class MessageRequest(PayloadRequest, frozen=True, kw_only=True):
+    """A direct message, with a payload of up to 64 KiB."""
+
+    to: Annotated[str, msgspec.Meta(min_length=1)]
+    """A member's name or ID."""
+    timeout: str = "10s"
+    """How long to wait for the acknowledgment."""
+
+
+class MessagingRoutes(Handlers):
+    """The handlers for /v1/cluster/user-events, /v1/cluster/queries and /v1/cluster/messages."""
+
+    def __init__(self, facade: Facade, access: Access, counter: RequestCounter) -> None:
+        super().__init__(facade, access)
+        self._counter = counter
+        self._streams = OpenStreams("query and message")
+
+    @operation(Scope.EVENT_WRITE, PRETTY, body=FireRequest, answer=answers.FiredAnswer)
+    async def fire(self, request: Request) -> Response:
+        """Fire a user event.
+
+        If this node is firing faster than the cluster can take, the request waits for a few seconds and then fails with
+        429 and `Retry-After`. The event has not been fired in that case.
+        """
+        self._access.require(Scope.EVENT_WRITE, request)
+        body = read_body(request, FireRequest)
+        options = {"nodes": body.nodes, "tags": body.tags, "service": body.service, "coalesce": body.coalesce}
+        event = await fire_with_bounded_wait(self._facade, request, body.name, body.content(), **options)
+        answer: answers.FiredAnswer = {
+            "id": event.id,
+            "name": event.name,
+            "ltime": event.ltime,
+            "sender": event.sender,
+            "sender_id": event.sender_id,
+        }
+        return json_response(request, answer)
+
+    @operation(Scope.EVENT_READ, EVENT_NAME, EVENT_LIMIT, PRETTY, answer=answers.UserEventsAnswer)
+    def recent(self, request: Request) -> Steps[Response]:
+        """List the latest user events that this node has delivered, oldest first."""
+        self._access.require(Scope.EVENT_READ, request)
+        query = request.query()
+        try:
+            limit = parse_index(query.first("limit") or "0") or LISTED_DEFAULT
+        except ValueError:
+            raise InvalidRequest("limit must be a whole number") from None
+        events = self._facade.messaging.recent(min(limit, LISTED_MAX), query.first("name") or None)
+        fields = {"index": self._facade.events.last_index(USER), "events": JsonList(map(event_answer, events))}
+        return write_response(JsonObject(fields.items()), query.is_pretty)
+
+    @operation(Scope.EVENT_WRITE, body=QueryRequest, answer=answers.QueryStreamAnswer, content_type=EVENTS_TYPE)
+    async def query(self, request: Request) -> Response:
+        """Send a query, and stream its acknowledgments and responses as server-sent events.
+
+        The last event is `done`, which comes as soon as every addressed member has finished, or at the timeout.
+        Disconnecting cancels the query.
+        """
+        self._access.require(Scope.EVENT_WRITE, request)
+        body = read_body(request, QueryRequest)
+        timeout_s = None if body.timeout is None else _read_timeout_s(body.timeout)
+        self._streams.require_capacity(STREAMS_MAX)
+        messaging = self._facade.messaging
+        running = messaging.query(body.name, body.content(), nodes=body.nodes, tags=body.tags, timeout=timeout_s)
+        return self._stream(request, Scope.EVENT_WRITE, running, _progress_answer, running.close)
+
+    @operation(Scope.EVENT_WRITE, QUERY_NAME, answer=answers.QueryAnswer, content_type=EVENTS_TYPE)
+    async def receive_queries(self, request: Request) -> Response:
+        """Become a responder, and stream the queries for this node as server-sent events.
+
+        Respond to each query or decline it, and keep the stream open meanwhile: closing it declines the open queries.
+        """
+        self._access.require(Scope.EVENT_WRITE, request)
+        name = request.query().first("name") or None
+        if request.method == "HEAD":
+            return Response(b"", 200, EVENTS_TYPE)
+        self._streams.require_capacity(STREAMS_MAX)
+        responder = self._facade.messaging.respond(name)
+        return self._stream(request, Scope.EVENT_WRITE, responder, _query_answer, responder.close)
+
+    @operation(Scope.EVENT_WRITE, PRETTY, body=PayloadRequest, is_body_optional=True, answer=answers.AcceptedAnswer)
+    async def respond(self, request: Request, query_id: str) -> Response:
+        """Respond to a query, with a payload of up to 64 KiB."""
+        self._access.require(Scope.EVENT_WRITE, request)
+        payload = read_body(request, PayloadRequest, PayloadRequest()).content()
+        self._find_query(query_id).respond(payload)
+        return json_response(request, answers.AcceptedAnswer(ok=True))
+
+    @operation(Scope.EVENT_WRITE, PRETTY, answer=answers.AcceptedAnswer)
+    async def decline(self, request: Request, query_id: str) -> Response:
+        """Decline a query, so that its sender need not wait for the timeout."""
+        self._access.require(Scope.EVENT_WRITE, request)
+        self._find_query(query_id).decline()
+        return json_response(request, answers.AcceptedAnswer(ok=True))
+
+    @operation(Scope.EVENT_WRITE, PRETTY, body=MessageRequest, answer=answers.AcceptedAnswer)
+    async def send(self, request: Request) -> Response:
+        """Send a direct message to one member, and wait until its node has acknowledged it."""
+        self._access.require(Scope.EVENT_WRITE, request)
+        body = read_body(request, MessageRequest)
+        with request.waiting_for_nodes():
+            await self._facade.messaging.send(body.to, body.content(), timeout=_read_timeout_s(body.timeout))
+        return json_response(request, answers.AcceptedAnswer(ok=True))
+
+    @operation(Scope.EVENT_READ, answer=answers.MessageAnswer, content_type=EVENTS_TYPE)
+    async def receive_messages(self, request: Request) -> Response:
+        """Stream this node's direct messages as server-sent events, beginning with those that are waiting.
+
+        The node has one inbox, so each message goes to one reader.
+        """
+        self._access.require(Scope.EVENT_READ, request)
+        if request.method == "HEAD":
+            return Response(b"", 200, EVENTS_TYPE)
+        return self._stream(request, Scope.EVENT_READ, self._facade.messaging.messages(), _inbox_answer)
+
+    def _find_query(self, text: str) -> Query:
+        try:
+            query = self._facade.messaging.pending_query(parse_index(text))
+        except ValueError:
+            query = None
+        if query is None:
+            raise Problem(404, "NOT_FOUND", "no open query has this ID: it may have timed out or been answered")
+        return query
+
+    def _stream(
+        self,
+        request: Request,
+        scope: Scope,
+        source: AsyncIterator[T],
+        serialize: Callable[[T], Mapping[str, Any]],
+        close: Callable[[], None] = lambda: None,
+    ) -> Response:
+        def end() -> None:
+            self._counter.streams -= 1
+            close()
+
+        body = _relay(source, serialize, request.closing, self._access.follow(scope, request))
+        response = self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, end)
+        self._counter.streams += 1
+        return response
+
+
+async def _relay(
+    source: AsyncIterator[T],
+    serialize: Callable[[T], Mapping[str, Any]],
+    closing: trio.Event,
+    may_follow: Callable[[], bool],
+) -> AsyncIterator[bytes]:
+    """Yield an event for each item, until the source ends, `closing` is set or `may_follow` returns False."""
+    received: list[T | None] = []
+
+    async def receive() -> None:
+        received.append(await anext(source, None))
+
+    yield b"retry: 2000\nid: 0\n\n"
+    while not closing.is_set():
+        await wait_unless_closing(receive, closing, HEARTBEAT_S)
+        if not may_follow():
+            yield END_TEXT
+            return
+        if not received:
+            yield b":\n\n"
+        elif (item := received.pop()) is None:
+            return
+        else:
+            answer = serialize(item)
+            yield b"event: %b\ndata: %b\n\n" % (answer["event"].encode(), encode_json(answer))
+
+
+def _read_timeout_s(text: str) -> float:
+    try:
+        return parse_duration(text) / SECOND
+    except ValueError as error:
+        raise InvalidRequest(f"timeout: {error}") from None
+
+
+def _progress_answer(item: QueryAck | QueryResponse | QuerySummary) -> answers.QueryProgressAnswer:
+    if isinstance(item, QuerySummary):
+        return {
+            "event": "done",
+            "responded": item.responded,
+            "declined": item.declined,
+            "unfinished": item.unfinished,
+            "unsupported": item.unsupported,
+        }
+    if isinstance(item, QueryResponse):
+        return {"event": "response", "member": item.member, "member_id": item.member_id, "payload": item.payload}
+    return {"event": "ack", "member": item.member, "member_id": item.member_id}
+
+
+def _query_answer(query: Query) -> answers.QueryAnswer:
+    return {
+        "event": "query",
+        "id": query.id,
+        "name": query.name,
+        "payload": query.payload,
+        "sender": query.sender,
+        "sender_id": query.sender_id,
+        "ltime": query.ltime,
+        "timeout_s": query.remaining_s,
+    }
+
+
+def _inbox_answer(item: Message) -> answers.MessageAnswer:
+    return {"event": "message", "sender": item.sender, "sender_id": item.sender_id, "payload": item.payload}
