@@ -52,6 +52,7 @@ nav:
       - Running a cluster: machines.md
       - Packages and containers: deploy.md
       - Services and health checks: services.md
+      - Events, queries and messages: events.md
       - Keys, peers and licenses: keys.md
       - Tokens and HTTP access: tokens.md
       - Tuning: tuning.md

@@ -1,4 +1,4 @@
-"""The programs in docs/embedding.md and README.md run as they stand."""
+"""The programs in docs/embedding.md, docs/events.md and README.md run as they stand."""
 
 import ast
 import re
@@ -13,10 +13,11 @@ from tests.end_to_end.environment import run
 pytestmark = pytest.mark.end_to_end
 
 ROOT = Path(__file__).parents[2]
-PAGES = (ROOT / "docs" / "embedding.md", ROOT / "README.md")
+PAGES = (ROOT / "docs" / "embedding.md", ROOT / "docs" / "events.md", ROOT / "README.md")
 BLOCKS = [block for page in PAGES for block in re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)]
 PRINTED = {
     "aio.Cluster(config)": "[('n1', 'alive', {'role': 'web'})]\n['127.0.0.1:8080']\n",
+    "n2.fire(": "n2 b'v1.4.2'\nn1 b'v1.4.2'\nno response from ('n2',)\nb'rebuild shard 7'\n",
     "watch(timeout": "['n2']\n",
     "Ring(cluster": "n3 ['n3']\nTrue\n",
     "print([(member.name, member.status.value) for member in cluster.members()])": "[('n1', 'alive')]\n",
