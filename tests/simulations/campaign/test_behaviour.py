@@ -9,7 +9,7 @@ from shoal.simulations.behaviour import KINDS, BehaviourCase, cases, hash_run, r
 from shoal.simulations.scenarios import SCENARIOS
 from tests.effort import long_cases
 
-EXPENSIVE = ("crowd", "event_flood", "flip_flop", "forger", "liar")
+EXPENSIVE = ("crowd", "event_flood", "flip_flop", "forger", "liar", "user_events")
 
 
 def test_behaviour_has_a_number_for_each_kind_of_effect() -> None:
