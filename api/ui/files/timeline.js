@@ -71,7 +71,7 @@ export class TimelineView {
         draw("title", {}, `${lane.name}: ${part.status} from ${clock(part.from)}`),
       )),
       lane.fired.map((event) => draw(
-        "circle", { class: "fired", cx: at(event.at) - 5, cy: y + LANE / 2, r: 4 },
+        "circle", { class: "fired", cx: at(event.at), cy: y + LANE / 2, r: 4 },
         draw("title", {}, `${lane.name} fired ${event.name} at ${clock(event.at)}`),
       )),
     );
