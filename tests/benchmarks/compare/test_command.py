@@ -12,6 +12,7 @@ import pytest
 
 from shoal.benchmarks.command import main
 from shoal.benchmarks.compare.command import PEERS
+from shoal.benchmarks.compare.row import EVENTS, ROWS
 from shoal.simulations.machine import ROOT
 from shoal.simulations.processes.private_network import why_no_network
 
@@ -144,6 +145,18 @@ def test_compare_interrupted_leaves_nothing_and_shows_what_it_has() -> None:
     while any(Path(f"/proc/{pid}").exists() for pid in children):
         assert time.monotonic() < until
         os.sched_yield()
+
+
+@pytest.mark.end_to_end
+@LINUX
+@pytest.mark.long
+def test_compare_events(capsys: pytest.CaptureFixture[str]) -> None:
+    """Every figure is measured for each product, and Shoal delivers all events in order."""
+    readings = _compare(capsys, "--only", "events", "--peers", "" if PEERS["serf"].why_not() else "serf")
+    for product in readings.values():
+        assert set(product) == {row.key for row in ROWS if row.stage == EVENTS}
+        assert all(value > 0 for value in product.values())
+    assert [readings["shoal"][key] for key in ("steady_delivered", "burst_delivered", "burst_ordered")] == [100] * 3
 
 
 def _children(pid: int) -> list[int]:
