@@ -68,6 +68,8 @@ class EventBus:
         self._subscribers: defaultdict[ChangeKind, list[Callable[[Change], None]]] = defaultdict(list)
         self._waiters: dict[Kinds, trio.Event] = {}
         self._members_changed = trio.Event()
+        self.taps: list[Callable[[Event], None]] = []
+        """Callbacks that get every event of every kind as it is published."""
         self.member_count = 0
         """How many member events have been published."""
         self.times = MemberTimes()
@@ -102,6 +104,8 @@ class EventBus:
             self.notify_members_changed()
             for handler in self._subscribers[change.kind]:
                 handler(change)
+        for tap in self.taps:
+            tap(event)
         return event
 
     def cut(self, at: float) -> None:

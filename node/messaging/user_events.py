@@ -6,12 +6,16 @@ next successful write may repeat them.
 
 The cursor after a coalescing event is stored only on its release, so a node that restarts meanwhile fetches it again.
 A later plain event of the same sender cannot wait for that, and moves the cursor past both.
+
+A `Journal` gets the opposite guarantee: each event reaches its disk before the cursor does, so a restart may repeat an
+event but never skips one.
 """
 
 import logging
 import math
 from contextlib import suppress
 from hashlib import blake2b
+from typing import Protocol
 
 import trio
 
@@ -39,6 +43,16 @@ Delivery = engine.EventsDelivered | engine.EventsLost
 _log = logging.getLogger("shoal.events")
 
 
+class Journal(Protocol):
+    """A durable reader of user events. It gets them before they are coalesced."""
+
+    def record(self, event: UserEvent | EventsLost) -> None:
+        """Queue an event for writing."""
+
+    async def flush(self) -> None:
+        """Wait until all recorded events are on disk, or raise StoreError."""
+
+
 class UserEvents:
     """The node's end of the engine's event log."""
 
@@ -55,6 +69,9 @@ class UserEvents:
         """The first event of each run that the engine delivered to this process."""
         self._held_cursors: dict[RunKey, engine.Cursor] = {}
         """The cursors that are stored when the coalescer releases its events."""
+        self._due_cursors: dict[RunKey, engine.Cursor] = {}
+        """The cursors that are stored as soon as the journal is on disk."""
+        self.journal: Journal | None = None
         self.coalescer = Coalescer()
         self.skipped_count = 0
         """Increases whenever the engine has fetched events from before the join, which only a replay shows."""
@@ -114,6 +131,7 @@ class UserEvents:
     def _forget_run(self, effect: engine.CursorDropped) -> None:
         self._first_numbers.pop((effect.sender, effect.run), None)
         self._held_cursors.pop((effect.sender, effect.run), None)
+        self._due_cursors.pop((effect.sender, effect.run), None)
         self._state.drop_cursor(effect)
 
     async def run(self) -> None:
@@ -131,29 +149,49 @@ class UserEvents:
             run = (delivery.cursor.sender, delivery.cursor.run)
             self._held_cursors.pop(run, None)
             (self._held_cursors if _is_held(delivery) else cursors)[run] = delivery.cursor
+        selected = await self._select(deliveries)
+        if self.journal is not None:
+            for item in selected:
+                self.journal.record(item)
         await self._store(cursors)
+        for item in selected:
+            self._route(item)
+            await self._release_due()
+        await self._release_due()
+        if self.coalescer.deadline == math.inf:  # filters have excluded the coalescing events
+            await self._store(self._held_cursors)
+
+    async def _select(self, deliveries: list[Delivery]) -> list[UserEvent | EventsLost]:
+        """Return the events whose filters select this node, and the reports of lost ones."""
+        selected: list[UserEvent | EventsLost] = []
         verdicts: dict[EventFilter, bool | str] = {NO_FILTER: True}
         for delivery in deliveries:
             sender = identify(self._driver.engine.membership, delivery.cursor.sender)
             if isinstance(delivery, engine.EventsLost):
-                self._report(EventsLost(delivery.count, *sender, EXPIRED))
+                selected.append(EventsLost(delivery.count, *sender, EXPIRED))
                 continue
             for event in delivery.events:
                 if event.filter not in verdicts:
                     verdicts[event.filter] = self._evaluate(event.filter)
                     await trio.lowlevel.checkpoint()  # so that a run of expensive filters cannot delay probes
-                self._route(describe(event, *sender), verdicts[event.filter])
-                await self._release_due()
-        await self._release_due()
-        if self.coalescer.deadline == math.inf:  # filters have excluded the coalescing events
-            await self._store(self._held_cursors)
+                if isinstance(verdict := verdicts[event.filter], str):
+                    selected.append(EventsLost(1, *sender, verdict))
+                elif verdict:
+                    selected.append(describe(event, *sender))
+                else:
+                    self.filtered_count += 1
+        return selected
 
     async def _store(self, cursors: dict[RunKey, engine.Cursor]) -> None:
         """Move cursors from a dictionary to the disk."""
         if cursors:
-            while cursors:
-                self._state.put_cursor(cursors.popitem()[1])
+            self._due_cursors.update(cursors)
+            cursors.clear()
             with trio.move_on_after(STORE_WAIT_S), suppress(StoreError):  # the store logs the failure and retries
+                if self.journal is not None:
+                    await self.journal.flush()
+                while self._due_cursors:
+                    self._state.put_cursor(self._due_cursors.popitem()[1])
                 await self._state.flush()
 
     def earlier(self, taken: dict[RunKey, int]) -> list[UserEvent]:
@@ -184,11 +222,9 @@ class UserEvents:
         except (InvalidRequest, SlowRegexp) as error:
             return str(error)
 
-    def _route(self, event: UserEvent, verdict: bool | str) -> None:
-        if isinstance(verdict, str):
-            self._report(EventsLost(1, event.sender, event.sender_id, verdict))
-        elif not verdict:
-            self.filtered_count += 1
+    def _route(self, event: UserEvent | EventsLost) -> None:
+        if isinstance(event, EventsLost):
+            self._report(event)
         elif event.coalesce:
             self.coalescer.add(self._driver.now, event)
         else:

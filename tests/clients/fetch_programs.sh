@@ -43,6 +43,7 @@ fetch debian victoria-metrics bookworm
 fetch debian consul bullseye
 fetch debian prometheus bullseye  # Debian 12 builds it without Consul service discovery
 link promtool prometheus/usr/bin
+fetch debian prometheus-alertmanager bookworm
 fetch conda traefik 3.7.1
 fetch conda nomad 1.11.3
 echo "In $1/bin:" bin/* | sed 's, bin/, ,g'

@@ -38,7 +38,7 @@ async def check_http(definition: CheckDefinition) -> CheckResult:
     """Run an HTTP check once. The output starts with the method and the URL, with any password masked."""
     method, shown = definition.method or "GET", hide_password(definition.http)
     try:
-        fetch = _Fetch(definition, method, Url.parse(definition.http))
+        fetch = Fetch(definition, method, Url.parse(definition.http))
     except BadUrl as error:
         return critical(f"invalid URL {quote(shown)}: {error}")
     reason = TIMED_OUT
@@ -55,7 +55,7 @@ async def check_http(definition: CheckDefinition) -> CheckResult:
     return CheckResult(CheckStatus.WARNING if head.status == 429 else CheckStatus.CRITICAL, output)
 
 
-class _Fetch:
+class Fetch:
     """A request and the redirects that follow it."""
 
     def __init__(self, definition: CheckDefinition, method: str, url: Url) -> None:
