@@ -1,0 +1,164 @@
+"""Member events as Serf presents them, for event handlers and the RPC's streams.
+
+Serf's five kinds are coalesced: they are held until a second passes without one, or for three seconds at most, and
+then released as one event per kind. Only a member's last event counts, except that a join followed by an update is
+still a join. Shoal's own kinds, such as `member-suspect`, are never held.
+"""
+
+import math
+import time
+from dataclasses import dataclass, replace
+
+import trio
+
+from shoal.api.facade.facade import Facade
+from shoal.api.facade.members import MemberView
+from shoal.node.config.handlers import handler_specs
+from shoal.node.config.selector import SERF_MEMBER_KINDS, Selector, parse_selector
+from shoal.node.events.event import Event
+from shoal.node.messaging.coalescer import HOLD_S_MAX, QUIET_S
+from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Change
+from shoal.protocol.ulid import format_ulid, ulid_time_ms
+
+__all__ = ["MemberEvent", "MemberFeed", "Selector", "handler_specs", "parse_selector"]
+
+JOIN, LEAVE, FAILED, UPDATE, REAP = SERF_MEMBER_KINDS
+_KIND_OF_STATUS = {Status.ALIVE: JOIN, Status.FAILED: FAILED, Status.LEFT: LEAVE}
+
+
+@dataclass(frozen=True, slots=True)
+class MemberEvent:
+    """Something that happened to one or more members. Each is shown as it was after the event."""
+
+    kind: str
+    members: tuple[MemberView, ...]
+    index: int
+    """The bus index of the latest change that it covers."""
+    at: float
+    """Unix time in seconds."""
+
+
+class MemberFeed:
+    """A reader of member events that starts at its creation. It needs no closing."""
+
+    def __init__(self, facade: Facade, *, coalesce: bool = True, from_start: bool = False) -> None:
+        """With `from_start`, the feed opens with the join of every live member, including this node."""
+        self._facade = facade
+        self._coalesce = coalesce
+        self._index = facade.events.last_index()
+        self._known = {} if from_start else {member.id: member for member in facade.members.all()}
+        """The latest snapshot of each member, because a reaped one is gone before its event is read."""
+        self._held: dict[str, tuple[MemberEvent, MemberView | None]] = {}
+        """Each member's pending event, and its snapshot from before the hold."""
+        self._ready: list[MemberEvent] = []
+        self._first_at = self._deadline = math.inf
+        if from_start:
+            self._compare_list()
+
+    async def next_batch(self) -> list[MemberEvent]:
+        """Wait for at least one event. Canceling the call loses nothing."""
+        await trio.lowlevel.checkpoint()
+        while not (events := self.poll()):
+            with trio.move_on_at(self._deadline):
+                await self._facade.events.wait_members_changed()
+        return events
+
+    def poll(self, *, flush: bool = False) -> list[MemberEvent]:
+        """Return the events that are due, or with `flush` also those that are still held."""
+        bus = self._facade.events
+        batch, self._index = bus.since(self._index), bus.last_index()
+        for entry in batch.entries:
+            self._read(entry)
+        if batch.gap:
+            self._compare_list()
+        self._compare(self._facade.members.local())  # this node's own leave and return are not on the bus
+        if flush or trio.current_time() >= self._deadline:
+            self._release()
+        ready, self._ready = self._ready, []
+        return ready
+
+    def _read(self, entry: Event) -> None:
+        change = entry.change
+        if not isinstance(change, Change):
+            return
+        before = self._known.get(format_ulid(change.id))
+        member = self._facade.members.get(change.id) or before or self._placeholder(change, entry.at)
+        serf_status = Status.ALIVE if change.status is Status.SUSPECT else change.status
+        member = replace(member, status=change.status, serf_status=serf_status)
+        event = MemberEvent(change.kind.value, (member,), entry.index, entry.at)
+        if event.kind in SERF_MEMBER_KINDS:
+            self._add(event)
+            return
+        self._ready.append(event)
+        if event.kind == "member-restart" and before is not None and _differs(before, member):
+            self._add(replace(event, kind=UPDATE))
+
+    def _placeholder(self, change: Change, at: float) -> MemberView:
+        """Describe a member that was added and removed between two reads, from its event alone."""
+        return MemberView(
+            id=format_ulid(change.id), name=change.name, region="", datacenter="", address=change.address,
+            status=change.status, serf_status=change.status, tags={}, incarnation=change.incarnation, begun=0,
+            public_key=b"", protocol_range=(0, 0, 0), version="", license_id="", display_name="", is_local=False,
+            since=at, first_seen=at, rtt_s=None, created_at=ulid_time_ms(change.id),
+        )  # fmt: skip
+
+    def _compare_list(self) -> None:
+        """Derive events from the member list, where the history does not have them."""
+        listed = {member.id: member for member in self._facade.members.all()}
+        for member in [member for id, member in self._known.items() if id not in listed]:
+            gone = replace(member, status=Status.LEFT, serf_status=Status.LEFT)
+            self._add(MemberEvent(LEAVE if member.serf_status is Status.ALIVE else REAP, (gone,), *self._now()))
+            self._known.pop(member.id, None)
+        for member in listed.values():
+            self._compare(member)
+
+    def _compare(self, member: MemberView) -> None:
+        before = self._known.get(member.id)
+        if before is None and member.serf_status is not Status.ALIVE:
+            self._known[member.id] = member
+        elif before is None or before.serf_status is not member.serf_status:
+            self._add(MemberEvent(_KIND_OF_STATUS[member.serf_status], (member,), *self._now()))
+        elif _differs(before, member):
+            self._add(MemberEvent(UPDATE, (member,), *self._now()))
+
+    def _now(self) -> tuple[int, float]:
+        return self._index, time.time()
+
+    def _add(self, event: MemberEvent) -> None:
+        [member] = event.members
+        before = self._known.pop(member.id, None)
+        if event.kind != REAP:
+            self._known[member.id] = member
+        if not self._coalesce:
+            self._ready.append(event)
+            return
+        held, before = self._held.pop(member.id, (None, before))
+        if held is not None and (held.kind, event.kind) == (JOIN, UPDATE):
+            event = replace(event, kind=JOIN)
+        self._held[member.id] = (event, before)
+        now = trio.current_time()
+        self._first_at = min(self._first_at, now)
+        self._deadline = min(now + QUIET_S, self._first_at + HOLD_S_MAX)
+
+    def _release(self) -> None:
+        by_kind: dict[str, list[MemberEvent]] = {}
+        for event, before in self._held.values():
+            if kind := _net_kind(event, before):
+                by_kind.setdefault(kind, []).append(event)
+        self._held.clear()
+        self._first_at = self._deadline = math.inf
+        for kind, events in by_kind.items():
+            members = tuple(event.members[0] for event in events)
+            self._ready.append(MemberEvent(kind, members, events[-1].index, events[-1].at))
+
+
+def _net_kind(event: MemberEvent, before: MemberView | None) -> str | None:
+    """Return what to report for a hold. A member that went and came back within it did not join."""
+    if event.kind != JOIN or before is None or before.serf_status is not Status.ALIVE:
+        return event.kind
+    return UPDATE if _differs(before, event.members[0]) else None
+
+
+def _differs(one: MemberView, other: MemberView) -> bool:
+    return (one.name, one.address, one.tags) != (other.name, other.address, other.tags)

@@ -1,0 +1,12 @@
+"""Event handlers: scripts and webhooks that the agent runs for events.
+
+    event       what a handler receives
+    sink        the interface of a running handler
+    dispatch    reads the node's events, offers them to the matching sinks, and applies reloads
+    script      the sink that runs a shell command
+    script_input
+                a script's environment and standard input, in Serf's format
+    webhook     the sink that posts to a URL
+
+The configuration is parsed in `node.config.handlers`. An agent without handlers does not import this package.
+"""

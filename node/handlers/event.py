@@ -1,0 +1,51 @@
+"""The values that a handler receives."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from shoal.api.facade.members import MemberView
+from shoal.node.events.event import CheckChange, ServiceChange
+from shoal.node.messaging.responding import Query
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The node that runs a handler."""
+
+    name: str
+    id: str
+    tags: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class HandlerEvent:
+    """One event. Fields that do not apply to its kind are empty."""
+
+    kind: str
+    """One of `node.config.selector.KINDS`."""
+    index: int
+    """The position on this node's event bus, or 0 for a query. It keeps growing across restarts."""
+    at: float
+    """Unix time in seconds."""
+    members: tuple[MemberView, ...] = ()
+    name: str = ""
+    """The name of a user event or query."""
+    payload: bytes = b""
+    ltime: int = 0
+    id: str = ""
+    """A user event's ID, which is the same on all members."""
+    sender: str = ""
+    """The member that fired the event or sent the query, or the node of a service or check."""
+    sender_id: str = ""
+    change: ServiceChange | CheckChange | None = None
+    query: Query | None = None
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names that `KIND:NAME` in a filter can match."""
+        match self.change:
+            case ServiceChange(service=service):
+                return service.name, service.id
+            case CheckChange(check=check, service=service):
+                return check.id, check.name, *((service.name, service.id) if service else ())
+        return (self.name,)
