@@ -1,0 +1,153 @@
+"""A webhook's queue, in memory and in a SQLite file of its own.
+
+The file is separate from `state.db`, so it is not part of a backup, and a restored node does not repeat old deliveries.
+Changes apply to memory at once. Those that accumulate during a write share the next transaction and its fsync. While
+the file cannot be used, the queue works in memory alone.
+"""
+
+import logging
+import os
+import sqlite3
+from collections import OrderedDict
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import trio
+
+from shoal.node.storage.error import StoreError, store_errors
+from shoal.node.storage.file import sync_path
+
+SIZE_MAX = 64 << 20
+"""Bytes in one queue."""
+RETRY_S = 5.0
+
+_CREATE = "CREATE TABLE IF NOT EXISTS entries (position INTEGER PRIMARY KEY, id TEXT UNIQUE, body BLOB NOT NULL)"
+_PUT = "INSERT INTO entries VALUES (NULL, ?, ?) ON CONFLICT (id) DO UPDATE SET body = excluded.body"
+
+_log = logging.getLogger("shoal.handlers")
+
+
+class DiskQueue:
+    """A bounded queue of bodies by ID. It accepts entries before `run` has loaded the stored ones, which go first."""
+
+    def __init__(self, path: Path, count_max: int) -> None:
+        self.entries: OrderedDict[str, bytes] = OrderedDict()
+        """Oldest first. Treat it as read-only."""
+        self._path = path
+        self._count_max = count_max
+        self._size = 0
+        self._changes: dict[str, bytes | None] = {}
+        """What the next transaction writes. None deletes an entry."""
+        self._stored: set[str] | None = None
+        """The IDs in the file, once it has been loaded."""
+        self._change_count = self._written_count = 0
+        self._changed = trio.Event()
+        self._written = trio.Event()
+        self._limiter = trio.CapacityLimiter(1)
+        self._failure = ""
+
+    def put(self, id: str, body: bytes) -> bool:
+        """Append an entry, or replace the one with this ID in place. Return False if the queue is full."""
+        if id not in self.entries and (len(self.entries) >= self._count_max or self._size + len(body) > SIZE_MAX):
+            return False
+        self._size += len(body) - len(self.entries.get(id, b""))
+        self.entries[id] = body
+        self._record(id, body)
+        return True
+
+    def remove(self, id: str) -> None:
+        """Remove an entry."""
+        self._size -= len(self.entries.pop(id))
+        self._record(id, None)
+
+    def _record(self, id: str, body: bytes | None) -> None:
+        self._changes[id] = body
+        self._change_count += 1
+        self._changed.set()
+
+    async def flush(self) -> None:
+        """Wait until all changes so far are on disk. Raises StoreError if they cannot be written."""
+        wanted = self._change_count
+        while self._written_count < wanted:
+            if self._failure:
+                raise StoreError(self._failure)
+            await self._written.wait()
+
+    async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Load the file, then write changes until canceled, and once more then."""
+        try:
+            await self._sync()
+            task_status.started()
+            while True:
+                if self._failure:
+                    await trio.sleep(RETRY_S)
+                else:
+                    await self._changed.wait()
+                await self._sync()
+        finally:
+            await self._sync()
+
+    async def _sync(self) -> None:
+        self._changed = trio.Event()
+        try:
+            with trio.CancelScope(shield=True):
+                if self._stored is None:
+                    self._stored = await self._load()
+                await self._save(self._stored)
+        except StoreError as error:
+            if not self._failure:
+                _log.error("webhook deliveries are queued in memory only: %s", error)
+            self._failure = str(error)
+        else:
+            self._failure = ""
+        stored = self._stored or ()
+        self._changes = {id: body for id, body in self._changes.items() if body is not None or id in stored}
+        self._written.set()
+        self._written = trio.Event()
+
+    async def _load(self) -> set[str]:
+        stored = await trio.to_thread.run_sync(self._read, limiter=self._limiter)
+        self.entries = OrderedDict(stored | self.entries)
+        self._size = sum(map(len, self.entries.values()))
+        return set(stored)
+
+    async def _save(self, stored: set[str]) -> None:
+        changes, self._changes, count = self._changes, {}, self._change_count
+        try:
+            if changes:
+                await trio.to_thread.run_sync(self._write, changes, limiter=self._limiter)
+        except StoreError:
+            self._changes = changes | self._changes
+            raise
+        for id, body in changes.items():
+            (stored.discard if body is None else stored.add)(id)
+        self._written_count = count
+
+    # --- in the writer thread -------------------------------------------------------------------
+
+    def _read(self) -> dict[str, bytes]:
+        with self._transaction() as connection:
+            return dict(connection.execute("SELECT id, body FROM entries ORDER BY position"))
+
+    def _write(self, changes: dict[str, bytes | None]) -> None:
+        with self._transaction() as connection:
+            for id, body in changes.items():
+                if body is None:
+                    connection.execute("DELETE FROM entries WHERE id = ?", (id,))
+                else:
+                    connection.execute(_PUT, (id, body))
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        """Connect anew each time, so that writes never go to a file that has been deleted or replaced."""
+        with store_errors(self._path):
+            if not self._path.exists():
+                self._path.parent.mkdir(0o700, exist_ok=True)
+                os.close(os.open(self._path, os.O_RDWR | os.O_CREAT, 0o600))
+                sync_path(self._path.parent.parent)
+            with closing(sqlite3.connect(self._path)) as connection, connection:
+                connection.execute("PRAGMA journal_mode = TRUNCATE")
+                connection.execute("PRAGMA fullfsync = ON")
+                connection.execute(_CREATE)
+                yield connection
