@@ -1,11 +1,15 @@
-"""Socket addresses and TLS contexts, shared by the node and the HTTP server."""
+"""Socket addresses and TLS contexts, shared by the node and its listeners."""
 
 import errno
+import os
 import socket
 import ssl
+from ipaddress import ip_address
 
 from shoal.protocol.address import Address
 
+BACKLOG = 256
+"""Connections that the kernel queues until they are accepted."""
 ZONE_NEEDED = "a link-local address needs its zone, as in fe80::1%eth0"
 
 
@@ -28,6 +32,36 @@ def bound_address(bound: socket.socket, requested: Address) -> Address:
     """Return the address of a socket that was bound to `requested`, with its zone and its actual port."""
     host, port = bound.getsockname()[:2]
     return Address(requested.host if "%" in requested.host else host, port)
+
+
+def listen_tcp(address: Address) -> socket.socket:
+    """Return a non-blocking listening socket. After an OSError, nothing is left open."""
+    is_v6 = ip_address(address.host).version == 6
+    listener = socket.socket(socket.AF_INET6 if is_v6 else socket.AF_INET, socket.SOCK_STREAM)
+    try:
+        listener.setblocking(False)
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if is_v6:
+            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        listener.bind(socket_address(address))
+        listener.listen(BACKLOG)  # with SO_REUSEADDR some systems report only here that the port is in use
+    except OSError:
+        listener.close()
+        raise
+    return listener
+
+
+def explain_listen_error(address: Address, error: OSError) -> str:
+    """Explain an error of `listen_tcp` to the operator."""
+    reasons = {
+        errno.EADDRINUSE: "the port is in use: another agent may be running; give another port, or 0 for any",
+        errno.EACCES: "this user may not take that port",
+        errno.EADDRNOTAVAIL: "no interface of this machine has that address",
+        errno.ENODEV: error.strerror,
+    }
+    if ip_address(address.host).is_link_local and ":" in address.host and "%" not in address.host:
+        reasons[errno.EINVAL] = ZONE_NEEDED
+    return reasons.get(error.errno or 0) or os.strerror(error.errno or 0).lower()
 
 
 def tls_context(*, is_server: bool = False, authorities: str | None = None) -> "ssl.SSLContext":

@@ -8,6 +8,14 @@ from shoal.node.cluster.keyring import parse_key_id
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, derive_key_id
+
+
+def key_id_of(key: bytes) -> str:
+    """Return the ID that a key has or would have. Raise InvalidRequest if its size is wrong."""
+    if len(key) != CLUSTER_KEY_SIZE:
+        raise InvalidRequest(f"key size must be {CLUSTER_KEY_SIZE} bytes")
+    return derive_key_id(key).hex()
 
 
 @dataclass(frozen=True, slots=True)

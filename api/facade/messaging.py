@@ -2,8 +2,9 @@
 
 from shoal.node.messaging.asking import RunningQuery
 from shoal.node.messaging.direct import SEND_TIMEOUT_S, Inbox
+from shoal.node.messaging.filters import compile_pattern
 from shoal.node.messaging.messaging import Messaging
-from shoal.node.messaging.responding import Query, Responder
+from shoal.node.messaging.responding import RESERVED_QUERY_PREFIX, Query, Responder
 from shoal.node.messaging.subscription import Subscription
 from shoal.node.messaging.values import (
     EventFilter,
@@ -18,7 +19,7 @@ from shoal.node.messaging.values import (
 from shoal.protocol.wire.user_event import EVENT_PAYLOAD_SIZE_MAX
 
 __all__ = [
-    "EVENT_PAYLOAD_SIZE_MAX", "SEND_TIMEOUT_S", "EventFilter", "EventsLost", "Inbox", "Message",
-    "Messaging", "Query", "QueryAck", "QueryResponse", "QueryResult", "QuerySummary", "Responder", "RunningQuery",
-    "Subscription", "UserEvent",
+    "EVENT_PAYLOAD_SIZE_MAX", "RESERVED_QUERY_PREFIX", "SEND_TIMEOUT_S", "EventFilter", "EventsLost", "Inbox",
+    "Message", "Messaging", "Query", "QueryAck", "QueryResponse", "QueryResult", "QuerySummary", "Responder",
+    "RunningQuery", "Subscription", "UserEvent", "compile_pattern",
 ]  # fmt: skip

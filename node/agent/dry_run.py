@@ -10,6 +10,7 @@ from random import Random
 import trio
 
 from shoal.api.http.server import ListenFailed, check_exposure
+from shoal.node.agent.rpc import read_rpc_secret
 from shoal.node.agent.tls import open_tls
 from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
@@ -33,7 +34,7 @@ from shoal.protocol.wire.statement import PUBLIC_KEY_SIZE, SIGNATURE_SIZE
 
 
 def check_start(config: Config) -> None:
-    """Check the files that the settings name, and whether HTTP may listen where it should.
+    """Check the files that the settings name, and whether HTTP and the RPC may listen where they should.
 
     Raises:
         InvalidRequest: the error that the agent would report.
@@ -44,6 +45,8 @@ def check_start(config: Config) -> None:
     Inventory().plan_configured(config.definitions.services, config.definitions.checks)  # applies the quota
     if config.key_file is not None:
         read_key_file(config.key_file)
+    if config.rpc is not None:
+        read_rpc_secret(config, config.rpc)
     for address in (config.http, config.consul_http):
         if address is not None:
             try:
@@ -97,7 +100,7 @@ def _find_advertised(config: Config) -> Address:
 
 
 def _check_listeners(config: Config) -> None:
-    given = {"--bind": config.bind, "--http": config.http, "--consul-http": config.consul_http}
+    given = {"--bind": config.bind, "--http": config.http, "--consul-http": config.consul_http, "--rpc": config.rpc}
     listeners = {flag: address for flag, address in given.items() if address is not None}
     for flag, address in listeners.items():
         if not is_own_host(address.host):

@@ -47,6 +47,8 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
     if config.serves_http:
         http = import_module("shoal.node.agent.http")  # takes 0.4 s, which would stall a running node
         http.open_tls(config)
+    if config.rpc is not None:
+        import_module("shoal.node.agent.rpc")
     failure: BaseException | None = None
     try:
         async with bring_up(config) as node:
@@ -110,6 +112,10 @@ class _Agent:
             scheme = "https" if self._config.http_tls_cert else "http"
             bound = {"http": listening.http, "consul_http": listening.consul_http}
             urls |= {name: f"{scheme}://{address}" for name, address in bound.items() if address is not None}
+        if self._config.rpc is not None:
+            from shoal.node.agent.rpc import start_rpc
+
+            urls["rpc"] = str(await start_rpc(nursery, self._facade, self._config, self._config.rpc))
         return urls
 
     def _announce(self, urls: dict[str, str]) -> None:

@@ -78,6 +78,8 @@ class Given(TypedDict, total=False):
     advertise: str | Address | None
     http: str | Address | None
     consul_http: str | Address | None
+    rpc: str | Address | None
+    rpc_auth_file: str | Path | None
     join: list[str] | tuple[str, ...]
     data_dir: str | Path
     key_file: str | Path | None
@@ -139,6 +141,11 @@ class Config:
         "Address to serve the native API, Nomad's API and the dashboard on.")] = DEFAULT_HTTP
     consul_http: Annotated[Address | None, Setting(Kind.LISTENER,
         "Address to serve Consul's API on, along with the native API.")] = None
+    rpc: Annotated[Address | None, Setting(Kind.LISTENER,
+        "Address to serve Serf's RPC on, for the `serf` command and Serf's client libraries.")] = None
+    rpc_auth_file: Annotated[Path | None, Setting(Kind.PATH,
+        "File with the secret that RPC clients must send. Required with --acl or a non-loopback --rpc address. Without "
+        "it, any local user can control the node through the RPC.")] = None
     join: Annotated[tuple[str, ...], Setting(Kind.SEEDS,
         "Gossip address of a member to join through, or a DNS name for several. Unreachable addresses are retried, "
         f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "

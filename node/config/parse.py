@@ -15,6 +15,7 @@ from shoal.node.config.schema import (
     DEFAULT_CONSUL_PORT,
     DEFAULT_GOSSIP_PORT,
     DEFAULT_HTTP_PORT,
+    DEFAULT_RPC_PORT,
     MANY,
     OFF,
     Kind,
@@ -55,7 +56,7 @@ _PATTERNS = {
 _HOST = re.compile(r"(\*\.)?[A-Za-z0-9]([A-Za-z0-9.-]{0,252})\Z")
 _DURATION = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(ms|s|m|h|d)")
 _UNITS_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
-_PORTS = {"http": DEFAULT_HTTP_PORT, "consul_http": DEFAULT_CONSUL_PORT}
+_PORTS = {"http": DEFAULT_HTTP_PORT, "consul_http": DEFAULT_CONSUL_PORT, "rpc": DEFAULT_RPC_PORT}
 _LEVELS = {"debug": "debug", "info": "info", "warning": "warning", "warn": "warning", "error": "error", "err": "error"}
 
 

@@ -16,6 +16,7 @@ DEFAULT_GOSSIP_PORT = 7946
 DEFAULT_HTTP_PORT = 4646
 """The same as Nomad's."""
 DEFAULT_CONSUL_PORT = 8500
+DEFAULT_RPC_PORT = 7373
 OFF = "off"
 SUPPORTED_VERSIONS = ", ".join(map(str, range(PROTOCOL.lowest, PROTOCOL.highest + 1)))
 """The protocol versions that this release supports."""
@@ -51,6 +52,7 @@ GROUPS = {
     "Identity": ("name", "display_name", "region", "datacenter", "tags", "data_dir"),
     "Network": ("bind", "advertise", "join", "protocol"),
     "HTTP": ("http", "consul_http", "offer_metrics", "metrics"),
+    "Serf's RPC": ("rpc",),
     "Security": ("key", "license", "revocation", "acl", "enable_script_checks"),
     "Leaving and rejoining": ("leave", "rejoin", "stay_out", "reap"),
     "Failure detection": (

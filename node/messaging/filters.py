@@ -47,10 +47,10 @@ class Matcher:
         spent = TimeSpent()
         self._filter = filter
         self._names = frozenset(filter.nodes)
-        self._tags = [(key, _compile("tag", pattern, spent)) for key, pattern in filter.tags]
-        self._node = _compile("node", filter.node, spent)
-        self._service = _compile("service", filter.service, spent)
-        self._service_tag = _compile("service tag", filter.service_tag, spent)
+        self._tags = [(key, compile_pattern("tag", pattern, spent)) for key, pattern in filter.tags]
+        self._node = compile_pattern("node", filter.node, spent)
+        self._service = compile_pattern("service", filter.service, spent)
+        self._service_tag = compile_pattern("service tag", filter.service_tag, spent)
 
     def matches_member(self, member: Member, shown_name: str) -> bool:
         """Check the names, the node pattern and the tags. A missing tag counts as empty."""
@@ -69,7 +69,8 @@ class Matcher:
         )
 
 
-def _compile(what: str, pattern: str, spent: TimeSpent) -> Callable[[str], bool]:
+def compile_pattern(what: str, pattern: str, spent: TimeSpent) -> Callable[[str], bool]:
+    """Return a function that searches a text for a pattern. Raise InvalidRequest, naming `what`, if it is invalid."""
     if not pattern:
         return lambda _: True
     try:

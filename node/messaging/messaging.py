@@ -35,6 +35,11 @@ class Messaging:
         self.outbox = Outbox(driver)
         self.inbox = Inbox(driver)
 
+    def lamport_times(self) -> tuple[int, int]:
+        """Return the Lamport clocks of user events and of queries."""
+        engine = self._driver.engine
+        return engine.events.ltime, engine.unicast.queries.ltime
+
     # --- events ---------------------------------------------------------------------------------
 
     async def fire(
@@ -84,6 +89,10 @@ class Messaging:
             replay: Also yield the events that the node or the cluster still holds, even from before the join.
         """
         return Subscription(self._bus, self.start_index(name, replay=replay), name, self.events if replay else None)
+
+    def subscribe_from_now(self) -> Subscription:
+        """Like `subscribe` for all names, but without catching up after a restart."""
+        return Subscription(self._bus, self._bus.last_index(USER), None)
 
     def start_index(self, name: str | None = None, *, replay: bool = False) -> int:
         """Return the bus index at which a new subscription starts. The call counts as a subscription to `name`."""

@@ -11,6 +11,8 @@ from shoal.node.messaging.values import QueryClosed, TooManyQueries, as_payload,
 from shoal.node.transport.driver import Driver
 from shoal.protocol.swim.messaging.delivery import QueryReceived
 
+RESERVED_QUERY_PREFIX = "_serf_"
+"""Serf's internal queries, such as `_serf_ping`, are acknowledged but not shown to responders for all names."""
 RESPONDERS_MAX = 1_024
 PENDING_MAX = 1_024
 """Unfinished queries per responder. Further ones are left to expire, so that their askers see a timeout."""
@@ -143,7 +145,8 @@ class Responders:
         self.driver.perform(self.driver.engine.respond(self.driver.now, received.asker, received.id, payload))
 
     def _on_received(self, received: QueryReceived) -> None:
-        responders = [responder for responder in self.responders if responder.name in (None, received.name)]
+        names = (received.name,) if received.name.startswith(RESERVED_QUERY_PREFIX) else (received.name, None)
+        responders = [responder for responder in self.responders if responder.name in names]
         if not responders:
             self.finish(received, None)
         copies: list[Query] = []

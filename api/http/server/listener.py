@@ -1,19 +1,13 @@
 """Binds the listening socket and loads its TLS files."""
 
-import errno
 import ssl
 from dataclasses import dataclass
 from ipaddress import ip_address
-from os import strerror
-from socket import AF_INET, AF_INET6, IPPROTO_IPV6, IPV6_V6ONLY, SO_REUSEADDR, SOCK_STREAM, SOL_SOCKET, socket
-from typing import Final
+from socket import socket
 
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
 from shoal.protocol.address import Address
-from shoal.sockets import ZONE_NEEDED, socket_address, tls_context
-
-BACKLOG: Final = 256
-"""Connections that the kernel queues until they are accepted."""
+from shoal.sockets import explain_listen_error, listen_tcp, tls_context
 
 
 class ListenFailed(Exception):
@@ -97,29 +91,7 @@ def listen(config: ListenConfig) -> socket:
     """
     address = config.address
     check_exposure(address, config.beyond_loopback)
-    is_v6 = ip_address(address.host).version == 6
-    listener = socket(AF_INET6 if is_v6 else AF_INET, SOCK_STREAM)
     try:
-        listener.setblocking(False)
-        listener.setsockopt(SOL_SOCKET, SO_REUSEADDR, 1)
-        if is_v6:
-            listener.setsockopt(IPPROTO_IPV6, IPV6_V6ONLY, 1)
-        listener.bind(socket_address(address))
-        listener.listen(BACKLOG)  # with SO_REUSEADDR some systems report only here that the port is in use
+        return listen_tcp(address)
     except OSError as error:
-        listener.close()
-        raise _listen_failed(address, error) from None
-    return listener
-
-
-def _listen_failed(address: Address, error: OSError) -> ListenFailed:
-    reasons = {
-        errno.EADDRINUSE: "the port is in use: another agent may be running; give another port, or 0 for any",
-        errno.EACCES: "this user may not take that port",
-        errno.EADDRNOTAVAIL: "no interface of this machine has that address",
-        errno.ENODEV: error.strerror,
-    }
-    if ip_address(address.host).is_link_local and ":" in address.host and "%" not in address.host:
-        reasons[errno.EINVAL] = ZONE_NEEDED
-    reason = reasons.get(error.errno or 0) or strerror(error.errno or 0).lower()
-    return ListenFailed(f"HTTP cannot listen on {address}: {reason}")
+        raise ListenFailed(f"HTTP cannot listen on {address}: {explain_listen_error(address, error)}") from None

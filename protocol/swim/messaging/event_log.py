@@ -53,6 +53,11 @@ class EventLog:
         self._rounds_left = 0
         self._rotation = 0
 
+    @property
+    def ltime(self) -> int:
+        """The Lamport clock: the highest time of any event that this node has fired or read."""
+        return self._reader.ltime
+
     # --- lifecycle ------------------------------------------------------------------------------
 
     def start(self, now: float, cursors: Sequence[Cursor], *, is_returning: bool) -> None:

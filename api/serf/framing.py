@@ -1,0 +1,143 @@
+"""The wire format: msgpack values back to back, without length prefixes.
+
+A request is the header `{Command, Seq}`, followed by a body if the command has one. A response is the header
+`{Seq, Error}`, followed by a body if the command has one, even after an error. Each record of a stream is a response
+with the stream's `Seq`.
+
+Clients disagree about msgpack's str and bin types, so both are accepted for every string. As in Go, unknown fields are
+ignored, and a missing or nil field has its zero value.
+"""
+
+from collections.abc import Mapping
+from math import isfinite
+from typing import Any, Final, TypeAlias, TypeVar
+
+import msgpack
+
+from shoal.protocol.error import InvalidRequest, MalformedMessage
+
+VALUE_SIZE_MAX: Final = 1 << 20
+"""Bytes in one header or body."""
+ARRAY_LENGTH_MAX: Final = 1 << 17
+"""Twice the largest payload, which some clients send as an array of numbers."""
+MAP_LENGTH_MAX: Final = 1_024
+FEED_SIZE_MAX: Final = 1 << 14
+"""Bytes per call to `Decoder.feed`."""
+
+Record: TypeAlias = Mapping[str, object]
+"""The body of a response. It must not have the key `Seq`, by which some clients recognize a header."""
+
+T = TypeVar("T")
+
+
+def encode_response(seq: int, body: Record | None = None, error: str = "") -> bytes:
+    """Encode a header, and the body if there is one."""
+    values = ({"Seq": seq, "Error": error}, body)
+    return b"".join(msgpack.packb(value, unicode_errors="replace") for value in values if value is not None)
+
+
+class Fields:
+    """A header or a body.
+
+    The accessors raise `MalformedMessage` if a field has the wrong type, and `InvalidRequest` if text is not UTF-8.
+    """
+
+    def __init__(self, value: object = None) -> None:
+        self._fields: dict[bytes, Any] = _expect("a header or body", value, dict)
+
+    def flag(self, key: str) -> bool:
+        """Return a boolean."""
+        return self._get(key, bool)
+
+    def integer(self, key: str) -> int:
+        """Return an integer. JavaScript clients send large ones as floats."""
+        value = self._fields.get(key.encode())
+        return int(value) if isinstance(value, float) and isfinite(value) else self._get(key, int)
+
+    def seq(self, key: str) -> int:
+        """Return a sequence number."""
+        if not 0 <= (value := self.integer(key)) < 1 << 64:
+            raise MalformedMessage(f"{key} is not an unsigned 64-bit integer")
+        return value
+
+    def data(self, key: str) -> bytes:
+        """Return bytes, which may also have been sent as an array of numbers."""
+        value = self._fields.get(key.encode())
+        if not isinstance(value, list):
+            return self._get(key, bytes)
+        try:
+            return bytes(value)
+        except (TypeError, ValueError):
+            raise MalformedMessage(f"{key} is an array of something other than bytes") from None
+
+    def text(self, key: str) -> str:
+        """Return a string."""
+        return _text(key, self._fields.get(key.encode()))
+
+    def texts(self, key: str) -> list[str]:
+        """Return an array of strings."""
+        return [_text(key, item) for item in self._get(key, list)]
+
+    def text_map(self, key: str) -> dict[str, str]:
+        """Return a map from strings to strings."""
+        return {_text(key, name): _text(key, value) for name, value in self._get(key, dict).items()}
+
+    def _get(self, key: str, kind: type[T]) -> T:
+        return _expect(key, self._fields.get(key.encode()), kind)
+
+
+class Decoder:
+    """Splits a byte stream into headers and bodies. It is unusable once it has raised `MalformedMessage`."""
+
+    def __init__(self) -> None:
+        self._unpacker = msgpack.Unpacker(
+            raw=True,
+            read_size=FEED_SIZE_MAX,
+            max_buffer_size=VALUE_SIZE_MAX + FEED_SIZE_MAX,
+            max_array_len=ARRAY_LENGTH_MAX,
+            max_map_len=MAP_LENGTH_MAX,
+        )
+        self._fed_size = 0
+        self._value_start = 0
+
+    def feed(self, data: bytes | bytearray) -> None:
+        """Add up to `FEED_SIZE_MAX` bytes. Call this only after `pop` has returned None."""
+        self._fed_size += len(data)
+        self._unpacker.feed(data)
+
+    def pop(self) -> Fields | None:
+        """Return the next value, or None if it is incomplete.
+
+        Raises:
+            MalformedMessage: it is not msgpack, is neither a map nor nil, or exceeds a limit.
+        """
+        try:
+            value = self._unpacker.unpack()
+        except msgpack.OutOfData:
+            # The unpacker discards the bytes of finished elements, so its own limit does not bound a whole value.
+            self._check_size(self._fed_size)
+            return None
+        except (ValueError, msgpack.UnpackException) as error:
+            raise MalformedMessage(f"invalid msgpack: {str(error) or type(error).__name__}") from None
+        self._check_size(end := self._unpacker.tell())
+        self._value_start = end
+        return Fields(value)
+
+    def _check_size(self, end: int) -> None:
+        if end - self._value_start > VALUE_SIZE_MAX:
+            raise MalformedMessage(f"a request exceeds the limit of {VALUE_SIZE_MAX} bytes")
+
+
+def _expect(what: str, value: object, kind: type[T]) -> T:
+    if value is None:
+        return kind()
+    if type(value) is not kind:
+        raise MalformedMessage(f"{what} has the type {type(value).__name__}, not {kind.__name__}")
+    return value
+
+
+def _text(key: str, value: object) -> str:
+    try:
+        return _expect(key, value, bytes).decode()
+    except UnicodeDecodeError:
+        raise InvalidRequest(f"{key} is not valid UTF-8") from None
