@@ -53,6 +53,7 @@ nav:
       - Packages and containers: deploy.md
       - Services and health checks: services.md
       - Events, queries and messages: events.md
+      - Event handlers: handlers.md
       - Keys, peers and licenses: keys.md
       - Tokens and HTTP access: tokens.md
       - Tuning: tuning.md

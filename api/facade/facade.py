@@ -10,7 +10,7 @@ from shoal.api.facade.external import ExternalNodes
 from shoal.api.facade.keys import Keys
 from shoal.api.facade.license import Licensing
 from shoal.api.facade.members import Members
-from shoal.api.facade.metrics import Metric, measure, measure_certificate
+from shoal.api.facade.metrics import HandlerStats, Metric, measure, measure_certificate, measure_handlers
 from shoal.api.facade.peers import Peers
 from shoal.api.facade.stats import read_stats
 from shoal.api.facade.tokens import Tokens
@@ -73,6 +73,8 @@ class Facade:
         """The address of the main HTTP listener, which updates it once it is bound."""
         self.certificate_expires_at: float | None = None
         """Set by the listener that serves TLS."""
+        self.handler_stats: dict[str, HandlerStats] = {}
+        """By handler name. Set by the agent's dispatcher."""
 
     @property
     def generation(self) -> int:
@@ -118,7 +120,8 @@ class Facade:
 
     def metrics(self) -> tuple[Metric, ...]:
         """Collect the node's metrics."""
-        return (*measure(self._node), *measure_certificate(self.certificate_expires_at))
+        certificate = measure_certificate(self.certificate_expires_at)
+        return (*measure(self._node), *certificate, *measure_handlers(self.handler_stats))
 
     async def reload(self) -> ReloadReport:
         """Read the configuration again, and apply the settings that can change at run time."""

@@ -49,6 +49,20 @@ class Metric:
     samples: tuple[Sample | Histogram, ...]
 
 
+@dataclass(slots=True)
+class HandlerStats:
+    """An event handler's counters, which its sink keeps current."""
+
+    queued: int = 0
+    """Events that are waiting or being handled."""
+    succeeded: int = 0
+    failed: int = 0
+    """Runs or delivery attempts that failed, including timeouts."""
+    dropped: int = 0
+    """Events that were given up on, for example because the queue was full."""
+    last_error: str = ""
+
+
 def measure(node: Node) -> tuple[Metric, ...]:
     """Collect all metrics of a node."""
     return (
@@ -63,6 +77,28 @@ def measure_certificate(expires_at: float | None) -> tuple[Metric, ...]:
         return ()
     help = "Time until the HTTPS certificate expires; negative once it has expired."
     return (_gauge("shoal_certificate_expires_seconds", help, expires_at - time.time()),)
+
+
+def measure_handlers(stats: Mapping[str, HandlerStats]) -> tuple[Metric, ...]:
+    """Return the metrics of the event handlers, if there are any."""
+    if not stats:
+        return ()
+
+    def read(field: str) -> dict[str, int]:
+        return {name: getattr(one, field) for name, one in stats.items()}
+
+    return (
+        _gauge_by("shoal_handler_queued", "Events that are waiting or being handled.", "handler", read("queued")),
+        _counter_by("shoal_handler_succeeded_total", "Events that were handled.", "handler", read("succeeded")),
+        _counter_by(
+            "shoal_handler_failed_total", "Script runs and webhook requests that failed or timed out.",
+            "handler", read("failed"),
+        ),
+        _counter_by(
+            "shoal_handler_dropped_total", "Events that were dropped, usually because the handler's queue was full.",
+            "handler", read("dropped"),
+        ),
+    )  # fmt: skip
 
 
 def _gauge(name: str, help: str, value: float) -> Metric:

@@ -7,12 +7,14 @@ still a join. Shoal's own kinds, such as `member-suspect`, are never held.
 
 import math
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 import trio
 
 from shoal.api.facade.facade import Facade
 from shoal.api.facade.members import MemberView
+from shoal.node.config.config import BY_KEY, Config
 from shoal.node.config.handlers import handler_specs
 from shoal.node.config.selector import SERF_MEMBER_KINDS, Selector, parse_selector
 from shoal.node.events.event import Event
@@ -21,7 +23,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change
 from shoal.protocol.ulid import format_ulid, ulid_time_ms
 
-__all__ = ["MemberEvent", "MemberFeed", "Selector", "handler_specs", "parse_selector"]
+__all__ = ["MemberEvent", "MemberFeed", "Selector", "handler_specs", "parse_selector", "serf_tags"]
 
 JOIN, LEAVE, FAILED, UPDATE, REAP = SERF_MEMBER_KINDS
 _KIND_OF_STATUS = {Status.ALIVE: JOIN, Status.FAILED: FAILED, Status.LEFT: LEAVE}
@@ -107,8 +109,9 @@ class MemberFeed:
         """Derive events from the member list, where the history does not have them."""
         listed = {member.id: member for member in self._facade.members.all()}
         for member in [member for id, member in self._known.items() if id not in listed]:
-            gone = replace(member, status=Status.LEFT, serf_status=Status.LEFT)
-            self._add(MemberEvent(LEAVE if member.serf_status is Status.ALIVE else REAP, (gone,), *self._now()))
+            if not self._facade.is_leaving:  # a node that leaves forgets the others, but nothing happened to them
+                gone = replace(member, status=Status.LEFT, serf_status=Status.LEFT)
+                self._add(MemberEvent(LEAVE if member.serf_status is Status.ALIVE else REAP, (gone,), *self._now()))
             self._known.pop(member.id, None)
         for member in listed.values():
             self._compare(member)
@@ -153,6 +156,12 @@ class MemberFeed:
             self._ready.append(MemberEvent(kind, members, events[-1].index, events[-1].at))
 
 
+def serf_tags(member: MemberView | Config) -> Mapping[str, str]:
+    """Return a member's tags, with `region` and `dc` unless they have their defaults. In Serf they are plain tags."""
+    places = (("dc", member.datacenter, BY_KEY["datacenter"]), ("region", member.region, BY_KEY["region"]))
+    return {**member.tags, **{key: value for key, value, setting in places if value not in ("", setting.default)}}
+
+
 def _net_kind(event: MemberEvent, before: MemberView | None) -> str | None:
     """Return what to report for a hold. A member that went and came back within it did not join."""
     if event.kind != JOIN or before is None or before.serf_status is not Status.ALIVE:
@@ -161,4 +170,4 @@ def _net_kind(event: MemberEvent, before: MemberView | None) -> str | None:
 
 
 def _differs(one: MemberView, other: MemberView) -> bool:
-    return (one.name, one.address, one.tags) != (other.name, other.address, other.tags)
+    return (one.name, one.address, serf_tags(one)) != (other.name, other.address, serf_tags(other))

@@ -10,6 +10,7 @@ from random import Random
 import trio
 
 from shoal.api.http.server import ListenFailed, check_exposure
+from shoal.node.agent.handlers import check_handlers
 from shoal.node.agent.rpc import read_rpc_secret
 from shoal.node.agent.tls import open_tls
 from shoal.node.cluster.license import open_licensing, trusted_issuers
@@ -41,6 +42,7 @@ def check_start(config: Config) -> None:
     """
     if config.serves_http:
         open_tls(config)
+    check_handlers(config)
     _read_license_id(config)
     Inventory().plan_configured(config.definitions.services, config.definitions.checks)  # applies the quota
     if config.key_file is not None:

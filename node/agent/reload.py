@@ -27,6 +27,8 @@ class Reloader:
     def __init__(self, node: Node, config: Config, load: Callable[[], Config], notifier: Notifier) -> None:
         self.prepare_tls: PrepareTls = lambda _: lambda: None
         """Set by the listener that serves TLS."""
+        self.prepare_handlers: Callable[[Config], Callable[[], list[str]]] = lambda _: list
+        """Like `prepare_tls`, for event handlers. The function that it returns lists the changes."""
         self._node = node
         self._started = config
         self._applied = config
@@ -74,12 +76,14 @@ class Reloader:
                 node.prepare_tags(fresh.tags),
                 self.prepare_tls(fresh),
             )
+            switch_handlers = self.prepare_handlers(fresh)
             services = await node.services.configure(fresh.definitions)  # the last step that can fail
             for apply in prepared:
                 apply()
             applied = {setting.key: getattr(fresh, setting.key) for setting in self._settings_applied(fresh)}
-            node.config = replace(node.config, files=fresh.files, **applied)
-        changes = (*self._describe_settings(fresh), *services)
+            node.config = replace(node.config, files=fresh.files, handlers=fresh.handlers, **applied)
+            handlers = switch_handlers()
+        changes = (*self._describe_settings(fresh), *services, *handlers)
         self._applied = fresh
         return changes
 
@@ -92,7 +96,7 @@ class Reloader:
         """Yield a line for each setting that was applied and differs from before."""
         for setting in self._settings_applied(fresh):
             before, after = getattr(self._applied, setting.key), getattr(fresh, setting.key)
-            if before == after:
+            if before == after or setting.kind is Kind.HANDLERS:  # handlers describe their own changes
                 continue
             if setting.kind is Kind.TAGS:
                 yield from self._describe_tags(before, after)

@@ -13,6 +13,7 @@ from importlib import import_module
 import trio
 
 from shoal.api.facade import Facade
+from shoal.node.agent.handlers import Handlers, check_handlers
 from shoal.node.agent.reload import Reloader
 from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
@@ -41,7 +42,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
     """Run until a signal or a leave; return the exit code. `reload` rereads the configuration on SIGHUP.
 
     Raises:
-        ConfigError: the TLS files cannot be used; nothing was started.
+        ConfigError: the TLS files or the handlers cannot be used; nothing was started.
     """
     log.configure(config.log_level, as_json=config.log_json)
     if config.serves_http:
@@ -49,6 +50,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
         http.open_tls(config)
     if config.rpc is not None:
         import_module("shoal.node.agent.rpc")
+    check_handlers(config)
     failure: BaseException | None = None
     try:
         async with bring_up(config) as node:
@@ -80,15 +82,20 @@ class _Agent:
         with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._handle_signals, nursery, signals)
+                handlers = Handlers(self._facade, nursery)
+                self._reloader.prepare_handlers = handlers.prepare
                 try:
+                    handlers.start(self._config)  # before the first await, so that webhooks miss no event
                     urls = await self._start_listeners(nursery)
                 except InvalidRequest as error:
                     raise StartFailed(str(error)) from None
                 self._announce(urls)
+                handlers.is_listening.set()
                 self._start_seeds(nursery)
                 nursery.start_soon(self._ping_watchdog)
                 await node.ending.wait()
                 self._notifier.stopping()
+                await handlers.drain()  # first, because a script may call the agent
                 self._shutdown.set()
                 with trio.CancelScope(shield=True):
                     await trio.sleep(RESPONSE_GRACE_S if urls else 0)

@@ -33,7 +33,7 @@ def agent(**flags: object) -> None:
 
     Ctrl-C (SIGINT) leaves the cluster gracefully and exits. SIGTERM exits without leaving, unless you set
     --leave-on-terminate. A second signal exits immediately. SIGHUP, like `shoal reload`, reloads the tags, services,
-    checks, log level, license and TLS files.
+    checks, event handlers, log level, license and TLS files.
 
     \b
     Start a node, then a second one on another machine with the same key file:

@@ -33,6 +33,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "monitor": ("shoal.node.cli.monitor:monitor", "Stream member, service, check and user events."),
     "event": ("shoal.node.cli.messaging:event", "Fire a user event."),
     "query": ("shoal.node.cli.messaging:query", "Send a query and print the responses."),
+    "handlers": ("shoal.node.cli.handlers:handlers", "List or try event handlers and webhooks."),
     "ui": ("shoal.node.cli.ui:ui", "Print the dashboard's URL, or open it."),
     "services": ("shoal.node.cli.services:services", "List services, or the instances of one service."),
     "peers": ("shoal.node.cli.peers:peers", "List, invite, rename and revoke peers."),

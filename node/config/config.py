@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, fields, replace
 from functools import wraps
 from pathlib import Path
 from types import MappingProxyType
-from typing import Annotated, Any, Literal, Self, TypedDict, Unpack
+from typing import TYPE_CHECKING, Annotated, Any, Literal, Self, TypedDict, Unpack
 
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, DEFAULT_HTTP_PORT, Kind, Setting, show_value
@@ -25,6 +25,9 @@ from shoal.protocol.catalog.service import Service
 from shoal.protocol.swim.settings import DAY_S, ProfileName, Settings
 from shoal.protocol.version import PROTOCOL
 from shoal.protocol.wire.statement import NAME_LENGTH_MAX, NAME_PATTERN
+
+if TYPE_CHECKING:
+    from shoal.node.config.handlers import HandlerSpec
 
 LogLevel = Literal["debug", "info", "warning", "error"]
 HttpServer = Literal["h11", "hypercorn"]
@@ -104,6 +107,7 @@ class Given(TypedDict, total=False):
     offer_metrics: bool
     metrics_per_member: bool
     enable_script_checks: bool
+    event_handlers: list[str] | tuple[str, ...]
     log_level: LogLevel
     log_json: bool
     leave_on_terminate: bool
@@ -209,6 +213,10 @@ class Config:
     enable_script_checks: Annotated[bool, Setting(Kind.FLAG,
         "Allow checks that run commands on this host or in containers. Anyone who can register a check can then run"
         " arbitrary commands.")] = False
+    event_handlers: Annotated[tuple[str, ...], Setting(Kind.HANDLERS,
+        "Shell command or URL that the agent runs for events, as [FILTER=]SCRIPT, for example "
+        "user:deploy=./deploy.sh. Repeatable; in the variable, write one per line. See `shoal handlers`.",
+        flag_name="event_handler", is_reloaded=True)] = ()
     log_level: Annotated[LogLevel, Setting(Kind.LEVEL,
         "Minimum level to log: debug, info, warning or error.", is_reloaded=True)] = "info"
     log_json: Annotated[bool, Setting(Kind.FLAG,
@@ -244,6 +252,8 @@ class Config:
         )] = True
     definitions: Definitions = Definitions()
     """Not a setting. The node registers these at startup and on each reload."""
+    handlers: tuple["HandlerSpec", ...] = ()
+    """Not a setting. The `[[handler]]` tables of the files, which only the agent runs."""
     files: tuple[Path, ...] = field(default=(), compare=False)
     """Not a setting. The files that were read, in order."""
     # fmt: on
@@ -301,6 +311,11 @@ class Config:
         """Whether there is any HTTP listener."""
         return self.http is not None or self.consul_http is not None
 
+    @property
+    def has_handlers(self) -> bool:
+        """Whether there is any event handler."""
+        return bool(self.event_handlers or self.handlers)
+
     def record_tags(self) -> dict[str, str]:
         """Return the tags to gossip: the user's, plus `region` and `dc`."""
         return {**self.tags, "region": self.region, "dc": self.datacenter}
@@ -336,7 +351,7 @@ class Config:
 def _read_declarations() -> Iterator[Setting]:
     """Yield the settings in Config's annotations, with their keys and defaults filled in."""
     for one in fields(Config):
-        if one.name in ("definitions", "files"):
+        if one.name in ("definitions", "handlers", "files"):
             continue
         [declared] = one.type.__metadata__  # type: ignore[union-attr]
         yield replace(declared, key=one.name, default=declared.default or show_value(declared.kind, one.default))

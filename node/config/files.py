@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from textwrap import dedent
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from shoal.decoding import decode_text
 from shoal.node.config.config import ALIASES, BY_KEY, SETTINGS, merge_aliases
@@ -20,6 +20,9 @@ from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.toml import read_toml
 from shoal.node.process.regular_file import open_file
+
+if TYPE_CHECKING:
+    from shoal.node.config.handlers import HandlerSpec
 
 FILE_SIZE_MAX = 1024 * 1024
 """Enough for a thousand services and their checks."""
@@ -43,6 +46,7 @@ class ConfigFiles:
         self.sources: dict[str, str] = {}
         """The file or files that each setting came from."""
         self.definitions = DefinitionReader()
+        self.handlers: tuple[HandlerSpec, ...] = ()
         self.files: tuple[Path, ...] = ()
 
     def read_found(self, file: Path) -> None:
@@ -73,6 +77,10 @@ class ConfigFiles:
         values = read_toml(text, file)
         defined = {key: values.pop(key) for key in KEYS if key in values}
         self.definitions.read(file, defined, is_ours=True)
+        if "handler" in values:
+            from shoal.node.config.handlers import read_tables  # an agent without handlers does not load it
+
+            self.handlers += read_tables(values.pop("handler"), file)
         for key, value in _read_tables(values, f"in {file}").items():
             self._put(key, value, file)
 
@@ -162,7 +170,7 @@ def _key_of(path: tuple[str, ...]) -> str:
 def _known_names(tables: tuple[str, ...]) -> list[str]:
     """Return the valid names inside these tables, for suggestions."""
     if not tables:
-        return [*BY_KEY, *KEYS]
+        return [*BY_KEY, *KEYS, "handler"]
     head, shown = "_".join(tables), ".".join(tables)
     inside = [f"{shown}.{key.removeprefix(head + '_')}" for key in BY_KEY if key.startswith(head + "_")]
     own = _OWN_NAMES.get(BY_KEY[head].kind) if head in BY_KEY else None

@@ -11,7 +11,7 @@ from shoal.node.config.schema import GROUPS, MANY, UNGROUPED, Kind, Setting
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-FILE_HELP = "TOML file with settings, services and checks."
+FILE_HELP = "TOML file with settings, services, checks and handlers."
 DIRECTORY_HELP = (
     "Directory of additional TOML files (*.toml) and Consul service and check definitions (*.json, *.hcl). They are "
     "read in name order, after --config."
@@ -91,4 +91,5 @@ _METAVARS = {
     Kind.TAGS: "KEY=VALUE",
     Kind.DURATION: "TIME",
     Kind.PLACE: "NAME",
+    Kind.HANDLERS: "SPEC",
 }

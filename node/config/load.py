@@ -25,8 +25,8 @@ OTHER_VARIABLES = frozenset({
     "SHOAL_CLIENT_CERT", "SHOAL_CLIENT_KEY", "SHOAL_DIE_WITH_PARENT",
 })  # fmt: skip
 """Known SHOAL_* variables that are not node settings."""
-FOREIGN_PREFIXES = ("SHOAL_PORT", "SHOAL_SERVICE_")
-"""Kubernetes sets such variables in every container beside a Service named "shoal"."""
+FOREIGN_PREFIXES = ("SHOAL_PORT", "SHOAL_SERVICE_", "SHOAL_EVENT_", "SHOAL_SELF_")
+"""Kubernetes sets the first two in every container beside a Service named "shoal". Event handlers get the others."""
 SERVICE_LINK = re.compile(
     r"\w+_(SERVICE_HOST=.*|SERVICE_PORT(_\w+)?=\d+|PORT=(tcp|udp|sctp)://.+|PORT_\d+_(TCP|UDP|SCTP)(_[A-Z]+)?=.*)"
 )
@@ -94,7 +94,8 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
     if files is None:
         return Loaded(config, sources, {})
     definitions = files.definitions.finish(scripts_enabled=config.enable_script_checks)
-    return Loaded(replace(config, definitions=definitions, files=files.files), sources, files.definitions.files)
+    config = replace(config, definitions=definitions, handlers=files.handlers, files=files.files)
+    return Loaded(config, sources, files.definitions.files)
 
 
 def _locate_files(flags: Mapping[str, Any], environ: Mapping[str, str]) -> tuple[str | None, list[str]]:
@@ -151,8 +152,11 @@ def _read_environ(environ: Mapping[str, str]) -> dict[str, Any]:
         setting = known.get(variable) or deprecated.get(variable)
         if setting is None:
             is_ours = variable.startswith(PREFIX) and not variable.startswith(FOREIGN_PREFIXES)
+            is_ours |= variable == "SHOAL_EVENT_HANDLER"  # a likely typo, which the prefix would hide
             if is_ours and variable not in OTHER_VARIABLES:
                 raise ConfigError(describe_unknown("variable", variable, known.keys() | OTHER_VARIABLES))
+        elif setting.kind is Kind.HANDLERS and unquote(text):  # quotes, commas and "#" belong to the script
+            read[setting.key] = read_text(setting, tuple(filter(None, map(str.strip, text.split("\n")))), variable)
         elif unquote(text):
             if setting.kind is not Kind.TEXT:
                 with reported_at(variable):

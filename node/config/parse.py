@@ -249,6 +249,15 @@ def _read_duration(_setting: Setting, value: float | str) -> float:
     return float(seconds)
 
 
+def _read_handlers(_setting: Setting, texts: list[str]) -> tuple[str, ...]:
+    """Validate each handler, and keep its text verbatim."""
+    for text in texts:
+        from shoal.node.config.handlers import parse_spec  # an agent without handlers does not load it
+
+        parse_spec(text)
+    return tuple(texts)
+
+
 def _is_text(value: object) -> bool:
     return isinstance(value, str)
 
@@ -288,5 +297,6 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.LEVEL: (_is_text, _read_level),
     Kind.TAGS: (_is_table, _read_tags),
     Kind.DURATION: (_is_time, _read_duration),
+    Kind.HANDLERS: (_is_texts, _read_handlers),
 }
 """Each kind's type check and parser. msgspec could do the type checks, but would add 1.3 MiB to a node without HTTP."""

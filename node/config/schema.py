@@ -43,10 +43,11 @@ class Kind(Enum):
     LEVEL = "debug, info, warning or error"
     TAGS = "key=value, once or more"
     DURATION = "a time such as 90s, 30m or 24h"
+    HANDLERS = "[FILTER=]SCRIPT, once or more"
 
 
-MANY = frozenset({Kind.SEEDS, Kind.HOSTS, Kind.KEYS, Kind.TAGS})
-"""Kinds whose flag is repeatable, and whose environment variable is a comma-separated list."""
+MANY = frozenset({Kind.SEEDS, Kind.HOSTS, Kind.KEYS, Kind.TAGS, Kind.HANDLERS})
+"""Kinds whose flag is repeatable, and whose environment variable is a list: of lines for handlers, else with commas."""
 
 GROUPS = {
     "Identity": ("name", "display_name", "region", "datacenter", "tags", "data_dir"),
@@ -58,6 +59,7 @@ GROUPS = {
     "Failure detection": (
         "profile", "lha", "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe",
     ),
+    "Events": ("event_handlers",),
     "Logging": ("log",),
 }  # fmt: skip
 """The sections of --help, with the key prefixes of their settings."""

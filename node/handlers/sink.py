@@ -3,21 +3,10 @@
 from dataclasses import dataclass
 from typing import Protocol
 
+from shoal.api.facade.metrics import HandlerStats
 from shoal.node.handlers.event import HandlerEvent
 
-
-@dataclass(slots=True)
-class Stats:
-    """A handler's counters, which the sink keeps current."""
-
-    queued: int = 0
-    """Events that are waiting or being handled."""
-    succeeded: int = 0
-    failed: int = 0
-    """Runs or delivery attempts that failed, including timeouts."""
-    dropped: int = 0
-    """Events that were given up on, for example because the queue was full."""
-    last_error: str = ""
+Stats = HandlerStats
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,6 +62,10 @@ class Tail:
         self._kept += data[-self._size_max :]
         del self._kept[: -self._size_max]
 
+    def raw(self) -> bytes:
+        """Return the bytes kept."""
+        return bytes(self._kept)
+
     def last(self) -> str:
         """Return the bytes kept, as text."""
         return self._kept.decode(errors="replace")

@@ -2,12 +2,13 @@
 
 The program runs without a shell or stdin, with the node's environment and a lower priority. It gets its own process
 group, which is killed on timeout. Its output is read at a limited rate and only the end is kept, so a program that
-writes endlessly just blocks on its pipe.
+writes endlessly just blocks on its pipe. Event handlers share this through `run_program`.
 """
 
 import os
 import signal
 import subprocess
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 import trio
@@ -30,37 +31,58 @@ async def check_script(definition: CheckDefinition) -> CheckResult:
     """Run the program once: exit code 0 passing, 1 warning, else critical."""
     tail = Tail(definition.output_size)
     try:
-        process = await trio.lowlevel.open_process(
-            list(definition.args),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            start_new_session=True,
-        )
-    except (OSError, ValueError) as error:  # ValueError: an argument with a NUL in it
+        code = await run_program(definition.args, timeout_of(definition), tail)
+    except (OSError, ValueError) as error:
         return critical(f"{definition.args[0]}: {reason_of(error)}")
-    try:
-        with suppress(OSError):  # it has already exited, or the system forbids it
-            os.setpriority(os.PRIO_PGRP, process.pid, NICENESS)
-        with trio.move_on_after(timeout_of(definition)):
-            await _finish(process, tail)
-        code = process.returncode
-    finally:
-        if process.returncode is None:  # its process and group IDs cannot have been reused yet
-            await _kill(process)
-        if process.stdout is not None:
-            with trio.CancelScope(shield=True):
-                await process.stdout.aclose()
     if code is None:
         return timed_out(timeout_of(definition), tail.text())
     return CheckResult(exit_status(code), tail.text())
 
 
-async def _finish(process: trio.Process, tail: Tail) -> None:
+async def run_program(
+    args: Sequence[str], timeout_s: float, tail: Tail, stdin: bytes = b"", environ: Mapping[str, str] | None = None
+) -> int | None:
+    """Run a program, and collect its output in `tail`. Return its exit code, or None if it timed out.
+
+    Raises:
+        OSError: it could not be started.
+        ValueError: an argument or a variable contains a NUL.
+    """
+    process = await trio.lowlevel.open_process(
+        list(args),
+        stdin=subprocess.PIPE if stdin else subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        env=environ,
+        start_new_session=True,
+    )
+    try:
+        with suppress(OSError):  # it has already exited, or the system forbids it
+            os.setpriority(os.PRIO_PGRP, process.pid, NICENESS)
+        with trio.move_on_after(timeout_s):
+            await _finish(process, tail, stdin)
+        return process.returncode
+    finally:
+        if process.returncode is None:  # its process and group IDs cannot have been reused yet
+            await _kill(process)
+        with trio.CancelScope(shield=True):
+            for pipe in filter(None, (process.stdin, process.stdout)):
+                await pipe.aclose()
+
+
+async def _finish(process: trio.Process, tail: Tail, stdin: bytes) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_read, process, tail)
+        if process.stdin is not None:
+            nursery.start_soon(_write, process.stdin, stdin)
         await process.wait()
         nursery.cancel_scope.deadline = trio.current_time() + GRACE_S
+
+
+async def _write(pipe: trio.abc.SendStream, data: bytes) -> None:
+    with suppress(trio.BrokenResourceError):  # the program need not read its input
+        await pipe.send_all(data)
+    await pipe.aclose()
 
 
 async def _read(process: trio.Process, tail: Tail) -> None:

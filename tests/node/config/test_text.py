@@ -19,7 +19,8 @@ CLEAN = {
     Kind.PROFILE: "wan", Kind.LEVEL: "debug", Kind.TAGS: "k=v", Kind.DURATION: "2h", Kind.PROTOCOL: "1",
     Kind.KEY: KEY, Kind.KEYS: KEY, Kind.TLS_VERSION: "1.3", Kind.HTTP_SERVER: "hypercorn",
 }  # fmt: skip
-VARIABLES = {setting.variable: CLEAN[setting.kind] for setting in SETTINGS}
+UNQUOTED = [setting for setting in SETTINGS if setting.kind is not Kind.HANDLERS]  # a script's quotes are its own
+VARIABLES = {setting.variable: CLEAN[setting.kind] for setting in UNQUOTED}
 FORMS = ('"{}"', "'{}'", "{}\r", '"{}"\r', " {} ", "{}\n", "\u201c{}\u201d", "\ufeff{}\xa0")
 
 
@@ -27,7 +28,7 @@ FORMS = ('"{}"', "'{}'", "{}\r", '"{}"\r', " {} ", "{}\n", "\u201c{}\u201d", "\u
 def test_every_setting_ignores_quotes_and_whitespace(form):
     clean = load_config({}, VARIABLES)
     assert load_config({}, {name: form.format(text) for name, text in VARIABLES.items()}) == clean
-    texts = {setting: form.format(CLEAN[setting.kind]) for setting in SETTINGS}
+    texts = {setting: form.format(CLEAN[setting.kind]) for setting in UNQUOTED}
     assert load_config({one.key: (text,) if one.kind in MANY else text for one, text in texts.items()}, {}) == clean
     empty = dict.fromkeys([*VARIABLES, "SHOAL_CONFIG", "SHOAL_CONFIG_DIR"], form.format(""))
     assert load_config({}, HOME | empty) == load_config({}, HOME)

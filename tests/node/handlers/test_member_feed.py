@@ -1,0 +1,57 @@
+"""Member events are coalesced as in Serf, without repeating an update or losing a join."""
+
+import trio
+
+from shoal.api.facade.serf_events import MemberFeed
+from shoal.protocol.status import Status
+from tests.api.memory_node import MemoryNode
+
+
+async def read(feed):
+    with trio.move_on_after(10):
+        return [
+            (event.kind, [(one.name, dict(one.tags)) for one in event.members]) for event in await feed.next_batch()
+        ]
+    return []
+
+
+async def test_join_survives_an_update_and_nothing_repeats(autojump_clock):
+    node = MemoryNode()
+    feed = MemberFeed(node)
+    node.add_member(4)
+    node.add_member(5, tags={})
+    node.change_member(4, tags={"a": "b"})
+    node.change_member(2, tags={})
+    assert await read(feed) == [("member-join", [("n5", {}), ("n4", {"a": "b"})]), ("member-update", [("n2", {})])]
+    node.set_status(5, Status.LEFT)
+    assert await read(feed) == [("member-leave", [("n5", {})])]
+    assert await read(feed) == []
+
+
+async def test_reaped_member_keeps_its_tags_and_a_flap_is_silent(autojump_clock):
+    node = MemoryNode()
+    feed = MemberFeed(node)
+    node.set_status(2, Status.FAILED)
+    node.set_status(3, Status.FAILED)
+    assert [kind for kind, _ in await read(feed)] == ["member-suspect"] * 2
+    node.set_status(3, Status.ALIVE)
+    node.reap(2)
+    assert await read(feed) == [("member-reap", [("n2", {"rack": "r2"})])]
+
+
+async def test_steady_changes_are_released_after_three_seconds(autojump_clock):
+    node = MemoryNode()
+    feed = MemberFeed(node)
+    released = []
+    for step in range(5):
+        node.change_member(2, tags={"step": str(step)})
+        released.append(len(feed.poll()))
+        await trio.sleep(0.8)
+    assert released == [0, 0, 0, 0, 1]
+
+
+async def test_own_leave_names_only_this_node(autojump_clock):
+    node = MemoryNode()
+    feed = MemberFeed(node)
+    node.set_status(1, Status.LEFT)
+    assert await read(feed) == [("member-leave", [("n1", {"rack": "r1"})])]
