@@ -1,7 +1,9 @@
-"""Commands for the agent's configuration: config check, config show, reload."""
+"""Commands for the agent's configuration: config check, config show, config import, reload."""
 
 import os
+import sys
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 import click
@@ -9,6 +11,7 @@ import click
 from shoal.node.cli.agent import BadSetting
 from shoal.node.cli.lazy_group import CommandGroup
 from shoal.node.cli.output import json_option, print_json, print_table, print_text
+from shoal.node.cli.parameter import PathParam
 from shoal.node.cli.session import Session, agent_command
 from shoal.node.client.response import expect
 from shoal.node.config.config import SETTINGS
@@ -22,9 +25,10 @@ from shoal.protocol.escape import escape
 
 @click.group(cls=CommandGroup)
 def config() -> None:
-    """Validate or show the configuration that `shoal agent` would use.
+    """Validate, show or import the agent's configuration.
 
-    Both commands accept the agent's flags and read the same environment variables and files. Neither starts a node.
+    `check` and `show` accept the agent's flags and read the same environment variables and files. No command here
+    starts a node.
 
     \b
     Examples:
@@ -91,6 +95,32 @@ def show(as_json: bool, **flags: object) -> None:
         name = f"{what} {one.id}"
         rows.append((name, describe_definition(one), f"file {loaded.definition_files[name]}"))
     print_table(("Setting", "Value", "Source"), rows)
+
+
+@config.command("import", short_help="Convert Serf's JSON configuration to TOML.")
+@click.argument("files", metavar="FILE...", type=PathParam(), nargs=-1, required=True)
+def import_serf(files: tuple[Path, ...]) -> None:
+    """Print the TOML equivalent of a Serf agent's JSON configuration.
+
+    Several files are merged in order, as Serf merges them. Each setting that has no counterpart is named on standard
+    error and in a comment. Secrets are never copied; the comments say where to put them.
+
+    \b
+    Examples:
+      shoal config import /etc/serf/serf.json > shoal.toml
+      shoal config import /etc/serf/conf.d/*.json > shoal.toml
+    """
+    from shoal.node.config.files import read_config_text
+    from shoal.node.config.serf import Translation, read_serf_files
+
+    try:
+        translation = Translation(read_serf_files({file: read_config_text(file) for file in files}))
+    except InvalidRequest as error:
+        raise BadSetting(str(error)) from None
+    click.echo(translation.as_toml().encode(), nl=False)  # TOML is UTF-8 in every locale
+    if not (sys.stdout.isatty() and sys.stderr.isatty()):  # a terminal already shows them as comments
+        for note in translation.notes:
+            print_text(f"shoal: warning: {escape(note)}", err=True)
 
 
 def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:

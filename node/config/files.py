@@ -7,6 +7,7 @@ settings and are read last, so that a definition in another format takes precede
 
 import os
 import re
+import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from textwrap import dedent
@@ -37,6 +38,10 @@ _HCL_DEFINITION = re.compile(r'(?im)^(?:\{\s*)?"?(?:service|check)s?"?\s*[={:]')
 """An unindented, unlabeled block. Nomad's jobs indent their services, and Consul's policies label them."""
 
 
+class SerfFile(ConfigError):
+    """A file configures a Serf agent, and has to be imported first."""
+
+
 class ConfigFiles:
     """The merged contents of the files read so far."""
 
@@ -56,6 +61,8 @@ class ConfigFiles:
             return
         try:
             self.read(file)
+        except SerfFile as error:
+            self.definitions.warn(f"ignored a file: {error}")
         except ConfigError as error:
             if file.suffix != ".hcl" or _has_definitions(file):
                 raise
@@ -63,12 +70,26 @@ class ConfigFiles:
 
     def read(self, file: Path) -> None:
         """Read a file, overriding earlier ones. Raises ConfigError if it is unreadable or invalid."""
-        text = _read_text(file)
+        text = read_config_text(file)
+        self._check_for_serf(text, file)
         try:
             self._read_content(text, file)
         except RecursionError:
             raise ConfigError(f"in {file}: its values are nested too deeply") from None
         self.files += (file,)
+
+    def _check_for_serf(self, text: str, file: Path) -> None:
+        """Reject one of Serf's files, whatever its extension. One that may also be Consul's only gets a warning."""
+        if not text.lstrip().startswith("{"):
+            return
+        from shoal.node.config.serf import SERF_ONLY, find_serf_keys  # only a node with a JSON file pays for it
+
+        keys = find_serf_keys(text)
+        advice = f"convert it with `shoal config import {shlex.quote(str(file))}`"
+        if keys & SERF_ONLY or (keys and file.suffix not in CONSUL_SUFFIXES):
+            raise SerfFile(f"{file} is a Serf configuration: {advice}")
+        if keys:
+            self.definitions.warn(f"if {file} is a Serf configuration, {advice}")
 
     def _read_content(self, text: str, file: Path) -> None:
         if file.suffix in CONSUL_SUFFIXES:
@@ -113,12 +134,13 @@ def find_files(file: str | None, directories: Iterable[str]) -> list[Path]:
 def _has_definitions(file: Path) -> bool:
     """Return whether an HCL file that failed to load appears to define a service or check."""
     try:
-        return bool(_HCL_DEFINITION.search(dedent(_read_text(file))))
+        return bool(_HCL_DEFINITION.search(dedent(read_config_text(file))))
     except ConfigError:
         return False
 
 
-def _read_text(file: Path) -> str:
+def read_config_text(file: Path) -> str:
+    """Return a file's text. Raises ConfigError if it is unreadable, too large or not text."""
     try:
         with open_file(file) as stream:
             raw = stream.read(FILE_SIZE_MAX + 1)

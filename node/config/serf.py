@@ -1,0 +1,253 @@
+"""Translates a Serf agent's JSON configuration to TOML, for `shoal config import`.
+
+Every translated value goes through the setting's own parser, so the result is a valid configuration. Whatever is left
+out becomes a note. Secrets appear neither in the TOML nor in a note or an error.
+"""
+
+import json
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from ipaddress import ip_address
+from pathlib import Path
+from textwrap import wrap
+from typing import Any
+
+from shoal.node.config.config import BY_KEY
+from shoal.node.config.parse import ConfigError, parse_duration, read_value
+from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, Kind, show_value
+from shoal.node.config.suggestion import suggest
+from shoal.node.config.text import quote_value
+from shoal.protocol.address import split_host_port
+
+SERF_RPC = "127.0.0.1:7373"
+"""Serf serves its RPC here by default, while Shoal's is off."""
+SERF_REAP_AFTER = "24h"
+COMMENT_WIDTH = 100
+
+TRANSLATED: dict[str, type] = {
+    "node_name": str, "bind": str, "advertise": str, "profile": str, "log_level": str, "role": str, "tags": dict,
+    "start_join": list, "retry_join": list, "snapshot_path": str, "rejoin_after_leave": bool,
+    "leave_on_terminate": bool, "disable_coordinates": bool, "reconnect_timeout": str, "tombstone_timeout": str,
+    "rpc_addr": str, "rpc_auth": str, "event_handlers": list, "encrypt_key": str, "keyring_file": str,
+}  # fmt: skip
+"""Serf's settings that have a counterpart, with their types."""
+NO_COUNTERPART = {
+    key: advice
+    for keys, advice in {
+        "retry_interval retry_max_attempts": "Shoal retries the addresses in `join` until one responds.",
+        "tags_file": "Copy its tags into this file. Later changes are saved in the data directory.",
+        "protocol": "Shoal has its own protocol versions, and negotiates them.",
+        "replay_on_join": "Handlers do not receive events from before the join.",
+        "user_event_size_limit query_size_limit query_response_size_limit": "The protocol fixes the size limits.",
+        "discover": "Shoal has no mDNS discovery. List addresses or a DNS name in `join`.",
+        "interface": "Set `bind` to the interface's address.",
+        "skip_leave_on_interrupt": "SIGINT always leaves the cluster. Send SIGTERM to stop without leaving.",
+        "enable_syslog syslog_facility": "Shoal logs to standard error, which systemd forwards to the journal.",
+        "statsd_addr statsite_addr": "Scrape /metrics with Prometheus instead.",
+        "reconnect_interval broadcast_timeout disable_name_resolution enable_compression validate_node_names": (
+            "Shoal does not need it."
+        ),
+    }.items()
+    for key in keys.split()
+}
+SERF_ONLY = frozenset({
+    "bind", "advertise", "profile", "role", "tags", "tags_file", "snapshot_path", "tombstone_timeout", "rpc_addr",
+    "rpc_auth", "event_handlers", "encrypt_key", "keyring_file", "replay_on_join", "discover", "interface",
+    "retry_max_attempts",
+})  # fmt: skip
+"""Keys that tell Serf's files from Consul's, which also have `node_name`, `retry_join` and others."""
+_TYPE_NAMES = {str: "a string", bool: "true or false", list: "a list of strings", dict: "an object of strings"}
+_RESERVED_TAGS = {"dc": "datacenter", "region": "region"}
+
+
+def find_serf_keys(text: str) -> set[str]:
+    """Return the keys of a JSON object if Serf would accept all of them, or else an empty set."""
+    with suppress(ValueError, RecursionError):
+        if isinstance(values := json.loads(text), dict):
+            keys = {key.lower() for key in values}
+            if keys <= TRANSLATED.keys() | NO_COUNTERPART.keys():
+                return keys
+    return set()
+
+
+def read_serf_files(texts: Mapping[Path, str]) -> dict[str, Any]:
+    """Parse and merge files as Serf does: keys ignore case, lists and tags add up, and an empty value sets nothing.
+
+    Raises:
+        ConfigError: a file is not a JSON object, or a value has the wrong type.
+    """
+    merged: dict[str, Any] = {}
+    for file, text in texts.items():
+        try:
+            values = json.loads(text)
+        except (ValueError, RecursionError) as error:
+            raise ConfigError(f"in {file}: not JSON: {error}") from None
+        if not isinstance(values, dict):
+            raise ConfigError(f"in {file}: not a JSON object with Serf's settings")
+        for name, value in values.items():
+            key = name.lower()
+            if key not in TRANSLATED:
+                merged[key] = None
+            elif value is not None and not _has_type(value, TRANSLATED[key]):
+                raise ConfigError(f"in {file}: {key} must be {_TYPE_NAMES[TRANSLATED[key]]}")
+            elif value and isinstance(value, list):
+                merged[key] = merged.get(key, []) + value
+            elif value and isinstance(value, dict):
+                merged[key] = merged.get(key, {}) | value
+            elif value:
+                merged[key] = value
+    return merged
+
+
+def _has_type(value: object, expected: type) -> bool:
+    items = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+    return isinstance(value, expected) and all(isinstance(item, str) for item in items)
+
+
+class Translation:
+    """The Shoal settings for the result of `read_serf_files`."""
+
+    def __init__(self, serf: Mapping[str, Any]) -> None:
+        self.settings: dict[str, Any] = {}
+        self.pending: dict[str, str] = {}
+        """Settings that depend on a file which the operator has yet to create. They are written as comments."""
+        self.notes: list[str] = []
+        """What was not carried over, and what to do about it. Each note starts with Serf's key."""
+        self._serf = serf
+        self._translate_simple()
+        self._translate_addresses()
+        self._translate_tags()
+        self._translate_timeouts()
+        self._translate_key()
+        self._translate_rpc()
+        self._add("event_handlers", "event_handlers", serf.get("event_handlers", ()))
+        for key in serf:
+            if key in NO_COUNTERPART:
+                self.notes.append(f"{key} has no counterpart. {NO_COUNTERPART[key]}")
+            elif key not in TRANSLATED:
+                self.notes.append(f"{quote_value(key)} is not a Serf setting{suggest(key, TRANSLATED) or '.'}")
+
+    def as_toml(self) -> str:
+        """Return the settings, followed by the pending ones and the notes as comments."""
+        settings = [f"{key} = {_format_value(value)}" for key, value in self.settings.items()]
+        pending = [f"# {key} = {_format_value(value)}" for key, value in self.pending.items()]
+        notes = [
+            line
+            for note in self.notes
+            for line in wrap(note, COMMENT_WIDTH, initial_indent="# * ", subsequent_indent="#   ")
+        ]
+        return "\n\n".join("\n".join(lines) for lines in (settings, pending, notes) if lines) + "\n"
+
+    def _set(self, source: str, key: str, value: object) -> None:
+        """Store a setting, or add a note if Shoal rejects its value."""
+        try:
+            read_value(BY_KEY[key], value, f"{source} was left out")
+            json.dumps(value, ensure_ascii=False).encode()
+        except ConfigError as error:
+            self.notes.append(f"{error}.")
+        except UnicodeError:
+            self.notes.append(f"{source} was left out: it is not valid Unicode.")
+        else:
+            self.settings[key] = value
+
+    def _add(self, source: str, key: str, items: Iterable[str]) -> None:
+        """Extend a list one item at a time, so that an invalid item does not cost the others."""
+        for item in items:
+            self._set(source, key, [*self.settings.get(key, ()), item])
+
+    def _translate_simple(self) -> None:
+        serf = self._serf
+        if "node_name" in serf:
+            self._set("node_name", "name", serf["node_name"])
+        for key in ("profile", "rejoin_after_leave", "leave_on_terminate"):
+            if key in serf:
+                self._set(key, key, serf[key])
+        if level := serf.get("log_level", "").lower():
+            self._set("log_level", "log_level", "debug" if level == "trace" else level)
+        if "disable_coordinates" in serf:
+            self._set("disable_coordinates", "coordinates", False)
+        if "snapshot_path" in serf:  # a directory of its own, so that the snapshot survives for a rollback
+            self._set("snapshot_path", "data_dir", serf["snapshot_path"] + ".shoal")
+
+    def _translate_addresses(self) -> None:
+        """Write out the ports: by default, Serf advertises 7946 and joins at its own port. Shoal does the reverse."""
+        for key in ("bind", "advertise"):
+            if key in self._serf:
+                self._set(key, key, _complete_address(self._serf[key], DEFAULT_GOSSIP_PORT))
+        port = split_host_port(self.settings.get("bind", "0.0.0.0"), DEFAULT_GOSSIP_PORT)[1] or DEFAULT_GOSSIP_PORT
+        for key in ("start_join", "retry_join"):
+            seeds = (seed.rpartition("/")[2] for seed in self._serf.get(key, ()))  # Serf allows NAME/ADDRESS
+            self._add(key, "join", (_complete_address(seed, port) for seed in seeds))
+
+    def _translate_tags(self) -> None:
+        tags = self._serf.get("tags", {}) | ({"role": self._serf["role"]} if "role" in self._serf else {})
+        for key, value in tags.items():
+            source = f"tags: {quote_value(key)}"
+            if key in _RESERVED_TAGS:
+                self._set(source, _RESERVED_TAGS[key], value)
+            else:
+                self._set(source, "tags", self.settings.get("tags", {}) | {key: value})
+
+    def _translate_timeouts(self) -> None:
+        keys = ("reconnect_timeout", "tombstone_timeout")
+        if not self._serf.keys() & keys:
+            return
+        source = " and ".join(keys)
+        try:
+            seconds = {parse_duration(self._serf.get(key, SERF_REAP_AFTER)) for key in keys}
+        except ValueError as error:
+            self.notes.append(f"{source} were left out: {error}.")
+            return
+        self._set(source, "reap_after", show_value(Kind.DURATION, float(max(seconds))))
+        if len(seconds) > 1:
+            self.notes.append(f"{source} differ. `reap_after` covers both failed and left members, and got the longer.")
+
+    def _translate_key(self) -> None:
+        given = " and ".join(key for key in ("encrypt_key", "keyring_file") if key in self._serf)
+        reason = (
+            f"{given}: Serf's keys cannot be reused." if given else "encrypt_key is not set, but Shoal needs a key."
+        )
+        self.pending["key_file"] = "/etc/shoal/cluster.key"
+        self.notes.append(
+            f"{reason} Run `shoal keys new /etc/shoal/cluster.key` once, copy that file to every node, and uncomment "
+            "`key_file`."
+        )
+
+    def _translate_rpc(self) -> None:
+        """Turn the RPC on, unless it needs a secret: it must never end up less protected than it was."""
+        self._set("rpc_addr", "rpc", _complete_address(self._serf.get("rpc_addr", SERF_RPC), 7373))
+        if "rpc" not in self.settings:
+            return
+        if "rpc_auth" in self._serf:
+            reason = "rpc_auth is a secret and was not copied. Write it"
+        elif not ip_address(read_value(BY_KEY["rpc"], self.settings["rpc"], "rpc_addr").host).is_loopback:
+            reason = "rpc_addr is not a loopback address, so Shoal requires a secret. Write one"
+        else:
+            return
+        self.pending |= {"rpc": self.settings.pop("rpc"), "rpc_auth_file": "/etc/shoal/rpc.secret"}
+        self.notes.append(
+            f"{reason} to /etc/shoal/rpc.secret with mode 600, and uncomment `rpc` and `rpc_auth_file`. The RPC is off "
+            "until then."
+        )
+
+
+def _complete_address(text: str, default_port: int) -> str:
+    """Fill in a missing host or port. A malformed address is returned unchanged, for the setting's parser to report."""
+    try:
+        host, port = split_host_port("0.0.0.0" + text if re.fullmatch(r":\d+", text) else text, default_port)
+    except ValueError:
+        return text
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def _format_value(value: object) -> str:
+    """Format a value as TOML. Its strings and Booleans are those of JSON, except that DEL must be escaped."""
+    match value:
+        case dict():
+            keys = (key if re.fullmatch(r"[A-Za-z0-9_-]+", key) else _format_value(key) for key in value)
+            pairs = (f"{key} = {_format_value(item)}" for key, item in zip(keys, value.values(), strict=True))
+            return "{ " + ", ".join(pairs) + " }"
+        case list():
+            return "[\n" + "".join(f"    {_format_value(item)},\n" for item in value) + "]"
+    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
