@@ -1,5 +1,5 @@
 # make up       start five local nodes with a live table (NODES=3 for another size); installs only what a node needs
-# make test     lint, types, import layers and tests, including the Python Consul clients
+# make test     lint, types, import layers and tests, including the Python clients of Consul and Serf
 # make test-long
 #               the tests that are too slow for every change: seed sweeps, whole benchmarks, mixed-version clusters, the
 #               lowest and newest dependencies on each installed Python, and package builds (those need root, lintian,
@@ -29,7 +29,7 @@ PIP := $(BIN)/python -m pip --disable-pip-version-check
 PYTEST := $(BIN)/python -m pytest
 CODE := shoal node protocol api simulations benchmarks tests
 CLIENTS := .clients
-PY_CLIENTS := py-consul==1.8.0 python-consul==1.1.0 python-consul2==0.1.5 consulate==0.6.0
+PY_CLIENTS := py-consul==1.8.0 python-consul==1.1.0 python-consul2==0.1.5 consulate==0.6.0 serfclient==1.2.0
 NPM_CLIENT := consul@2.0.1
 AXE := axe-core@4.14.1
 PEERS := .peers

@@ -113,10 +113,10 @@ def running_client(name: str, port: int) -> Iterator[ClientProcess]:
     if name == NPM:
         if shutil.which("node") is None:
             pytest.skip("node is not on this machine")
-        folder = _folder(name) / "node_modules"
+        folder = find_client(name) / "node_modules"
         command, environ = ["node", str(HERE / "npm_driver.js"), str(port)], {"NODE_PATH": str(folder)}
     else:
-        folder = _folder(name)
+        folder = find_client(name)
         command = [sys.executable, str(HERE / "python_driver.py"), MODULES[name], str(port)]
         environ = {"PYTHONPATH": str(folder), "PYTHONWARNINGS": "ignore"}
     client = ClientProcess(command, environ)
@@ -126,7 +126,8 @@ def running_client(name: str, port: int) -> Iterator[ClientProcess]:
         client.close()
 
 
-def _folder(name: str) -> Path:
+def find_client(name: str) -> Path:
+    """Return the folder of an installed client, or skip the test."""
     if not (CLIENTS / name).is_dir():
         pytest.skip(f"{name} is not installed: run `make {'clients' if name == NPM else 'python-clients'}`")
     return CLIENTS / name
