@@ -90,7 +90,10 @@ def show(as_json: bool, **flags: object) -> None:
             }
         )
         return
-    rows = [(setting.key, show_value(setting.kind, value), " ".join(source)) for setting, value, source in settings]
+    rows = [
+        (setting.key, show_value(setting.kind, value_as_json(setting.kind, value)), " ".join(source))
+        for setting, value, source in settings
+    ]
     for what, one in definitions:
         name = f"{what} {one.id}"
         rows.append((name, describe_definition(one), f"file {loaded.definition_files[name]}"))

@@ -27,7 +27,9 @@ from shoal.protocol.version import PROTOCOL
 from shoal.protocol.wire.statement import NAME_LENGTH_MAX, NAME_PATTERN
 
 if TYPE_CHECKING:
-    from shoal.node.config.handlers import HandlerSpec
+    from shoal.node.config.handler_spec import HandlerSpec
+else:
+    HandlerSpec = Any  # keeps `get_type_hints(Config)` working without the import
 
 LogLevel = Literal["debug", "info", "warning", "error"]
 HttpServer = Literal["h11", "hypercorn"]
@@ -252,7 +254,7 @@ class Config:
         )] = True
     definitions: Definitions = Definitions()
     """Not a setting. The node registers these at startup and on each reload."""
-    handlers: tuple["HandlerSpec", ...] = ()
+    handlers: tuple[HandlerSpec, ...] = ()
     """Not a setting. The `[[handler]]` tables of the files, which only the agent runs."""
     files: tuple[Path, ...] = field(default=(), compare=False)
     """Not a setting. The files that were read, in order."""

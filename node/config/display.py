@@ -22,6 +22,10 @@ def value_as_json(kind: Kind, value: object) -> Any:
             return value
         case Mapping():
             return dict(value)
+        case tuple() if value and kind is Kind.HANDLERS:
+            from shoal.node.config.handler_spec import mask_spec
+
+            return list(map(mask_spec, value))
         case tuple() if kind in MANY:
             return list(value)
     return str(value)

@@ -1,32 +1,37 @@
-"""The configuration of event handlers: Serf's `[FILTER=]SCRIPT` strings, and `[[handler]]` tables."""
+"""Reads `[[handler]]` tables, and combines them with the `event_handlers` setting."""
 
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
+from typing import Any
 
+from shoal.node.config.config import Config
+from shoal.node.config.handler_spec import (
+    QUEUE_SIZE,
+    SCRIPT_TIMEOUT_S,
+    WEBHOOK_TIMEOUT_S,
+    HandlerSpec,
+    check_events,
+    parse_spec,
+    read_events,
+    read_script,
+    read_url,
+)
 from shoal.node.config.parse import ConfigError, parse_duration, reported_at
-from shoal.node.config.selector import Selector, parse_item, parse_selector
 from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.text import quote_value, read_path
 
-if TYPE_CHECKING:
-    from shoal.node.config.config import Config
+__all__ = ["HandlerSpec", "handler_specs", "parse_spec", "read_tables"]
 
 HANDLERS_MAX = 128
-SCRIPT_TIMEOUT_S = 300.0
-WEBHOOK_TIMEOUT_S = 10.0
 TIMEOUT_MAX_S = 86_400.0
-QUEUE_SIZE = 4_096
 QUEUE_SIZE_MAX = 1_000_000
 FORMATS = ("json", "alertmanager")
 ALERT_EVENTS = ("member-failed", "member-join", "member-leave", "member-reap")
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
-_URL = re.compile(r"https?://", re.IGNORECASE)
 _TEXT = ((str,), "text")
 _KEYS: dict[str, tuple[tuple[type, ...], str]] = {
     "name": _TEXT,
@@ -42,40 +47,7 @@ _KEYS: dict[str, tuple[tuple[type, ...], str]] = {
 """The keys of a table, with their types and a description of those for error messages."""
 
 
-@dataclass(frozen=True, slots=True)
-class HandlerSpec:
-    """One handler. Exactly one of `script` and `url` is set."""
-
-    name: str
-    """Safe as a file name. `handler_specs` derives a missing one from the filter and the target."""
-    selector: Selector
-    tags: tuple[tuple[str, str], ...] = ()
-    """The exact tags required of the member that an event is about, or that sent it."""
-    script: str = ""
-    url: str = ""
-    secret_file: Path | None = None
-    format: str = "json"
-    timeout_s: float = SCRIPT_TIMEOUT_S
-    queue_size: int = QUEUE_SIZE
-
-    @property
-    def target(self) -> str:
-        """The script, or the URL's scheme and host. The rest of a webhook's URL is often a secret."""
-        parts = urlsplit(self.url)
-        hidden = "/***" if parts.path.strip("/") or parts.query else ""
-        return self.script or f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{hidden}"
-
-    @property
-    def filter(self) -> str:
-        """The events and tags, as `--event-handler` takes them."""
-        return ",".join((str(self.selector), *(f"tag:{key}:{value}" for key, value in self.tags)))
-
-    def accepts_tags(self, tags: Mapping[str, str]) -> bool:
-        """Return whether a member has the required tags. A missing tag counts as empty."""
-        return all(tags.get(key, "") == value for key, value in self.tags)
-
-
-def handler_specs(config: "Config") -> tuple[HandlerSpec, ...]:
+def handler_specs(config: Config) -> tuple[HandlerSpec, ...]:
     """Return all handlers, each with a unique name that does not depend on the other handlers.
 
     Raises:
@@ -98,19 +70,6 @@ def handler_specs(config: "Config") -> tuple[HandlerSpec, ...]:
     return tuple(named.values())
 
 
-def parse_spec(text: str) -> HandlerSpec:
-    """Parse `[FILTER=]SCRIPT` or `[FILTER=]URL`. Raises ValueError if it is invalid."""
-    filter, equals, target = text.partition("=")
-    if not equals or _URL.match(text):
-        filter, target = "", text
-    try:
-        selector, tags = _read_events(filter.split(",") if filter else [])
-    except ValueError as error:
-        raise ValueError(f"{error} (the filter ends at the first '='; if that is in the script, prefix '*=')") from None
-    spec = _read_table({"url" if _URL.match(target) else "script": target})
-    return _check_events(replace(spec, selector=selector, tags=tuple(sorted(tags.items()))))
-
-
 def read_tables(tables: object, file: Path) -> tuple[HandlerSpec, ...]:
     """Parse a file's `[[handler]]` tables. Raises a ConfigError that names the file and the handler."""
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
@@ -118,7 +77,7 @@ def read_tables(tables: object, file: Path) -> tuple[HandlerSpec, ...]:
     specs = []
     for number, table in enumerate(tables, 1):
         with reported_at(f"in {file}: handler {quote_value(table.get('name', number))}"):
-            specs.append(_check_events(_read_table(table)))
+            specs.append(check_events(_read_table(table)))
     return tuple(specs)
 
 
@@ -132,7 +91,7 @@ def _read_table(table: Mapping[str, Any]) -> HandlerSpec:
     events = table.get("events", ALERT_EVENTS if format == "alertmanager" else ())
     if events == []:
         raise ValueError('events is empty: name an event, or remove the key for "*"')
-    selector, tags = _read_events(events.split(",") if isinstance(events, str) else events)
+    selector, tags = read_events(events.split(",") if isinstance(events, str) else events)
     timeout = table.get("timeout", WEBHOOK_TIMEOUT_S if "url" in table else SCRIPT_TIMEOUT_S)
     timeout_s = parse_duration(timeout) if isinstance(timeout, str) else float(timeout)
     if not 0 < timeout_s <= TIMEOUT_MAX_S:
@@ -144,8 +103,8 @@ def _read_table(table: Mapping[str, Any]) -> HandlerSpec:
         name,
         selector,
         tuple(sorted((tags | table.get("tags", {})).items())),
-        script=_read_script(table["script"]) if "script" in table else "",
-        url=_read_url(table["url"]) if "url" in table else "",
+        script=read_script(table["script"]) if "script" in table else "",
+        url=read_url(table["url"]) if "url" in table else "",
         secret_file=read_path(table["secret_file"]) if "secret_file" in table else None,
         format=format,
         timeout_s=timeout_s,
@@ -165,39 +124,3 @@ def _check_shape(table: Mapping[str, Any]) -> None:
         raise ValueError("give either script or url")
     if "script" in table and (extra := sorted(table.keys() & {"secret_file", "format"})):
         raise ValueError(f"{extra[0]} applies only to a handler with a url")
-
-
-def _read_events(texts: Iterable[str]) -> tuple[Selector, dict[str, str]]:
-    """Separate the events from the `tag:KEY:VALUE` conditions."""
-    items, tags = [], {}
-    for text in texts:
-        if not text.startswith("tag:"):
-            items.append(parse_item(text))
-            continue
-        key, colon, value = text.removeprefix("tag:").partition(":")
-        if not (key and colon):
-            raise ValueError(f"{quote_value(text)} is not tag:KEY:VALUE")
-        if tags.setdefault(key, value) != value:
-            raise ValueError(f"tag {quote_value(key)} cannot have two values at once: use two handlers")
-    return Selector(tuple(items)) if items else parse_selector("*"), tags
-
-
-def _check_events(spec: HandlerSpec) -> HandlerSpec:
-    if spec.url and any(item.kind == "query" for item in spec.selector.items):
-        raise ValueError("a webhook cannot receive queries: use a script")
-    return spec
-
-
-def _read_script(text: str) -> str:
-    if not text.strip():
-        raise ValueError("the script is empty")
-    if "\0" in text:
-        raise ValueError("the script contains a NUL character")
-    return text
-
-
-def _read_url(text: str) -> str:
-    parts = urlsplit(text)
-    if not _URL.match(text) or not parts.hostname or parts.port == 0 or re.search(r"[\x00-\x20\x7f]", text):
-        raise ValueError("the url must start with http:// or https://, name a host, and contain no spaces")
-    return text

@@ -252,7 +252,7 @@ def _read_duration(_setting: Setting, value: float | str) -> float:
 def _read_handlers(_setting: Setting, texts: list[str]) -> tuple[str, ...]:
     """Validate each handler, and keep its text verbatim."""
     for text in texts:
-        from shoal.node.config.handlers import parse_spec  # an agent without handlers does not load it
+        from shoal.node.config.handler_spec import parse_spec  # an agent without handlers does not load it
 
         parse_spec(text)
     return tuple(texts)

@@ -67,3 +67,10 @@ def test_commands_list_and_try_handlers(tmp_path):
     code, [result] = run("test", "member-failed")
     assert (code, result["ok"]) == (1, False)
     assert run("test", "user:other") == (1, [])
+
+
+@pytest.mark.parametrize("command", ["config show", "config show --json", "handlers list", "handlers list --json"])
+def test_commands_mask_a_webhooks_url(command):
+    result = CliRunner().invoke(shoal, [*command.split(), "--event-handler", "user=http://127.0.0.1:1/hook/s3cret"])
+    assert "127.0.0.1:1" in result.stdout
+    assert "s3cret" not in result.stdout
