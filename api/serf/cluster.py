@@ -9,6 +9,7 @@ import trio
 from shoal.api.facade import Coordinate, Facade
 from shoal.api.facade.members import MemberView
 from shoal.api.facade.messaging import compile_pattern
+from shoal.api.facade.serf_events import handler_specs, serf_tags
 from shoal.api.metrics.runtime import runtime_group, serf_group
 from shoal.api.serf.framing import Fields, Record
 from shoal.protocol.error import InvalidRequest
@@ -41,7 +42,7 @@ def member_record(member: MemberView, status: str) -> Record:
         "Name": member.name,
         "Addr": ip_address(member.address.host).packed,
         "Port": member.address.port,
-        "Tags": member.tags,
+        "Tags": serf_tags(member),
         "Status": status,
         **SERF_VERSIONS,
     }
@@ -69,7 +70,7 @@ async def members(facade: Facade, request: Fields) -> Record:
             if (
                 (has_name is None or has_name(member.name))
                 and (has_status is None or has_status(shown))
-                and all(matches(member.tags.get(key, "")) for key, matches in has_tags.items())
+                and all(matches(serf_tags(member).get(key, "")) for key, matches in has_tags.items())
             ):
                 selected.append(member_record(member, shown))
             yield
@@ -123,8 +124,12 @@ async def stats(facade: Facade, _request: Fields) -> Record:
         "agent": {"name": local.name},
         "runtime": {"os": runtime.pop("kernel.name"), **runtime},
         "serf": {**serf_group(facade), **clocks, "coordinate_resets": "0"},
-        "tags": local.tags,
-        "event_handlers": {},
+        "tags": serf_tags(local),
+        "event_handlers": {
+            f"{item.kind}:{item.name}": spec.target
+            for spec in handler_specs(facade.config)
+            for item in spec.selector.items
+        },
     }
 
 
