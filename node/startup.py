@@ -139,9 +139,10 @@ async def _start_tasks(nursery: trio.Nursery, node: Node, state: State, stream_l
     nursery.start_soon(node.catalog.run)
     nursery.start_soon(node.catalog_sync.run)
     nursery.start_soon(node.external.run)
-    nursery.start_soon(node.messaging.events.run)
     nursery.start_soon(idle_loop.serve, node.driver, node.driver.datagrams)
     await nursery.start(node.streams.run, stream_listener)  # else a join made at once could not dial
+    # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
+    nursery.start_soon(node.messaging.events.run)
     nursery.start_soon(node.keyring.run)
     nursery.start_soon(node.revoker.run)
     nursery.start_soon(node.address_watch.run)
