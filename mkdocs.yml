@@ -54,6 +54,7 @@ nav:
       - Services and health checks: services.md
       - Events, queries and messages: events.md
       - Event handlers: handlers.md
+      - Webhooks: webhooks.md
       - Keys, peers and licenses: keys.md
       - Tokens and HTTP access: tokens.md
       - Tuning: tuning.md

@@ -2,12 +2,14 @@
 
 Offering never blocks, and every handler has its own task, so a slow one delays only itself. Scripts get member events
 coalesced, as in Serf. Webhooks get them at once, so that they reach the disk before a crash can lose them.
+For the same reason, webhooks get user events through the node's `Journal` hook and not from the bus.
 """
 
 import logging
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from typing import cast
 
 import trio
 
@@ -16,10 +18,10 @@ from shoal.api.facade.members import MemberView
 from shoal.api.facade.serf_events import MemberEvent, MemberFeed
 from shoal.node.config.config import Config
 from shoal.node.config.handlers import HandlerSpec, handler_specs
-from shoal.node.events.event import CATALOG, USER, CheckChange, Event, EventKind, ServiceChange, UserEvent
+from shoal.node.events.event import CATALOG, USER, CheckChange, Event, EventKind, EventsLost, ServiceChange, UserEvent
 from shoal.node.handlers.event import HandlerEvent
 from shoal.node.handlers.script import ScriptSink
-from shoal.node.handlers.sink import Sink
+from shoal.node.handlers.sink import DurableSink, Sink
 from shoal.node.messaging.responding import Responder
 from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid
 
@@ -71,6 +73,7 @@ class Dispatcher:
         nursery.start_soon(self._follow_members, self._script_feed)
         nursery.start_soon(self._follow_members, self._webhook_feed)
         nursery.start_soon(self._follow_bus)
+        facade.messaging.events.journal = self
 
     # --- configuration --------------------------------------------------------------------------
 
@@ -164,7 +167,20 @@ class Dispatcher:
             _log.warning("handlers may have missed service, check or user events that left the node's history")
         for event in filter(None, map(from_bus, batch.entries)):
             for handler in self._handlers.values():
-                self._offer(handler, event)
+                if handler.spec.script or event.kind != "user":
+                    self._offer(handler, event)
+
+    def record(self, event: UserEvent | EventsLost) -> None:
+        """Offer a user event to the webhooks, before it is on the bus."""
+        if (converted := from_bus(Event(0, time.time(), event))) is not None:
+            for handler in self._handlers.values():
+                if handler.spec.url:
+                    self._offer(handler, converted)
+
+    async def flush(self) -> None:
+        """Wait until the webhooks have stored what they were offered. Raises StoreError if one cannot."""
+        for sink in [handler.sink for handler in self._handlers.values() if handler.spec.url]:
+            await cast(DurableSink, sink).flush()
 
     async def _follow_queries(self, handler: _Handler, responder: Responder) -> None:
         async for query in responder:

@@ -32,3 +32,10 @@ class Sink(Protocol):
 
     async def drain(self) -> None:
         """Wait until canceling `run` would lose no event."""
+
+
+class DurableSink(Sink, Protocol):
+    """A sink whose queue is on disk."""
+
+    async def flush(self) -> None:
+        """Wait until the offered events are on disk. Raises StoreError if they cannot be written."""

@@ -17,7 +17,7 @@ DIRECTORY_NAME = "webhooks"
 BACKOFF_S_MIN = 0.5
 BACKOFF_S_MAX = 60.0
 
-_log = logging.getLogger("shoal.handlers")
+_log = logging.getLogger("shoal.handler")
 
 
 class Courier:

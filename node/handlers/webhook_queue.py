@@ -25,7 +25,7 @@ RETRY_S = 5.0
 _CREATE = "CREATE TABLE IF NOT EXISTS entries (position INTEGER PRIMARY KEY, id TEXT UNIQUE, body BLOB NOT NULL)"
 _PUT = "INSERT INTO entries VALUES (NULL, ?, ?) ON CONFLICT (id) DO UPDATE SET body = excluded.body"
 
-_log = logging.getLogger("shoal.handlers")
+_log = logging.getLogger("shoal.handler")
 
 
 class DiskQueue:

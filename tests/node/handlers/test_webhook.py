@@ -140,7 +140,7 @@ async def test_overflow_is_logged_and_counted(receiver, tmp_path, caplog):
     for name in "abcde":
         sink.offer(user(name))
     assert (sink.stats.queued, sink.stats.dropped) == (2, 3)
-    assert [record.levelname for record in caplog.records if record.name == "shoal.handlers"] == ["ERROR"]
+    assert [record.levelname for record in caplog.records if record.name == "shoal.handler"] == ["ERROR"]
 
 
 async def test_a_damaged_queue_file_is_reported_and_replaced_once_it_is_removed(tmp_path, nursery, monkeypatch):
