@@ -297,7 +297,13 @@ def _engine(node: Node) -> tuple[Metric, ...]:
 
 
 def _user_events(node: Node) -> tuple[Metric, ...]:
-    events = node.messaging.events
+    events, counters = node.messaging.events, node.engine.counters
+    segments = {
+        "sent": counters.segments_sent,
+        "received": counters.segments_received,
+        "duplicate": counters.segments_duplicate,
+        "requested": counters.segments_requested,
+    }
     outcomes = {
         "delivered": events.delivered_count,
         "filtered": events.filtered_count,
@@ -312,6 +318,12 @@ def _user_events(node: Node) -> tuple[Metric, ...]:
             events.backpressure_count,
         ),
         _counter_by("shoal_user_events_total", "User events from all members, by outcome.", "outcome", outcomes),
+        _counter_by(
+            "shoal_user_event_segments_total",
+            "Signed batches of user events that this node sent, received, already had, or requested to fill a gap.",
+            "outcome",
+            segments,
+        ),
     )
 
 

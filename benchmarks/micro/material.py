@@ -11,6 +11,7 @@ from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import (
+    CAPABILITIES,
     Accusation,
     Process,
     Record,
@@ -47,6 +48,7 @@ class Author:
     def record(self, incarnation: int = INCARNATION, *, has_left: bool = False) -> Record:
         """Sign a record."""
         body = encode_record(
+            capabilities=CAPABILITIES,
             id=self.identity.id,
             public_key=self.identity.public_key,
             name=self.name,

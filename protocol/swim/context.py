@@ -58,11 +58,6 @@ class Counters:
     retries: int = 0
     datagrams_blocked: int = 0
     """Checks that found a member reachable over TCP but not over UDP."""
-    events_fired: int = 0
-    events_deferred: int = 0
-    """Attempts to fire an event that met backpressure."""
-    events_delivered: int = 0
-    events_lost: int = 0
     segments_sent: int = 0
     segments_received: int = 0
     segments_duplicate: int = 0

@@ -33,7 +33,7 @@ def imported_packages(folder):
     [
         ("protocol", ()),
         ("node", ()),
-        ("shoal", ("fastapi",)),
+        ("shoal", ("fastapi", "matches")),
         ("api", ("matches",)),
         ("simulations", ("simulations", "dask")),
         ("benchmarks", ("simulations",)),

@@ -48,7 +48,6 @@ class EventReader:
             is_old = stored.at < self.joined_at
             if events and not is_old:
                 log.number = segment.last
-                self._context.counters.events_delivered += len(events)
                 self._context.emit(EventsDelivered(tuple(events), self._cursor(log)))
             else:
                 self._pass(log, segment.last, is_old=is_old)
@@ -73,7 +72,6 @@ class EventReader:
         if is_old:
             self._context.emit(EventsDelivered((), self._cursor(log)))
         else:
-            self._context.counters.events_lost += count
             self._context.emit(EventsLost(log.sender, log.run, count, self._cursor(log)))
 
     def _cursor(self, log: RunLog) -> Cursor:

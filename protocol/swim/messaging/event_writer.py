@@ -87,13 +87,11 @@ class EventWriter:
         except MalformedMessage as error:
             raise InvalidRequest(str(error)) from None
         if self.queued_size >= QUEUE_SIZE_MAX:
-            context.counters.events_deferred += 1
             raise Backpressure(BLOCKED_PAUSE_S)
         if not self._queue:
             self._resume_run()
         self._reader.ltime = ltime
         self._number += 1
-        context.counters.events_fired += 1
         self._enqueue(data)
         if context.timers.deadline(Timer.EVENT_FLUSH) is None:
             self.handle_timer(now)

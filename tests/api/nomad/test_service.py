@@ -9,9 +9,9 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
+from shoal import regexp
 from shoal.api.facade.catalog import CatalogNode
 from shoal.api.facade.tokens import Scope
-from shoal.api.filter import regexp
 from shoal.api.filter.filter import FILTER_LENGTH_MAX
 from shoal.api.nomad.selection import Selection
 from tests.api.filter.test_regexp import HAS_RE2

@@ -12,7 +12,7 @@ TABLE = {
     "UNREACHABLE": "Reconnector.handle_failed",
     "LEFT": "Reconnector.forget",
     "REVOKED": "Streams.close_with, Reconnector.forget",
-    "REMOVED": "Reaper.forget_peer_state",
+    "REMOVED": "Reaper.forget_peer_state, EventLog.handle_removed",
     "LONG_LIVED": "Reconnector.handle_long_lived",
     "SEATS_CHANGED": "SeatConflict.settle",
     "SELF_REVOKED": "LeaveSequence.handle_revoked",
