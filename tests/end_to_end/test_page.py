@@ -67,7 +67,7 @@ def test_page_needs_no_deprecated_field(page: Page, tmp_path: Path) -> None:
     """The times of members, evidence and changes are shown to a page that gets no field marked as deprecated."""
     names = [name for kind in vars(answers).values() for name, hint in getattr(kind, "__annotations__", {}).items()
              if hint in (answers.UnixTime, answers.UnixMilliseconds)]  # fmt: skip
-    assert len(names) == 5
+    assert set(names) == {"since", "first_seen", "created_at_ms", "at"}
     script = page.call("Page.addScriptToEvaluateOnNewDocument", source=WITHOUT % names)["identifier"]
     try:
         with running_cluster(tmp_path, 3) as cluster:

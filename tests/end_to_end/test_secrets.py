@@ -27,7 +27,9 @@ from tests.end_to_end.consul_cluster import CONSUL
 
 pytestmark = pytest.mark.end_to_end
 
-STREAMS = ("/v1/cluster/events?index=0", "/v1/agent/monitor?loglevel=debug")
+STREAMS = (
+    "/v1/cluster/events?index=0", "/v1/agent/monitor?loglevel=debug", "/v1/cluster/queries", "/v1/cluster/messages",
+)  # fmt: skip
 """Responses without an end: they are read during all other requests."""
 ENDINGS = {
     ("POST", "/v1/cluster/leave"), ("PUT", "/v1/agent/leave"), ("DELETE", "/v1/peers/self"),
@@ -163,7 +165,8 @@ def test_spellings_are_found() -> None:
 def _use_all(reader: Reader, routes: Mapping[str, Mapping[str, object]], n1: AgentProcess, n2: AgentProcess) -> None:
     """Request every route with every method, but those that end a node, with valid and invalid arguments."""
     for method, rule in [(method, rule) for rule, methods in routes.items() for method in methods]:
-        if any(rule == stream.partition("?")[0] for stream in STREAMS) or (method, rule) in ENDINGS:
+        is_stream = method == "GET" and any(rule == stream.partition("?")[0] for stream in STREAMS)
+        if is_stream or (method, rule) in ENDINGS:
             continue
         for segment in ("nobody", "n1", n1.id, n2.id) if "<" in rule else ("",):
             target = concrete(rule, segment) + ARGUMENTS.get(rule, "")
