@@ -52,9 +52,10 @@ class Connection:
 
     async def send(self, seq: int, body: Record | None = None, error: str = "") -> None:
         """Queue a response, then wait until the buffer has capacity again."""
+        await trio.lowlevel.checkpoint_if_cancelled()  # no record may follow the response to `stop`
         self._unsent += encode_response(seq, body, error)
         self._changed.unpark_all()
-        await trio.lowlevel.checkpoint()
+        await trio.lowlevel.cancel_shielded_checkpoint()
         while len(self._unsent) >= BUFFER_SIZE_MAX:
             await self._changed.park()
         await yield_if_busy()

@@ -78,17 +78,22 @@ class EventStream:
             self._selector = parse_selector(filter)
         except ValueError:
             raise Rejected("Invalid event filter") from None
+        kinds = {item.kind.partition("-")[0] for item in self._selector.items}
+        if not kinds <= {"*", "member", "user", "query"}:  # the RPC has no records for services and checks
+            raise Rejected("Invalid event filter")
+        self._wants_members = not kinds.isdisjoint(("*", "member"))
 
     async def run(self, queries: PendingQueries, replays: Replays, task_status: trio.TaskStatus[None]) -> None:
         """Accept the request, and send everything that happens from then on until canceled."""
         facade, replay = self._facade, replays.upcoming()
-        feed = MemberFeed(facade)
+        feed = MemberFeed(facade) if self._wants_members else None
         events = facade.messaging.subscribe_from_now() if self._selector.names("user") else None
         with ExitStack() as stack:
             responder = stack.enter_context(facade.messaging.respond()) if self._selector.names("query") else None
             await self._connection.begin_stream(self._seq, task_status)
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._send_member_events, feed)
+                if feed is not None:
+                    nursery.start_soon(self._send_member_events, feed)
                 if events is not None:
                     nursery.start_soon(self._send_user_events, events)
                     nursery.start_soon(self._send_replays, replays, replay)
