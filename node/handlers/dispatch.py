@@ -14,12 +14,11 @@ from typing import cast
 import trio
 
 from shoal.api.facade import Facade
-from shoal.api.facade.members import MemberView
 from shoal.api.facade.serf_events import MemberEvent, MemberFeed
 from shoal.node.config.config import Config
 from shoal.node.config.handlers import HandlerSpec, handler_specs
 from shoal.node.events.event import CATALOG, USER, CheckChange, Event, EventKind, EventsLost, ServiceChange, UserEvent
-from shoal.node.handlers.event import HandlerEvent
+from shoal.node.handlers.event import HandlerEvent, all_tags
 from shoal.node.handlers.script import ScriptSink
 from shoal.node.handlers.sink import DurableSink, Sink
 from shoal.node.messaging.responding import Responder
@@ -197,7 +196,7 @@ class Dispatcher:
         count = spec.selector.count(event.kind, *event.names)
         if count and spec.tags:
             if event.members:
-                event = replace(event, members=tuple(one for one in event.members if spec.accepts_tags(_all_tags(one))))
+                event = replace(event, members=tuple(one for one in event.members if spec.accepts_tags(all_tags(one))))
                 count *= bool(event.members)
             else:
                 count *= spec.accepts_tags(self._tags_of(event.sender_id))
@@ -207,11 +206,7 @@ class Dispatcher:
 
     def _tags_of(self, id: str) -> Mapping[str, str]:
         member = self._facade.members.get(MemberId(parse_ulid(id)))
-        return {} if member is None else _all_tags(member)
-
-
-def _all_tags(member: MemberView) -> Mapping[str, str]:
-    return {**member.tags, "region": member.region, "dc": member.datacenter}
+        return {} if member is None else all_tags(member)
 
 
 def from_bus(entry: Event) -> HandlerEvent | None:

@@ -49,3 +49,8 @@ class HandlerEvent:
             case CheckChange(check=check, service=service):
                 return check.id, check.name, *((service.name, service.id) if service else ())
         return (self.name,)
+
+
+def all_tags(member: MemberView) -> Mapping[str, str]:
+    """Return the tags that a handler's filter is compared with, which include `region` and `dc`."""
+    return {**member.tags, "region": member.region, "dc": member.datacenter}

@@ -19,7 +19,7 @@ import trio
 from shoal.api.facade import Facade
 from shoal.api.facade.members import MemberView
 from shoal.node.config.handlers import HandlerSpec
-from shoal.node.handlers.event import HandlerEvent, Origin
+from shoal.node.handlers.event import HandlerEvent, Origin, all_tags
 from shoal.node.handlers.webhook_courier import Courier
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
@@ -101,7 +101,9 @@ class AlertCourier(Courier):
         """Follow a member's status. The alert of a suspect stays as it is."""
         if member.status in (Status.ALIVE, Status.LEFT):
             self._resolve(member.id)
-        elif member.status is Status.FAILED and self._spec.accepts_tags(member.tags) and not self._firing(member.id):
+        elif (
+            member.status is Status.FAILED and self._spec.accepts_tags(all_tags(member)) and not self._firing(member.id)
+        ):
             self._put(member.id, msgspec.json.encode(Alert.of(member, self._facade.cluster_id)))
 
     def _firing(self, id: str) -> Alert | None:

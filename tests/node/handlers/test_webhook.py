@@ -217,6 +217,17 @@ async def test_an_alert_is_raised_and_resolved(receiver, tmp_path, kind, status)
     assert (is_firing(raised), is_firing(resolved), resolved["labels"]) == (True, False, raised["labels"])
 
 
+@pytest.mark.parametrize(("tag", "field"), [("dc", "datacenter"), ("region", "region")])
+async def test_alerts_can_be_limited_to_a_datacenter_or_region(receiver, tmp_path, tag, field):
+    node = MemoryNode(data_dir=tmp_path)
+    node.change_member(3, **{field: "west"})
+    node.set_status(2, Status.FAILED)
+    node.set_status(3, Status.FAILED)
+    receiver.spec = replace(receiver.spec, tags=((tag, "west"),))
+    async with running(alert_sink(receiver, node)):
+        assert [alert["labels"]["member"] for alert in await receiver.next_json()] == ["n3"]
+
+
 @pytest.mark.parametrize("meanwhile", ["returned", "reaped", "unknown"])
 async def test_an_alert_is_repeated_and_followed_across_a_restart(receiver, tmp_path, monkeypatch, meanwhile):
     node = MemoryNode(data_dir=tmp_path)
