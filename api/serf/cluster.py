@@ -84,7 +84,8 @@ async def members(facade: Facade, request: Fields) -> Record:
 
 async def join(facade: Facade, request: Fields) -> Record:
     """Join through the addresses in `Existing`. It is an error only if none of them responds."""
-    report = await facade.cluster.join(request.texts("Existing"), JOIN_TIMEOUT_S)
+    addresses = [seed.rpartition("/")[2] for seed in request.texts("Existing")]  # Serf allows NAME/ADDRESS
+    report = await facade.cluster.join(addresses, JOIN_TIMEOUT_S)
     if report.errors and not report.answered:
         raise Rejected("; ".join(report.errors))
     return {"Num": report.answered}

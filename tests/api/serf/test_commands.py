@@ -48,6 +48,11 @@ async def test_a_join_fails_only_if_nobody_responds(autojump_clock, node):
         assert "n4" in await statuses(client)
 
 
+async def test_a_join_accepts_a_name_before_the_address(autojump_clock, node):
+    async with connect(node) as client:
+        assert await client.get("join", {"Existing": [f"n4/{member_address(4)}"]}) == {"Num": 1}
+
+
 async def test_force_leave(autojump_clock, node):
     node.set_status(2, Status.FAILED)
     node.set_status(3, Status.FAILED)
