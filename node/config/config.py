@@ -85,6 +85,15 @@ class Given(TypedDict, total=False):
     consul_http: str | Address | None
     rpc: str | Address | None
     rpc_auth_file: str | Path | None
+    dns: str | Address | None
+    dns_allow_open: bool
+    dns_domains: list[str] | tuple[str, ...]
+    dns_node_ttl: str | float
+    dns_service_ttls: list[str] | tuple[str, ...]
+    dns_negative_ttl: str | float
+    dns_only_passing: bool
+    dns_a_record_limit: int
+    dns_truncate: bool
     join: list[str] | tuple[str, ...]
     data_dir: str | Path
     key_file: str | Path | None
@@ -152,6 +161,28 @@ class Config:
     rpc_auth_file: Annotated[Path | None, Setting(Kind.PATH,
         "File with the secret that RPC clients must send. Required with --acl or a non-loopback --rpc address. Without "
         "it, any local user can control the node through the RPC.")] = None
+    dns: Annotated[Address | None, Setting(Kind.LISTENER,
+        "Address to serve DNS on, over both UDP and TCP, for names such as web.service.consul.")] = None
+    dns_allow_open: Annotated[bool, Setting(Kind.FLAG,
+        "Allow DNS to listen on a non-loopback address. DNS queries carry no token, even with --acl.")] = False
+    dns_domains: Annotated[tuple[str, ...], Setting(Kind.DOMAINS,
+        "Domain to answer DNS queries for. Reverse lookups use the first one. Repeatable.",
+        flag_name="dns_domain")] = ("consul", "shoal")
+    """In lower case, without the trailing dot."""
+    dns_node_ttl: Annotated[float, Setting(Kind.TTL,
+        "How long resolvers may cache the DNS records of nodes.", "0s")] = 0.0
+    dns_service_ttls: Annotated[tuple[str, ...], Setting(Kind.TTLS,
+        "How long resolvers may cache the DNS records of a service, such as web=5s. A name that ends in `*` is a "
+        "prefix. An exact name wins, then the longest prefix. Repeatable.", "0s", "dns_service_ttl")] = ()
+    dns_negative_ttl: Annotated[float, Setting(Kind.TTL,
+        "How long resolvers may cache that a DNS name or record does not exist.", "0s")] = 0.0
+    dns_only_passing: Annotated[bool, Setting(Kind.FLAG,
+        "Omit instances with a warning from DNS responses, as well as critical ones.")] = False
+    dns_a_record_limit: Annotated[int, Setting(Kind.COUNT,
+        "Maximum number of A or AAAA records in the DNS answer for a service. 0 means no limit.", "0")] = 0
+    dns_truncate: Annotated[bool, Setting(Kind.FLAG,
+        "Set the TC flag on a DNS response that omits records for lack of space, so that clients retry over TCP.",
+        )] = True
     join: Annotated[tuple[str, ...], Setting(Kind.SEEDS,
         "Gossip address of a member to join through, or a DNS name for several. Unreachable addresses are retried, "
         f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "

@@ -90,6 +90,9 @@ _METAVARS = {
     Kind.LEVEL: "LEVEL",
     Kind.TAGS: "KEY=VALUE",
     Kind.DURATION: "TIME",
+    Kind.DOMAINS: "DOMAIN",
+    Kind.TTL: "TIME",
+    Kind.TTLS: "SERVICE=TIME",
     Kind.PLACE: "NAME",
     Kind.HANDLERS: "SPEC",
 }

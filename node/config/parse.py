@@ -13,6 +13,7 @@ from typing import Any
 
 from shoal.node.config.schema import (
     DEFAULT_CONSUL_PORT,
+    DEFAULT_DNS_PORT,
     DEFAULT_GOSSIP_PORT,
     DEFAULT_HTTP_PORT,
     DEFAULT_RPC_PORT,
@@ -40,6 +41,10 @@ SEEDS_MAX = 64
 """Every seed is dialed until one responds. Most clusters need three."""
 HOSTS_MAX = 64
 ISSUERS_MAX = 64
+DOMAINS_MAX = 8
+DOMAIN_LENGTH_MAX = 128
+"""Leaves enough of a DNS name's 253 characters for `HEX.addr.DATACENTER`."""
+TTLS_MAX = 256
 OWN_TAGS = {"region": "--region", "dc": "--datacenter"}
 """The reserved tags, and the flags that set them."""
 USER_TAGS_MAX = TAG_COUNT_MAX - len(OWN_TAGS)
@@ -54,9 +59,15 @@ _PATTERNS = {
     Kind.TLS_VERSION: re.compile(r"1\.[23]\Z"),
 }
 _HOST = re.compile(r"(\*\.)?[A-Za-z0-9]([A-Za-z0-9.-]{0,252})\Z")
+_DOMAIN = re.compile(r"[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*\Z")
 _DURATION = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(ms|s|m|h|d)")
 _UNITS_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
-_PORTS = {"http": DEFAULT_HTTP_PORT, "consul_http": DEFAULT_CONSUL_PORT, "rpc": DEFAULT_RPC_PORT}
+_PORTS = {
+    "http": DEFAULT_HTTP_PORT,
+    "consul_http": DEFAULT_CONSUL_PORT,
+    "rpc": DEFAULT_RPC_PORT,
+    "dns": DEFAULT_DNS_PORT,
+}
 _LEVELS = {"debug": "debug", "info": "info", "warning": "warning", "warn": "warning", "error": "error", "err": "error"}
 
 
@@ -249,6 +260,46 @@ def _read_duration(_setting: Setting, value: float | str) -> float:
     return float(seconds)
 
 
+def _read_domain(text: str) -> str:
+    domain = text.strip().lower().removesuffix(".")
+    if not _DOMAIN.match(domain) or len(domain) > DOMAIN_LENGTH_MAX:
+        raise ValueError(f"{quote_value(text)} is not a domain name of up to {DOMAIN_LENGTH_MAX} characters")
+    return domain
+
+
+def _read_domains(_setting: Setting, texts: list[str]) -> tuple[str, ...]:
+    if not texts:
+        raise ValueError("at least one domain is required")
+    return _read_many(texts, _read_domain, "domains", DOMAINS_MAX)
+
+
+def _read_ttl(value: float | str) -> float:
+    seconds = parse_duration(value.strip()) if isinstance(value, str) else value
+    if not 0 <= seconds <= DURATION_MAX_S or seconds % 1:
+        raise ValueError(f"{quote_value(value)} is not a whole number of seconds between 0s and 366d")
+    return float(seconds)
+
+
+def split_service_ttl(text: str) -> tuple[str, float]:
+    """Parse "web=5s" or "web*=5s" as a lowercase name and seconds. Raises ValueError for anything else."""
+    name, _, ttl = text.strip().rpartition("=")
+    if not name or "*" in name[:-1]:
+        raise ValueError(f"{quote_value(text)} is not SERVICE=TIME or PREFIX*=TIME, such as web=5s")
+    return name.strip().lower(), _read_ttl(ttl)
+
+
+def _read_service_ttl(text: str) -> str:
+    split_service_ttl(text)
+    return text.strip()
+
+
+def _read_count(setting: Setting, value: int | str) -> int:
+    count = value if isinstance(value, int) else int(value) if value.isdecimal() and len(value) <= 5 else -1
+    if not 0 <= count <= 65_535:
+        raise ValueError(f"{quote_value(value)} is not {setting.kind.value}")
+    return count
+
+
 def _read_handlers(_setting: Setting, texts: list[str]) -> tuple[str, ...]:
     """Validate each handler, and keep its text verbatim."""
     for text in texts:
@@ -297,6 +348,10 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.LEVEL: (_is_text, _read_level),
     Kind.TAGS: (_is_table, _read_tags),
     Kind.DURATION: (_is_time, _read_duration),
+    Kind.DOMAINS: (_is_texts, _read_domains),
+    Kind.TTL: (_is_time, lambda _, value: _read_ttl(value)),
+    Kind.TTLS: (_is_texts, lambda _, texts: _read_many(texts, _read_service_ttl, "TTLs", TTLS_MAX)),
+    Kind.COUNT: (_is_whole, _read_count),
     Kind.HANDLERS: (_is_texts, _read_handlers),
 }
 """Each kind's type check and parser. msgspec could do the type checks, but would add 1.3 MiB to a node without HTTP."""

@@ -17,6 +17,7 @@ DEFAULT_HTTP_PORT = 4646
 """The same as Nomad's."""
 DEFAULT_CONSUL_PORT = 8500
 DEFAULT_RPC_PORT = 7373
+DEFAULT_DNS_PORT = 8600
 OFF = "off"
 SUPPORTED_VERSIONS = ", ".join(map(str, range(PROTOCOL.lowest, PROTOCOL.highest + 1)))
 """The protocol versions that this release supports."""
@@ -43,10 +44,14 @@ class Kind(Enum):
     LEVEL = "debug, info, warning or error"
     TAGS = "key=value, once or more"
     DURATION = "a time such as 90s, 30m or 24h"
+    DOMAINS = "domain names such as consul, once or more"
+    TTL = "a whole number of seconds, such as 0s, 30s or 5m"
+    TTLS = "SERVICE=TIME, once or more"
+    COUNT = "a whole number from 0 to 65535"
     HANDLERS = "[FILTER=]SCRIPT, once or more"
 
 
-MANY = frozenset({Kind.SEEDS, Kind.HOSTS, Kind.KEYS, Kind.TAGS, Kind.HANDLERS})
+MANY = frozenset({Kind.SEEDS, Kind.HOSTS, Kind.KEYS, Kind.TAGS, Kind.HANDLERS, Kind.DOMAINS, Kind.TTLS})
 """Kinds whose flag is repeatable, and whose environment variable is a list: of lines for handlers, else with commas."""
 
 GROUPS = {
@@ -54,6 +59,7 @@ GROUPS = {
     "Network": ("bind", "advertise", "join", "protocol"),
     "HTTP": ("http", "consul_http", "offer_metrics", "metrics"),
     "Serf's RPC": ("rpc",),
+    "DNS": ("dns",),
     "Security": ("key", "license", "revocation", "acl", "enable_script_checks"),
     "Leaving and rejoining": ("leave", "rejoin", "stay_out", "reap"),
     "Failure detection": (
@@ -73,6 +79,8 @@ def show_value(kind: Kind, value: object) -> str:
             return OFF
         case bool():
             return str(value).lower()
+        case 0 if kind in (Kind.TTL, Kind.COUNT):
+            return "0s" if kind is Kind.TTL else "0"
         case float():
             unit_s, unit = next((one for one in ((HOUR_S, "h"), (MINUTE_S, "m")) if value % one[0] == 0), (1, "s"))
             return f"{value / unit_s:g}{unit}"
