@@ -7,6 +7,7 @@ import trio
 
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.config.seed_source import parse_source
 from shoal.node.node import Node
 from shoal.protocol.address import format_host_port, split_host_port
 from shoal.protocol.error import InvalidRequest
@@ -78,8 +79,12 @@ class ClusterOperations:
         return await self._node.set_tags(dict(changed), deleted)
 
     def servers(self) -> tuple[str, ...]:
-        """Return the seeds as sorted host:port strings, or this node's own address if it has none."""
-        return tuple(sorted({_with_port(seed) for seed in self._node.seeds.seeds or (str(self._node.address),)}))
+        """Return the seeds as sorted host:port strings, or this node's own address if it has none.
+
+        `file:` and `srv+` seeds have no such form, and are omitted.
+        """
+        seeds = [seed for seed in self._node.seeds.seeds if parse_source(seed) is None]
+        return tuple(sorted({_with_port(seed) for seed in seeds or (str(self._node.address),)}))
 
     async def replace_servers(self, addresses: Sequence[str], timeout_s: float) -> None:
         """Replace the seeds with those of the addresses that respond.

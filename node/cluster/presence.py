@@ -12,7 +12,9 @@ import trio
 from shoal.node.catalog_sync import CatalogSync
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import Dialer
+from shoal.node.cluster.seed_list import resolve_source
 from shoal.node.cluster.seeds import Seeds
+from shoal.node.config.seed_source import parse_source
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.address import Address
@@ -40,7 +42,7 @@ class Presence:
         self._catalog_sync = catalog_sync
         self._leave_ended = trio.Event()
         # A failed member counts as known, so that a node keeps running through a network outage.
-        self.seeds = Seeds(dialer, self._live_addresses, lambda: len(self._membership) > 1)
+        self.seeds = Seeds(dialer, self._live_addresses, lambda: len(self._membership) > 1, self._resolve_seed)
         self.seeds.on_first = self._on_only_own_seeds
         driver.subscribe(lambda _: self._leave_ended.set(), LeaveEnded)
         driver.subscribe(self._on_presence, PersistPresence)
@@ -116,6 +118,13 @@ class Presence:
     def _live_addresses(self) -> frozenset[Address]:
         own_id = self._membership.own_id
         return frozenset(member.address for member in self._membership if member.is_live and member.id != own_id)
+
+    async def _resolve_seed(self, seed: str) -> list[Address]:
+        """Resolve a seed. Stored seeds come from the API, so only configured ones may name a file or SRV records."""
+        if seed in self._configured_seeds and (source := parse_source(seed)) is not None:
+            own = (self._engine.local.profile.address, self._driver.datagrams.address)
+            return await resolve_source(source, self._dialer.resolve, own)
+        return await self._dialer.resolve(seed)
 
     def _on_only_own_seeds(self) -> None:
         if not self._seeks_former_members:

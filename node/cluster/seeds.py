@@ -15,7 +15,7 @@ three such rejections from every seed.
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Awaitable, Callable, Container, Sequence
 from enum import Enum, auto
 
 import trio
@@ -61,10 +61,15 @@ class Seeds:
     """Keeps joining through the seeds that are not members yet."""
 
     def __init__(
-        self, dialer: Dialer, live_addresses: Callable[[], Container[Address]], knows_members: Callable[[], bool]
+        self,
+        dialer: Dialer,
+        live_addresses: Callable[[], Container[Address]],
+        knows_members: Callable[[], bool],
+        resolve: Callable[[str], Awaitable[list[Address]]] | None = None,
     ) -> None:
-        """`live_addresses` returns the addresses of the other live members."""
+        """`live_addresses` returns the addresses of the other live members. `resolve` defaults to the dialer's."""
         self._dialer = dialer
+        self._resolve = resolve or dialer.resolve
         self._live_addresses = live_addresses
         self._knows_members = knows_members
         self.answered = False
@@ -199,7 +204,7 @@ class Seeds:
         if self.is_paused:
             return True
         try:
-            addresses = await self._dialer.resolve(seed)
+            addresses = await self._resolve(seed)
         except InvalidRequest as error:
             self._set_state(seed, SeedState.NOBODY if isinstance(error, NoSuchName) else SeedState.UNKNOWN)
             _warn(seed, str(error))

@@ -139,8 +139,8 @@ class Given(TypedDict, total=False):
 class Config:
     """The settings of one node. Create one with `Config.lan`, `Config.wan` or `Config.local`.
 
-    docs/settings.md describes each field. Only the syntax of the values is validated here: no file is opened, no name
-    is resolved and no port is bound.
+    docs/settings.md describes each field. Only the syntax of the values is validated here: no file is opened, no DNS
+    name is resolved and no port is bound. An interface name is replaced by its current address.
     """
 
     # fmt: off
@@ -148,9 +148,11 @@ class Config:
         "Name of this node. It must be unique among live members.",
         "the host name")] = field(default_factory=default_name)
     bind: Annotated[Address, Setting(Kind.BIND,
-        "Address to listen on for gossip, over both UDP and TCP. Port 0 picks a free port.")] = DEFAULT_BIND
+        "Address or interface name to listen on for gossip, over both UDP and TCP. Port 0 picks a free "
+        "port.")] = DEFAULT_BIND
     advertise: Annotated[Address | None, Setting(Kind.BIND,
-        "Address that other members use to reach this node, for example behind NAT. Port 0 means the bound port.",
+        "Address that other members use to reach this node, for example behind NAT, or an interface name. Port 0 means "
+        "the bound port.",
         "the bound address")] = None
     http: Annotated[Address | None, Setting(Kind.LISTENER,
         "Address to serve the native API, Nomad's API and the dashboard on.")] = DEFAULT_HTTP
@@ -186,7 +188,7 @@ class Config:
     join: Annotated[tuple[str, ...], Setting(Kind.SEEDS,
         "Gossip address of a member to join through, or a DNS name for several. Unreachable addresses are retried, "
         f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "
-        "Repeatable.")] = ()
+        "srv+NAME reads the addresses from SRV records, and file:PATH from a file. Repeatable.")] = ()
     data_dir: Annotated[Path, Setting(Kind.PATH,
         "Directory for the node's identity, keys and state. Each node needs its own.",
         "$XDG_DATA_HOME/shoal, else ~/.local/share/shoal")]

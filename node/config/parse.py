@@ -22,6 +22,7 @@ from shoal.node.config.schema import (
     Kind,
     Setting,
 )
+from shoal.node.config.seed_source import parse_source
 from shoal.node.config.text import (
     FOUND_LENGTH_MAX,
     check_one_address,
@@ -184,7 +185,15 @@ def _read_matching(setting: Setting, text: str) -> str:
 
 def _read_bind(setting: Setting, text: str) -> Address:
     default_port = 0 if setting.key == "advertise" else DEFAULT_GOSSIP_PORT
-    return _read_address(setting, text, default_port)
+    host, port = split_host_port(text, default_port)
+    try:
+        return _read_address(setting, text, default_port)
+    except ValueError:
+        from shoal.node.config.interface import interface_host  # avoids loading ctypes for an IP address
+
+        if (found := interface_host(host)) is None:
+            raise
+        return Address(found, port)
 
 
 def _read_listener(setting: Setting, text: str) -> Address | None:
@@ -211,6 +220,8 @@ def _read_many(texts: list[str], read: Callable[[str], str], noun: str, count_ma
 
 def _read_seed(text: str) -> str:
     seed = text.strip()
+    if parse_source(seed) is not None:
+        return seed
     check_one_address(seed)
     if split_host_port(seed, DEFAULT_GOSSIP_PORT)[1] == 0:
         raise ValueError(f"{quote_value(seed)} has port 0: a seed's port must be known")

@@ -1,0 +1,77 @@
+"""Resolves the seeds `file:PATH` and `srv+NAME`. Each acts like a single DNS name with many addresses.
+
+They read files and query DNS servers, so only the node's own configuration may name them, never a join request.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable, Container
+from pathlib import Path
+
+import trio
+
+from shoal.node.config.seed_source import SrvName
+from shoal.node.transport.resolver import RESOLVED_MAX, NoSuchName
+from shoal.protocol.address import Address
+from shoal.protocol.error import InvalidRequest
+
+FILE_BYTES_MAX = 256 * 1_024
+
+_log = logging.getLogger("shoal.join")
+
+
+async def resolve_source(
+    source: Path | SrvName, resolve: Callable[[str], Awaitable[list[Address]]], own: Container[Address]
+) -> list[Address]:
+    """Read a source and resolve its entries. An entry that fails is logged and skipped.
+
+    Args:
+        own: This node's addresses. If only they remain after a failure, the lookup fails too. Otherwise the node would
+            take itself for the first member, and report that it is ready.
+
+    Raises:
+        NoSuchName: the source does not exist or is empty.
+        InvalidRequest: it cannot be read, or its entries cannot be resolved.
+    """
+    if isinstance(source, Path):
+        label, entries = str(source), await trio.to_thread.run_sync(_read_file, source, abandon_on_cancel=True)
+    else:
+        from shoal.node.transport.srv import lookup_srv  # dnspython takes 60 ms and 4 MiB to import
+
+        label, entries = source.name, await lookup_srv(source.name, source.server)
+    found: dict[str, list[Address]] = {entry: [] for entry in entries[:RESOLVED_MAX]}
+    errors: list[InvalidRequest] = []
+
+    async def resolve_entry(entry: str) -> None:
+        try:
+            found[entry] = await resolve(entry)
+        except InvalidRequest as error:
+            errors.append(error)
+
+    async with trio.open_nursery() as nursery:
+        for entry in found:
+            nursery.start_soon(resolve_entry, entry)
+    addresses = list(dict.fromkeys(address for some in found.values() for address in some))
+    failures = [error for error in errors if not isinstance(error, NoSuchName)]
+    if failures and all(address in own for address in addresses):
+        raise InvalidRequest(f"{label}: {failures[0]}")
+    if not addresses:
+        raise NoSuchName(f"{label}: {errors[0]}" if errors else f"{label} lists no seeds")
+    if errors:
+        _log.warning("skipped %d of the seeds in %s: %s", len(errors), label, errors[0])
+    return addresses[:RESOLVED_MAX]
+
+
+def _read_file(path: Path) -> list[str]:
+    """Return the words of a seed file, without comments."""
+    try:
+        if path.exists() and not path.is_file():  # opening a FIFO would block
+            raise InvalidRequest(f"{path} is not a regular file")
+        with path.open("rb") as file:
+            content = file.read(FILE_BYTES_MAX + 1)
+    except OSError as error:
+        kind = NoSuchName if isinstance(error, FileNotFoundError) else InvalidRequest
+        raise kind(f"cannot read {path}: {error.strerror}") from None
+    if len(content) > FILE_BYTES_MAX:
+        raise InvalidRequest(f"{path} is larger than {FILE_BYTES_MAX // 1_024} KiB")
+    lines = content.decode("utf-8-sig", "replace").splitlines()
+    return [word for line in lines for word in line.partition("#")[0].replace(",", " ").split()]

@@ -1,0 +1,31 @@
+"""--bind and --advertise with an interface name."""
+
+import socket
+from ipaddress import ip_address
+
+import pytest
+
+from shoal import Config
+from shoal.node.config import interface
+from shoal.protocol.address import Address
+from shoal.protocol.error import InvalidRequest
+
+
+def test_loopback_interface():
+    (name,) = {"lo", "lo0"} & {name for _, name in socket.if_nameindex()}
+    config = Config.local(bind=f"{name}:7000", advertise=name)
+    assert (config.bind, config.advertise) == (Address("127.0.0.1", 7000), Address("127.0.0.1", 0))
+
+
+@pytest.mark.parametrize(
+    ("name", "host"), [("dual", "10.0.0.1"), ("six", "fd00::2"), ("local", None), ("down", None), ("unknown", None)]
+)
+def test_choice_of_address(monkeypatch, name, host):
+    hosts = {"dual": "fd00::1 169.254.0.1 10.0.0.1 10.0.0.2", "six": "fe80::1 fd00::2", "local": "fe80::2"}
+    entries = [(one, ip_address(text)) for one, texts in hosts.items() for text in texts.split()]
+    monkeypatch.setattr(interface, "_list_addresses", lambda: [*entries, ("down", None)])
+    if host is None:
+        with pytest.raises(InvalidRequest, match=name):
+            Config.local(bind=name)
+    else:
+        assert Config.local(bind=name).bind == Address(host, 7946)
