@@ -33,6 +33,20 @@ from_debian() {
         dpkg -x "$state/$1"_*.deb "$1" && link "$1" "$1/usr/bin"
 }
 
+# from_debian_daemon PROGRAM SUITE: also unpacks the libraries that the program needs and this machine lacks.
+from_debian_daemon() {
+    from_debian "$1" "$2"
+    [ -x "$1/usr/sbin/$1" ] || return 1
+    libraries=$(apt-get -c "$state/apt.conf" --simulate --no-install-recommends install "$1" |
+        awk '$1 == "Inst" && $2 ~ /^lib/ { print $2 }')
+    for library in $libraries; do
+        (cd "$state" && apt-get -qq -c apt.conf download "$library") && dpkg -x "$state/$library"_*.deb "$1" || return 1
+    done
+    folders=$(printf '%s:' "$PWD/$1"/usr/lib/*-linux-*)
+    printf '#!/bin/sh\nLD_LIBRARY_PATH="%s" exec "%s" "$@"\n' "${folders%:}" "$PWD/$1/usr/sbin/$1" >"bin/$1"
+    chmod +x "bin/$1"
+}
+
 # fetch SOURCE PROGRAM VERSION
 fetch() {
     [ -x "bin/$2" ] || "from_$1" "$2" "$3" || echo "$2: no package from $1 ($3) here; its tests will be skipped" >&2
@@ -44,6 +58,8 @@ fetch debian consul bullseye
 fetch debian prometheus bullseye  # Debian 12 builds it without Consul service discovery
 link promtool prometheus/usr/bin
 fetch debian prometheus-alertmanager bookworm
+fetch debian_daemon haproxy bookworm
+fetch debian_daemon unbound bookworm
 fetch conda traefik 3.7.1
 fetch conda nomad 1.11.3
 echo "In $1/bin:" bin/* | sed 's, bin/, ,g'
