@@ -3,9 +3,10 @@
 import logging
 import os
 import time
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from random import Random
+from typing import TypeVar, cast
 
 import trio
 
@@ -43,6 +44,8 @@ from shoal.protocol.swim.own_record import Profile, first_incarnation
 from shoal.protocol.version import PROTOCOL
 from shoal.protocol.wire.statement import Revocation
 
+N = TypeVar("N", bound=Node)
+
 logging.getLogger("shoal").addHandler(logging.NullHandler())
 """An embedding program without logging gets no output, instead of bare event names on its stderr."""
 
@@ -51,31 +54,24 @@ class StartFailed(InvalidRequest):
     """Raised in the block of `bring_up` if the caller cannot finish the start, for example because a port is in use."""
 
 
+def open_node(config: Config) -> AbstractAsyncContextManager[Node]:
+    """Run a node without the methods and listeners that `shoal.open_node` adds. It raises the same errors."""
+    return run_node(config, Node)
+
+
 @asynccontextmanager
-async def open_node(config: Config) -> AsyncIterator[Node]:
-    """Run a cluster member for the duration of an `async with` block.
-
-    The node joins in the background, through the configured seeds or the members that it remembers from its last run.
-    Exiting the block stops the node without announcing it, so others will declare it failed. Call `Node.leave` first
-    for a graceful exit.
-
-    An exception from the block propagates as it is, not wrapped in an `ExceptionGroup`.
-
-    Args:
-        config: The node's settings. See `Config.lan`, `Config.wan` and `Config.local`.
-
-    Raises:
-        InvalidRequest: if an address cannot be bound or advertised, or the name and tags are too large.
-        StoreError: if the data directory cannot be used.
-        JoinRefused: if every seed permanently rejects this node and it knows no other member.
-        NodeEnded: if the node cannot continue, for example because a copy of its data directory is in use.
-        RuntimeError: if gevent or eventlet has patched the standard library.
-    """
+async def run_node(
+    config: Config, node_type: type[N], prepare: Callable[[N, trio.Nursery], Awaitable[None]] | None = None
+) -> AsyncIterator[N]:
+    """Start a node, call `prepare`, and join in the background. A single exception propagates without its group."""
     reject_green_threads()
     close_event_loop_in_children()
     only: BaseException
     try:
-        async with bring_up(config) as node, trio.open_nursery() as nursery:
+        async with bring_up(config, node_type) as started, trio.open_nursery() as nursery:
+            node = cast(N, started)
+            if prepare is not None:
+                await prepare(node, nursery)
             nursery.start_soon(node.run_seeds)
             nursery.start_soon(node.wait_ended)
             try:
@@ -91,7 +87,7 @@ async def open_node(config: Config) -> AsyncIterator[Node]:
 
 
 @asynccontextmanager
-async def bring_up(config: Config) -> AsyncIterator[Node]:
+async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterator[Node]:
     """Like `open_node`, but without joining the seeds. The agent does that once its listeners are up.
 
     A first start leaves no files behind if it fails, either here or with `StartFailed` in the block.
@@ -107,7 +103,7 @@ async def bring_up(config: Config) -> AsyncIterator[Node]:
         datagrams, listener = bind_pair(config.bind)
         try:
             advertised = advertise_address(datagrams.address, config.advertise)
-            node = await _make_node(config, state, datagrams, advertised)
+            node = await _make_node(config, state, datagrams, advertised, node_type)
             stream_listener = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
             async with trio.open_nursery() as nursery:
                 await _start_tasks(nursery, node, state, stream_listener)
@@ -149,7 +145,9 @@ async def _start_tasks(nursery: trio.Nursery, node: Node, state: State, stream_l
     nursery.start_soon(node.licensing.run, lambda: node.membership.seats_taken)
 
 
-async def _make_node(config: Config, state: State, datagrams: DatagramSocket, advertised: Address) -> Node:
+async def _make_node(
+    config: Config, state: State, datagrams: DatagramSocket, advertised: Address, node_type: type[Node] = Node
+) -> Node:
     """Create the components, and start the engine once its incarnation is reserved on disk."""
     identity, keyring = state.identity, state.keyring
     licensing, services = open_licensing(config, state.store), await open_services(config, state.store)
@@ -176,7 +174,7 @@ async def _make_node(config: Config, state: State, datagrams: DatagramSocket, ad
     _follow_license(licensing, engine)
     driver = Driver(engine, cipher, verifier, keyring, datagrams)
     streams, cluster_keys = StreamServer(driver, identity), ClusterKeys(driver, state)
-    node = Node(config, state, driver, streams, cluster_keys, licensing, services=services)
+    node = node_type(config, state, driver, streams, cluster_keys, licensing, services=services)
     revocations = _open_revocations(state, verifier)
     await state.commit_start(incarnation)  # the last step that may fail: a refused start leaves no trace
     effects = engine.start(

@@ -5,7 +5,7 @@ To make your program a cluster member, use `shoal.aio.Cluster` with asyncio, `sh
 
     config = shoal.Config.lan(name="n1", key_file="cluster.key", join=["10.0.0.1"])
     async with shoal.open_node(config) as node:
-        print([member.record.name for member in node.members(shoal.Status.ALIVE)])
+        print([member.name for member in node.members(shoal.Status.ALIVE)])
 
 `shoal.ring` assigns keys to the live members of either `Cluster` class by consistent hashing.
 
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from shoal.node.cluster.seeds import JoinRefused as JoinRefused
     from shoal.node.config.config import Config as Config
     from shoal.node.config.parse import ConfigError as ConfigError
+    from shoal.node.embedding.trio_node import Node as Node
+    from shoal.node.embedding.trio_node import open_node as open_node
     from shoal.node.events.event import CheckChange as CheckChange
     from shoal.node.events.event import ServiceChange as ServiceChange
     from shoal.node.events.event import ServiceChangeKind as ServiceChangeKind
@@ -44,9 +46,7 @@ if TYPE_CHECKING:
     from shoal.node.messaging.values import UnknownMember as UnknownMember
     from shoal.node.messaging.values import UnsupportedMember as UnsupportedMember
     from shoal.node.messaging.values import UserEvent as UserEvent
-    from shoal.node.node import Node as Node
     from shoal.node.node import NodeEnded as NodeEnded
-    from shoal.node.startup import open_node as open_node
     from shoal.node.storage.error import StoreError as StoreError
     from shoal.node.version import VERSION as __version__  # noqa: N811
     from shoal.protocol.catalog.check import CheckStatus as CheckStatus
@@ -80,7 +80,7 @@ _MODULES = {
     "JoinRefused": "shoal.node.cluster.seeds",
     "Member": "shoal.protocol.swim.members.member",
     "Message": "shoal.node.messaging.values",
-    "Node": "shoal.node.node",
+    "Node": "shoal.node.embedding.trio_node",
     "NodeEnded": "shoal.node.node",
     "Query": "shoal.node.messaging.responding",
     "QueryAck": "shoal.node.messaging.values",
@@ -97,7 +97,7 @@ _MODULES = {
     "UnknownMember": "shoal.node.messaging.values",
     "UnsupportedMember": "shoal.node.messaging.values",
     "UserEvent": "shoal.node.messaging.values",
-    "open_node": "shoal.node.startup",
+    "open_node": "shoal.node.embedding.trio_node",
 }
 
 __all__ = [

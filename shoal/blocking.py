@@ -7,7 +7,7 @@ with shoal.blocking.Cluster(config) as cluster:
 
 from shoal.node.embedding.blocking import Changes, Cluster, Query, Stream
 from shoal.node.embedding.change import Lost, MemberChange
-from shoal.node.embedding.cluster import Instance
+from shoal.node.embedding.instance import Instance
 from shoal.node.embedding.member import Member
 from shoal.node.events.event import CheckChange, ServiceChange
 from shoal.node.messaging.values import (

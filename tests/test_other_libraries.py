@@ -35,7 +35,8 @@ def snapshot():
 def work():
     before = snapshot()
     import shoal.blocking, shoal.node.agent.http, shoal.node.cli.root, shoal.node.services.checks.http
-    with shoal.blocking.Cluster(shoal.Config.local(bind="127.0.0.1:0"), is_temporary=True):
+    with shoal.blocking.Cluster(shoal.Config.local(bind="127.0.0.1:0", http="127.0.0.1:0"), is_temporary=True,
+                                serve_http=True):
         after = snapshot()
     print([key for key, value in before.items() if after.get(key, value) is not value])
 

@@ -32,7 +32,13 @@ class Listening:
     prepare_tls: PrepareTls
 
 
-async def start_http(nursery: trio.Nursery, facade: Facade, config: Config, shutdown: trio.Event) -> Listening:
+async def start_http(
+    nursery: trio.Nursery,
+    facade: Facade,
+    config: Config,
+    shutdown: trio.Event,
+    connections_max: int = WAITING_CONNECTIONS_MAX,
+) -> Listening:
     """Open the configured HTTP listeners.
 
     Raises:
@@ -53,7 +59,7 @@ async def start_http(nursery: trio.Nursery, facade: Facade, config: Config, shut
                 address,
                 tls,
                 beyond_loopback=config.acl or config.http_allow_open,
-                connections_max=WAITING_CONNECTIONS_MAX,
+                connections_max=connections_max,
                 uses_hypercorn=config.http_server == "hypercorn",
             )
             bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))

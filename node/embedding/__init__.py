@@ -1,7 +1,8 @@
-"""Embeds a node in a program that does not use Trio. The node runs in its own thread, behind `api.facade`.
+"""Embeds a node in a program, behind `api.facade`. Unless the program uses Trio, the node runs in its own thread.
 
-Reading order: `member` and `change` (the values that a program sees), `view` (a thread-safe copy of the member list),
-`engine_thread`, `feed` (reading the node's iterators from other threads), `cluster` and `messaging` (what the two
-interfaces share), then `aio` for asyncio and `blocking` for threads. `ring` assigns keys to members.
-The public names are in `shoal.aio`, `shoal.blocking` and `shoal.ring`.
+Reading order: `member`, `instance` and `change` (the values that a program sees), `view` (a thread-safe copy of the
+member list), `trio_node` (the interface for Trio) and `http` (its optional listeners), `engine_thread`, `feed`
+(reading the node's iterators from other threads), `cluster` and `messaging` (what the two threaded interfaces share),
+then `aio` for asyncio and `blocking` for threads. `ring` assigns keys to members.
+The public names are in `shoal`, `shoal.aio`, `shoal.blocking` and `shoal.ring`.
 """

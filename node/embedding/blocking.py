@@ -15,15 +15,17 @@ from typing import Any, Generic, Self, TypeVar, cast, overload
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.presence import JOIN_TIMEOUT_S
 from shoal.node.embedding.change import Lost, MemberChange, Watched
-from shoal.node.embedding.cluster import BaseCluster, Instance, Raised, identify, join, list_instances
+from shoal.node.embedding.cluster import BaseCluster, Raised, join
 from shoal.node.embedding.feed import BaseStream, Feed
-from shoal.node.embedding.member import Member
+from shoal.node.embedding.instance import Instance, list_instances
+from shoal.node.embedding.member import Member, identify
 from shoal.node.embedding.messaging import BaseQuery, open_events, open_query, open_responder
+from shoal.node.embedding.trio_node import Node
 from shoal.node.embedding.view import MembersView
 from shoal.node.events.event import MEMBERS, Kinds, parse_kinds
 from shoal.node.messaging.direct import SEND_TIMEOUT_S
 from shoal.node.messaging.values import EventsLost, Message, QueryResult, UserEvent
-from shoal.node.node import Node, NodeEnded
+from shoal.node.node import NodeEnded
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 
@@ -37,7 +39,7 @@ class Cluster(BaseCluster):
         """Start the node. It joins through its seeds in the background, and again whenever it is alone.
 
         Raises:
-            InvalidRequest, StoreError, NodeEnded: as `shoal.open_node`.
+            ConfigError, InvalidRequest, StoreError, NodeEnded: as `shoal.open_node`.
         """
         started = self._engine.start()
         try:
@@ -98,13 +100,25 @@ class Cluster(BaseCluster):
         """Deregister a service. Returns False if it was not registered."""
         return self.ask(lambda _: self._facade.services.deregister_service(service_id))
 
-    def services(self, name: str) -> list[Instance]:
+    def services(self, name: str, *, passing: bool = False) -> list[Instance]:
         """Return the instances of a service at live members.
+
+        Unhealthy instances are included. To choose where to send requests, pass `passing=True`, which keeps only
+        those whose checks all pass.
 
         Right after a start this waits for the first catalog sync. If no member answers within 30 seconds of the start,
         it returns the instances that this node knows.
         """
-        return self.ask(lambda _: list_instances(self._facade, name))
+        return self.ask(lambda _: list_instances(self._facade, name, passing))
+
+    def watch_service(
+        self, name: str, *, passing: bool = False, timeout: float | None = None
+    ) -> "Stream[list[Instance] | None]":
+        """Return an iterator that yields what `services` returns: at once, and again whenever it changes.
+
+        `timeout` works as in `watch`.
+        """
+        return Stream(self._open_instances(name, passing), timeout)
 
     @overload
     def watch(self, timeout: float | None = None) -> "Changes[MemberChange]": ...

@@ -55,7 +55,7 @@ Buffered = Watched | Delivery | Lost
 class Subscription:
     """The buffer of one reader. Thread-safe."""
 
-    def __init__(self, wake: Callable[[], None], held_max: int = HELD_MAX, kinds: Kinds = MEMBERS) -> None:
+    def __init__(self, wake: Callable[[], object], held_max: int = HELD_MAX, kinds: Kinds = MEMBERS) -> None:
         """`wake` is called in the node's thread whenever there is something to read."""
         self.kinds = kinds
         self._wake = wake

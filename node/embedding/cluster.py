@@ -2,46 +2,24 @@
 
 import threading
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from math import inf
 from types import TracebackType
 from typing import TypeVar
 
 from shoal.api.facade import Facade
-from shoal.api.facade.service_health import NodeChecks
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
 from shoal.node.embedding.engine_thread import EngineThread, configure_temporary
-from shoal.node.embedding.feed import Feed
-from shoal.node.embedding.member import Member, convert_member
+from shoal.node.embedding.feed import Feed, Source
+from shoal.node.embedding.instance import Instance, InstanceWatch
+from shoal.node.embedding.member import Member
 from shoal.node.embedding.messaging import open_inbox
+from shoal.node.embedding.trio_node import Node
 from shoal.node.messaging.values import Message
-from shoal.node.node import Node
-from shoal.protocol.address import format_host_port, split_host_port
-from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus
-from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
-from shoal.protocol.ulid import MemberId, parse_ulid
 
 T = TypeVar("T")
 
 Raised = tuple[type[BaseException] | None, BaseException | None, TracebackType | None]
-
-
-@dataclass(frozen=True, slots=True)
-class Instance:
-    """An instance of a service, with the member that runs it."""
-
-    member: Member
-    service: Service
-    status: CheckStatus
-    """The worst status of its own checks and its member's; passing if there are none."""
-
-    @property
-    def address(self) -> str:
-        """The address to connect to: `host:port` or `[IPv6]:port`, or the host alone if it has no port."""
-        host = self.service.address or split_host_port(self.member.address)[0]
-        return format_host_port(host, self.service.port) if self.service.port else host
 
 
 class BaseCluster:
@@ -53,11 +31,13 @@ class BaseCluster:
     The node keeps its state in the configured data directory. Short-lived processes, such as a web server's workers,
     should pass `is_temporary=True`: each then gets a temporary directory and a unique name suffix, and joins as a new
     member.
+
+    With `serve_http=True`, the node serves the HTTP API and the dashboard, as `shoal.open_node` describes.
     """
 
-    def __init__(self, config: Config, *, is_temporary: bool = False) -> None:
+    def __init__(self, config: Config, *, is_temporary: bool = False, serve_http: bool = False) -> None:
         self._config = config
-        self._engine = EngineThread(config, configure_temporary if is_temporary else None)
+        self._engine = EngineThread(config, configure_temporary if is_temporary else None, serve_http=serve_http)
         self._inbox: Feed[Message] | None = None
         self._inbox_lock = threading.Lock()
 
@@ -65,6 +45,11 @@ class BaseCluster:
     def config(self) -> Config:
         """The configuration that the cluster was created with."""
         return self._config
+
+    @property
+    def http_url(self) -> str | None:
+        """The URL of the HTTP API and the dashboard, or None without `serve_http`. Raises as `members`."""
+        return self._engine.node.http_url
 
     @property
     def _facade(self) -> Facade:
@@ -100,6 +85,19 @@ class BaseCluster:
 
         return self._engine.submit(call).result()
 
+    def _open_instances(self, name: str, passing: bool) -> Feed[list[Instance]]:
+        engine = self._engine
+
+        def open_source() -> Source[list[Instance]]:
+            watch = InstanceWatch(engine.facade, name, passing)
+
+            async def pull() -> list[list[Instance]]:
+                return [await anext(watch)]
+
+            return Source(pull)
+
+        return Feed(engine, open_source)
+
     def _share_inbox(self) -> Feed[Message]:
         """Return the feed that all readers of messages share, so that one that goes away takes no message with it."""
         self._engine.check()
@@ -108,32 +106,9 @@ class BaseCluster:
             return self._inbox
 
 
-def identify(member: Member | str) -> str:
-    """Return the ID of a member, or the name or ID that was given."""
-    return member.id if isinstance(member, Member) else member
-
-
 async def join(facade: Facade, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:
     """Join through the addresses, and raise `ConnectionError` with the reasons if all of them fail."""
     report = await facade.cluster.join(addresses, timeout_s)
     if report.errors and not report.answered:
         raise ConnectionError("; ".join(report.errors))
     return list(report.attempts)
-
-
-async def list_instances(facade: Facade, name: str) -> list[Instance]:
-    """Return the instances of a service on live members, ordered by member name.
-
-    Raises:
-        CatalogUnavailable: the node is leaving in order to exit.
-    """
-    await facade.catalog.sync.require_readable(inf)
-    found = []
-    for node, services in facade.catalog.instances(name):
-        view = None if node.is_external else facade.members.get(MemberId(parse_ulid(node.member_id)))
-        if view is not None and (member := convert_member(view)).is_live:
-            checks = NodeChecks(one for one in facade.catalog.checks_of(node) if one.check.id != SERF_HEALTH_ID)
-            found += [
-                Instance(member, one.value, checks.status(one.value)) for one in services if one.value.name == name
-            ]
-    return found

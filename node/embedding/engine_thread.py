@@ -20,10 +20,10 @@ from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.embedding import process_exit
 from shoal.node.embedding.temporary import temporary_directory
+from shoal.node.embedding.trio_node import Node, open_node
 from shoal.node.embedding.view import MembersView
-from shoal.node.node import Node, NodeEnded
+from shoal.node.node import NodeEnded
 from shoal.node.process.green_threads import reject_green_threads
-from shoal.node.startup import open_node
 from shoal.protocol.wire.statement import NAME_LENGTH_MAX
 
 T = TypeVar("T")
@@ -51,10 +51,13 @@ def configure_temporary(config: Config, directory: Path) -> Config:
 class EngineThread:
     """One node and its thread. The public methods may be called from any thread."""
 
-    def __init__(self, config: Config, configure: Callable[[Config, Path], Config] | None = None) -> None:
+    def __init__(
+        self, config: Config, configure: Callable[[Config, Path], Config] | None = None, *, serve_http: bool = False
+    ) -> None:
         """With `configure`, the node runs in a temporary directory, to which that function adapts the configuration."""
         self._config = config
         self._configure = configure
+        self._serve_http = serve_http
         self._temporary_directory: Path | None = None
         self.view = MembersView()
         self._pid = 0
@@ -134,6 +137,13 @@ class EngineThread:
         return self._node if self._is_over and self._is_stopping and self._pid == os.getpid() else None
 
     @property
+    def node(self) -> Node:
+        """The running node. Other threads may read only its constant attributes. Raises as `check`."""
+        self.check()
+        assert self._node is not None
+        return self._node
+
+    @property
     def facade(self) -> Facade:
         """The node's facade, for use in the node's thread."""
         assert self._facade is not None
@@ -176,8 +186,8 @@ class EngineThread:
             if self._configure is not None:
                 self._temporary_directory = stack.enter_context(temporary_directory())
                 config = self._configure(config, self._temporary_directory)
-            async with open_node(config) as node, trio.open_nursery() as nursery:
-                self._facade = facade = Facade(node)
+            async with open_node(config, serve_http=self._serve_http) as node, trio.open_nursery() as nursery:
+                self._facade = facade = node.facade
                 self.view.start(facade)
                 self._node, self._nursery = node, nursery
                 nursery.start_soon(self.view.follow_members, facade)

@@ -2,10 +2,24 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from types import MappingProxyType
+from typing import NoReturn
 
 from shoal.api.facade.members import MemberView
 from shoal.protocol.status import Status
+
+
+class FrozenTags(dict[str, str]):
+    """A read-only dict. Unlike a `MappingProxyType`, it can be copied, pickled and encoded as JSON."""
+
+    __slots__ = ()
+
+    def _reject(self, *_: object, **__: object) -> NoReturn:
+        raise TypeError("a member's tags are read-only: use set_tags() to change this node's")
+
+    __setitem__ = __delitem__ = __ior__ = clear = pop = popitem = setdefault = update = _reject
+
+    def __reduce__(self) -> tuple[type, tuple[dict[str, str]]]:
+        return type(self), (dict(self),)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +57,7 @@ def convert_member(view: MemberView) -> Member:
         name=view.name,
         address=str(view.address),
         status=view.status,
-        tags=MappingProxyType(view.tags),
+        tags=FrozenTags(view.tags),
         incarnation=view.incarnation,
         begun=view.begun,
         region=view.region,
@@ -51,3 +65,8 @@ def convert_member(view: MemberView) -> Member:
         since=view.since,
         is_local=view.is_local,
     )
+
+
+def identify(member: Member | str) -> str:
+    """Return the ID of a member, or the name or ID that was given."""
+    return member.id if isinstance(member, Member) else member

@@ -42,7 +42,7 @@ class MembersView:
         """Return a member by ID."""
         return self._members.get(id)
 
-    def subscribe(self, wake: Callable[[], None], kinds: Kinds = MEMBERS) -> Subscription:
+    def subscribe(self, wake: Callable[[], object], kinds: Kinds = MEMBERS) -> Subscription:
         """Return the changes from now on. Raise `InvalidRequest` for kinds other than members, services and checks."""
         if kinds - MEMBERS - CATALOG:
             raise InvalidRequest("watch() reports members, services and checks: use subscribe() for user events")

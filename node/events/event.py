@@ -12,7 +12,6 @@ from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Change
-from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.user_event import NO_FILTER, EventFilter
 
 
@@ -64,7 +63,7 @@ class ServiceChange:
     """A service instance appeared in the catalog, changed, or disappeared. `node` is the name of its node."""
 
     kind: ServiceChangeKind
-    node_id: MemberId
+    node_id: str
     node: str
     service: Service
     """After a deregistration, its last version."""
@@ -75,7 +74,7 @@ class CheckChange:
     """A check appeared in the catalog, changed its status, or disappeared. New output alone is not an event."""
 
     kind: ClassVar[CheckChangeKind] = CheckChangeKind.STATUS
-    node_id: MemberId
+    node_id: str
     node: str
     service: Service | None
     """None for a node check, or if the service is not listed."""

@@ -22,7 +22,7 @@ from shoal.node.handlers.event import HandlerEvent, all_tags
 from shoal.node.handlers.script import ScriptSink
 from shoal.node.handlers.sink import DurableSink, Sink
 from shoal.node.messaging.responding import Responder
-from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid
+from shoal.protocol.ulid import MemberId, parse_ulid
 
 DRAIN_S = 3.0
 """How long a stopping agent waits for its handlers."""
@@ -223,5 +223,4 @@ def from_bus(entry: Event) -> HandlerEvent | None:
             kind = f"check-{change.status.value if change.status else 'removed'}"
         case _:
             return None
-    node_id = format_ulid(change.node_id)
-    return HandlerEvent(kind, entry.index, entry.at, sender=change.node, sender_id=node_id, change=change)
+    return HandlerEvent(kind, entry.index, entry.at, sender=change.node, sender_id=change.node_id, change=change)

@@ -53,8 +53,8 @@ def sample_event(kind: str, name: str, payload: str, member: str, tags: Mapping[
 def _change(kind: str, name: str, node: str) -> ServiceChange | CheckChange:
     service = Service(name, name, address=SAMPLE_ADDRESS.host, port=8080)
     if kind in SERVICE_KINDS:
-        return ServiceChange(ServiceChangeKind(kind), SAMPLE_ID, node, service)
+        return ServiceChange(ServiceChangeKind(kind), format_ulid(SAMPLE_ID), node, service)
     status = None if kind == "check-removed" else CheckStatus(kind.removeprefix("check-"))
     previous = CheckStatus.CRITICAL if status is CheckStatus.PASSING else CheckStatus.PASSING
     check = Check(name, name, status or previous, service_id=name)
-    return CheckChange(SAMPLE_ID, node, service, check, previous, status)
+    return CheckChange(format_ulid(SAMPLE_ID), node, service, check, previous, status)

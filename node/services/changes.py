@@ -12,6 +12,7 @@ import trio
 
 from shoal.node.events.event import CheckChange, ServiceChange, ServiceChangeKind
 from shoal.node.services.listings import Listings
+from shoal.protocol.ulid import format_ulid
 
 REPORTS_PER_ITERATION = 128
 
@@ -40,10 +41,10 @@ def _pop_service(listings: Listings) -> ServiceChange | None:
     (owner, id), before = listings.services_before.popitem(last=False)
     now = listings.listed_service(owner, id)
     if now is None:
-        return None if before is None else ServiceChange(ServiceChangeKind.DEREGISTERED, owner, *before)
+        return None if before is None else ServiceChange(ServiceChangeKind.DEREGISTERED, format_ulid(owner), *before)
     if before is None:
-        return ServiceChange(ServiceChangeKind.REGISTERED, owner, *now)
-    return None if before[1] == now[1] else ServiceChange(ServiceChangeKind.UPDATED, owner, *now)
+        return ServiceChange(ServiceChangeKind.REGISTERED, format_ulid(owner), *now)
+    return None if before[1] == now[1] else ServiceChange(ServiceChangeKind.UPDATED, format_ulid(owner), *now)
 
 
 def _pop_check(listings: Listings) -> CheckChange | None:
@@ -53,4 +54,4 @@ def _pop_check(listings: Listings) -> CheckChange | None:
     last = now or before
     if last is None or previous is status:
         return None
-    return CheckChange(owner, last.node, last.service, last.check, previous, status)
+    return CheckChange(format_ulid(owner), last.node, last.service, last.check, previous, status)

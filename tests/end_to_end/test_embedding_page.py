@@ -18,6 +18,8 @@ BLOCKS = [block for page in PAGES for block in re.findall(r"```python\n(.*?)```"
 PRINTED = {
     "aio.Cluster(config)": "[('n1', 'alive', {'role': 'web'})]\n['127.0.0.1:8080']\n",
     "n2.fire(": "n2 b'v1.4.2'\nn1 b'v1.4.2'\nno response from ('n2',)\nb'rebuild shard 7'\n",
+    "watch_service(": "[]\n[('127.0.0.1', 8080)]\n",
+    "serve_http=True": "200\n",
     "watch(timeout": "['n2']\n",
     "Ring(cluster": "n3 ['n3']\nTrue\n",
     "print([(member.name, member.status.value) for member in cluster.members()])": "[('n1', 'alive')]\n",

@@ -26,7 +26,7 @@ from shoal.protocol.swim.facts import overflow, store
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.ulid import MemberId
+from shoal.protocol.ulid import MemberId, parse_ulid
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Statement
 from tests.effort import examples
@@ -69,15 +69,19 @@ class FedNode:
     def replay(self, change: ServiceChange | CheckChange) -> None:
         """Follow a report, which must differ from the previous one about the same service or check."""
         if isinstance(change, ServiceChange):
-            before = self.services.pop((change.node_id, change.service.id), None)
+            before = self.services.pop((parse_ulid(change.node_id), change.service.id), None)
             assert (before is None) == (change.kind is ServiceChangeKind.REGISTERED)
             if change.kind is not ServiceChangeKind.DEREGISTERED:
                 assert before != change.service
-                self.services[change.node_id, change.service.id] = change.service
+                self.services[parse_ulid(change.node_id), change.service.id] = change.service
         elif change.check.id != "serfHealth":
-            assert self.statuses.pop((change.node_id, change.check.id), None) is change.previous is not change.status
+            assert (
+                self.statuses.pop((parse_ulid(change.node_id), change.check.id), None)
+                is change.previous
+                is not change.status
+            )
             if change.status is not None:
-                self.statuses[change.node_id, change.check.id] = change.status
+                self.statuses[parse_ulid(change.node_id), change.check.id] = change.status
 
     def check_reports(self) -> None:
         """Check that the reports so far add up to the listings."""

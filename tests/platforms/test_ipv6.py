@@ -15,7 +15,7 @@ import shoal
 from shoal import blocking
 from shoal.api.http.server.listener import ListenConfig, ListenFailed, listen
 from shoal.node.cli.services import _join_address
-from shoal.node.embedding.cluster import Instance
+from shoal.node.embedding.instance import Instance
 from shoal.node.transport.udp import bind_pair
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest

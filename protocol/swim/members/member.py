@@ -81,6 +81,21 @@ class Member:
         return self.entry.record.id
 
     @property
+    def name(self) -> str:
+        """The name in the member's record."""
+        return self.entry.record.name
+
+    @property
+    def tags(self) -> dict[str, str]:
+        """A copy of the member's tags, without the reserved `region` and `dc`."""
+        return {key: value for key, value in self.entry.record.tags if key not in ("region", "dc")}
+
+    @property
+    def incarnation(self) -> int:
+        """The version of the member's record."""
+        return self.entry.record.incarnation
+
+    @property
     def address(self) -> Address:
         """The address in the member's record."""
         return self.entry.record.address

@@ -176,7 +176,7 @@ async def test_follower_that_was_away_too_long_gets_a_gap(autojump_clock: MockCl
     await batches.aclose()  # type: ignore[attr-defined]
 
 
-REGISTERED = ServiceChange(ServiceChangeKind.REGISTERED, MemberId(bytes(16)), "n2", Service("web", "web"))
+REGISTERED = ServiceChange(ServiceChangeKind.REGISTERED, "0" * 26, "n2", Service("web", "web"))
 
 
 async def test_service_burst_does_not_affect_member_readers():

@@ -100,7 +100,7 @@ async def test_check_event_is_json(tmp_path):
     async with running(node, spec("check-critical:web=cat >> out"), spec("*=true", "serf")):
         for name, status in (("db", CheckStatus.CRITICAL), ("web", CheckStatus.WARNING), ("web", CheckStatus.CRITICAL)):
             check = Check("up", "up", status, service_id=name)
-            node.events.publish(CheckChange(node.node.local.id, "n1", remote_service(name), check, None, status))
+            node.events.publish(CheckChange(node.members.local_id, "n1", remote_service(name), check, None, status))
         await ran(node, 1)
         assert node.handler_stats["serf"].succeeded == 0
     line = json.loads((tmp_path / "out").read_text())

@@ -10,6 +10,7 @@ from shoal.node.services.catalog import Catalog
 from shoal.node.services.publisher import ServicePublisher
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.service import Service
+from shoal.protocol.ulid import format_ulid
 from tests.node.test_catalog_model import FedNode
 from tests.protocol.swim.bench import FIRST, PEER, SUBJECT
 from tests.protocol.wire.fact_sample import sign_fact
@@ -85,6 +86,6 @@ async def test_failure_changes_serf_health_only(rig):
     assert await rig.reports(accusation) == []
     rig.wait(120.0)
     await trio.testing.wait_all_tasks_blocked()
-    rig.changes[:] = [one for one in rig.changes if one.node_id == SUBJECT.id]
+    rig.changes[:] = [one for one in rig.changes if one.node_id == format_ulid(SUBJECT.id)]
     assert await rig.reports(accusation) == [("serfHealth", PASSING, CRITICAL)]
     assert await rig.reports(SUBJECT.record(FIRST + 1, name="other")) == [("serfHealth", CRITICAL, PASSING)]
