@@ -41,7 +41,7 @@ NO_COUNTERPART = {
         "replay_on_join": "Handlers do not receive events from before the join.",
         "user_event_size_limit query_size_limit query_response_size_limit": "The protocol fixes the size limits.",
         "discover": "Shoal has no mDNS discovery. List addresses or a DNS name in `join`.",
-        "interface": "Set `bind` to the interface's address.",
+        "interface": "Set `bind` to the interface's name.",
         "skip_leave_on_interrupt": "SIGINT always leaves the cluster. Send SIGTERM to stop without leaving.",
         "enable_syslog syslog_facility": "Shoal logs to standard error, which systemd forwards to the journal.",
         "statsd_addr statsite_addr": "Scrape /metrics with Prometheus instead.",
