@@ -16,11 +16,18 @@ const HOUR_S = 3600;
 const EVENTS_MAX = 20000;
 /** The latest user events, which the timeline marks and lists. */
 const USER_EVENTS_MAX = 200;
+/** The latest service and check events: as many as the node retains. */
+const CATALOG_EVENTS_MAX = 8192;
+/** The event kinds to request, in order. Services and checks need `service:read`, and user events `event:read`. */
+const KIND_CHOICES = ["member,service,check,user", "member,service,check", "member,user", "member"];
 
 export class Cluster extends EventTarget {
   members = new Map();
   events = [];
   userEvents = [];
+  catalogEvents = [];
+  /** The event kinds that the token may read. */
+  kinds = KIND_CHOICES[0].split(",");
   about = {};
   #index = 0;
   #paint = 0;
@@ -52,14 +59,15 @@ export class Cluster extends EventTarget {
     }
   }
 
-  /** Follow member and user events, or member events alone if the token lacks `event:read`. */
+  /** Follow every kind of event that the token may read. */
   async #follow() {
-    const open = (kinds) => follow(this.#index, kinds, (kind, event) => this.#see(kind, event), this.#closing.signal);
-    try {
-      await open("member,user");
-    } catch (error) {
-      if (error.status !== 403) throw error;
-      await open("member");
+    for (const kinds of KIND_CHOICES) {
+      this.kinds = kinds.split(",");
+      try {
+        return await follow(this.#index, kinds, (kind, event) => this.#see(kind, event), this.#closing.signal);
+      } catch (error) {
+        if (error.status !== 403 || kinds === KIND_CHOICES.at(-1)) throw error;
+      }
     }
   }
 
@@ -89,8 +97,9 @@ export class Cluster extends EventTarget {
     if (kind === "end") return;
     this.#index = event.index;
     event.at = readTime(event.time);
-    if (kind.startsWith("user-")) {
-      if (this.userEvents.push(event) > USER_EVENTS_MAX) this.userEvents.shift();
+    if (!kind.startsWith("member-")) {
+      const [events, limit] = kind.startsWith("user-") ? [this.userEvents, USER_EVENTS_MAX] : [this.catalogEvents, CATALOG_EVENTS_MAX];
+      if (events.push(event) > limit) events.shift();
       this.#changed();
       return;
     }

@@ -34,7 +34,7 @@ async def test_files_that_the_page_names_are_kept_by_browsers() -> None:
     """Each file behind the page's links and imports is there, for good, and compressed for who accepts that."""
     page = (await fetch(MemoryNode(), "GET", "/ui/")).text
     paths = re.findall(r'(?:href|src)="(/ui/[^"]+)"', page)
-    assert len(paths) == 3
+    assert {path.rpartition(".")[2] for path in paths} == {"css", "js", "svg"}
     folder = paths[0].rpartition("/")[0]
     imports = {
         name for file in load_bundle().files.values() for name in re.findall(rb'from "\./(\w+\.js)"', file.plain)
