@@ -3,7 +3,7 @@
 
 import { draw, make } from "./dom.js";
 import { describeAll, isRedundant, memberLanes, serviceLanes } from "./lanes.js";
-import { link, param, setParams } from "./location.js";
+import { current, link, param, setParams } from "./location.js";
 import { timeOfDay, timeTicks } from "./scales.js";
 
 const RANGES = { "1m": [60, "Last minute"], "5m": [300, "Last 5 minutes"], "15m": [900, "Last 15 minutes"], "1h": [3600, "Last hour"] };
@@ -127,8 +127,10 @@ function counted(count, limit) {
   return count > limit ? `${limit} of ${count.toLocaleString()}` : count;
 }
 
+/** Link to a service's page, or to a member's panel next to the timeline. */
 function laneLink(lane) {
-  return lane.service ? link("services", lane.service) : link("members", lane.node ?? lane.name);
+  if (lane.service) return link("services", lane.service);
+  return link("timeline", "", { ...Object.fromEntries(current().params), member: lane.node ?? lane.id });
 }
 
 function summarize(lane) {
