@@ -5,6 +5,7 @@
 
 from shoal.api.native.answers import (
     CheckEventAnswer,
+    DeregistrationAnswer,
     EventAnswer,
     EventsLostAnswer,
     EvictionAnswer,
@@ -14,6 +15,7 @@ from shoal.api.native.answers import (
     HealthAnswer,
     HistoryAnswer,
     IdentityAnswer,
+    InMaintenanceAnswer,
     InstanceAnswer,
     InstancesAnswer,
     KeyAnswer,
@@ -24,9 +26,14 @@ from shoal.api.native.answers import (
     MembersAnswer,
     MessageAnswer,
     NewTokenAnswer,
+    NodeAnswer,
+    NodeHealthAnswer,
+    NodesAnswer,
     QueryAckAnswer,
     QueryDoneAnswer,
     QueryResponseAnswer,
+    RegistrationAnswer,
+    RegistrationsAnswer,
     RetiredKeyAnswer,
     RevocationAnswer,
     RevocationsAnswer,
@@ -42,9 +49,10 @@ from shoal.api.native.answers import (
     UserEventsAnswer,
 )
 from shoal.node.client.async_client import AsyncClient, AsyncQuery, AsyncStream
-from shoal.node.client.error import ClientError, RefusedError, UnreachableError
+from shoal.node.client.error import ClientError, RefusedError, UnreachableError, WaitTimeoutError
 from shoal.node.client.http import Client, ClusterEvent, ClusterEvents, MemberEvent, MemberEvents
 from shoal.node.client.stream import Query, Stream
+from shoal.node.client.waiting import WaitResult
 
 __all__ = [
     "AsyncClient",
@@ -55,6 +63,7 @@ __all__ = [
     "ClientError",
     "ClusterEvent",
     "ClusterEvents",
+    "DeregistrationAnswer",
     "EventAnswer",
     "EventsLostAnswer",
     "EvictionAnswer",
@@ -64,6 +73,7 @@ __all__ = [
     "HealthAnswer",
     "HistoryAnswer",
     "IdentityAnswer",
+    "InMaintenanceAnswer",
     "InstanceAnswer",
     "InstancesAnswer",
     "KeyAnswer",
@@ -76,11 +86,16 @@ __all__ = [
     "MembersAnswer",
     "MessageAnswer",
     "NewTokenAnswer",
+    "NodeAnswer",
+    "NodeHealthAnswer",
+    "NodesAnswer",
     "Query",
     "QueryAckAnswer",
     "QueryDoneAnswer",
     "QueryResponseAnswer",
     "RefusedError",
+    "RegistrationAnswer",
+    "RegistrationsAnswer",
     "RetiredKeyAnswer",
     "RevocationAnswer",
     "RevocationsAnswer",
@@ -96,4 +111,6 @@ __all__ = [
     "UnreachableError",
     "UserEventAnswer",
     "UserEventsAnswer",
+    "WaitResult",
+    "WaitTimeoutError",
 ]

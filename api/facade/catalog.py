@@ -18,7 +18,7 @@ from shoal.node.services.listings import NodeFacts
 from shoal.node.services.node_list import datacenter_of
 from shoal.node.services.topic_index import Topic
 from shoal.protocol.address import Address
-from shoal.protocol.catalog.check import serf_health
+from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID, Check, serf_health
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
@@ -176,6 +176,11 @@ class CatalogView:
             changed = facts.status_index or node.create_index
             checks.append(ListedCheck(serf_health(node.is_failed), node.name, None, node.create_index, changed))
         return sorted(checks, key=lambda listed: (listed.check.id.lower(), listed.check.id))
+
+    def node_maintenance(self, member_id: str) -> Check | None:
+        """Return the check that marks a member as being in maintenance, if it is."""
+        found = self._catalog.of(MemberId(parse_ulid(member_id))).checks.get(NODE_MAINTENANCE_ID)
+        return None if found is None else found.value
 
     def local_checks(self) -> dict[str, ListedCheck]:
         """Return the checks that are registered on this node by ID, including maintenance checks."""

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, Self
 
 from shoal.api.facade.catalog import CatalogNode, Offer
-from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
 from shoal.scheduler import Steps, sort
@@ -30,6 +30,7 @@ class NodeChecks:
             self._by_service.setdefault(listed.check.service_id, []).append(listed)
         self.of_node = self._by_service.get("", [])
         self._node_status = worst_status(self.of_node)
+        self.node_maintenance = _find_maintenance(self.of_node)
 
     def of_service(self, service: Service) -> list[ListedCheck]:
         """Return a service's own checks."""
@@ -39,6 +40,10 @@ class NodeChecks:
         """Return the worst status of the checks that count for a service."""
         own = worst_status(self.of_service(service))
         return max(own, self._node_status, key=SEVERITIES.index)
+
+    def maintenance(self, service: Service) -> Check | None:
+        """Return the check that puts a service into maintenance: its own, or else its node's."""
+        return _find_maintenance(self.of_service(service)) or self.node_maintenance
 
     def cut(self, count: int) -> None:
         """Keep only the worst `count` node checks."""
@@ -115,6 +120,10 @@ class TagsByService(dict[str, set[str]]):
 def worst_status(checks: Iterable[ListedCheck]) -> CheckStatus:
     """Return the worst status of the checks, or passing if there are none."""
     return max((listed.check.status for listed in checks), key=SEVERITIES.index, default=CheckStatus.PASSING)
+
+
+def _find_maintenance(checks: Iterable[ListedCheck]) -> Check | None:
+    return next((listed.check for listed in checks if listed.check.is_maintenance), None)
 
 
 def _severity(listed: ListedCheck) -> int:

@@ -49,6 +49,15 @@ class CoordinateAnswer(TypedDict):
     height: float
 
 
+class InMaintenanceAnswer(TypedDict):
+    """Why a node or an instance is in maintenance."""
+
+    scope: Literal["node", "service"]
+    """Whether maintenance was enabled for the whole node or for this service."""
+    reason: str
+    """Empty if none was given."""
+
+
 class MemberAnswer(TypedDict):
     """One member, as this node sees it now."""
 
@@ -78,6 +87,8 @@ class MemberAnswer(TypedDict):
     """Round-trip time of a recent probe in seconds, or null if none was measured."""
     coordinate: CoordinateAnswer | None
     """Network coordinate, or null if the member has not published one, as is usual when latencies are low."""
+    maintenance: NotRequired[InMaintenanceAnswer | None]
+    """Null unless the node is in maintenance. Older agents omit it."""
     since: UnixTime
     """`changed_at`, in unix seconds."""
     first_seen: UnixTime
@@ -537,6 +548,10 @@ class ServiceAnswer(TypedDict):
     passing: int
     warning: int
     critical: int
+    maintenance: NotRequired[int]
+    """How many of the critical instances are in maintenance. Older agents omit it."""
+    maintenance_reasons: NotRequired[Sequence[str]]
+    """Up to eight different reasons for their maintenance."""
 
 
 class ServicesAnswer(TypedDict):
@@ -573,6 +588,75 @@ class InstanceAnswer(TypedDict):
     meta: Mapping[str, str]
     status: CheckStatus
     checks: Sequence[InstanceCheckAnswer]
+    service: NotRequired[str]
+    """The name of the service. Older agents omit it, as they do `maintenance`."""
+    maintenance: NotRequired[InMaintenanceAnswer | None]
+    """Null unless the instance or its node is in maintenance, in which case `status` is critical."""
+
+
+class NodeHealthAnswer(TypedDict):
+    """A summary of one node's services and checks."""
+
+    node: str
+    node_id: str
+    status: CheckStatus
+    """The worst status of all its checks, including those of its services."""
+    maintenance: InMaintenanceAnswer | None
+    services: int
+    failing: int
+    """The number of checks that are not passing, not counting maintenance."""
+
+
+class NodesAnswer(TypedDict):
+    """The nodes of the catalog by name: members that have not left, and external nodes."""
+
+    index: int
+    nodes: Sequence[NodeHealthAnswer]
+    partial: NotRequired[bool]
+    """Present and true while the node serves its local view, because no other member has answered."""
+
+
+class NodeAnswer(NodeHealthAnswer):
+    """One node with its services and checks."""
+
+    index: int
+    checks: Sequence[InstanceCheckAnswer]
+    """The checks of the node itself."""
+    instances: Sequence[InstanceAnswer]
+    """Each instance lists only its own checks, but its status also reflects the node's."""
+    partial: NotRequired[bool]
+    """Present and true while the node serves its local view, because no other member has answered."""
+
+
+class RegistrationAnswer(TypedDict):
+    """A service that is registered on this node."""
+
+    id: str
+    service: str
+    address: str
+    """Empty if the service uses the address of its node."""
+    port: int
+    tags: Sequence[str]
+    meta: Mapping[str, str]
+    status: CheckStatus
+    maintenance: InMaintenanceAnswer | None
+    checks: Sequence[InstanceCheckAnswer]
+    """The service's own checks."""
+    warnings: NotRequired[Sequence[str]]
+    """After a registration, the keys of its checks that had no effect."""
+
+
+class RegistrationsAnswer(TypedDict):
+    """The services that are registered on this node, by ID."""
+
+    registrations: Sequence[RegistrationAnswer]
+
+
+class DeregistrationAnswer(TypedDict):
+    """A service that was removed."""
+
+    deregistered: str
+    """Its ID."""
 
 
 class InstancesAnswer(TypedDict):

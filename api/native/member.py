@@ -8,9 +8,12 @@ import trio
 from msgspec import Raw
 
 from shoal.api.facade import Coordinate, Facade
+from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.members import MemberView
 from shoal.api.http.encoding import JsonList, encode_json, format_moment
 from shoal.api.native.answers import CoordinateAnswer, MemberAnswer
+from shoal.api.native.service import maintenance_answer
+from shoal.protocol.catalog.check import Check
 from shoal.scheduler import Steps, gather
 
 AGE_MAX_S: Final = 1.0
@@ -24,18 +27,20 @@ class MemberTexts:
         self._facade = facade
         self._members: list[tuple[MemberView, Raw]] = []
         self._whole = Raw(b"[]")
-        self._generation = -1
+        self._generation = (-1, -1)
         self._made_at = -inf
         self.agreeing = 1
         """The number of members that shared our view when the cache was filled."""
 
     def choose(self, is_wanted: Callable[[MemberView], bool] | None, is_pretty: bool) -> Steps[Raw | JsonList]:
         """Return the JSON list of the members that match, or of all members if `is_wanted` is None."""
-        generation = self._facade.generation
+        catalog = self._facade.catalog
+        generation = (self._facade.generation, catalog.index(TopicWatch("availability")))
         if generation != self._generation or trio.current_time() - self._made_at > AGE_MAX_S:
             agreeing = self._facade.members.agreeing
             members = yield from gather(
-                (one, Raw(encode_json(member_answer(one)))) for one in self._facade.members.all()
+                (one, Raw(encode_json(member_answer(one, catalog.node_maintenance(one.id)))))
+                for one in self._facade.members.all()
             )
             self._members, self._whole = members, Raw(b"[%b]" % b",".join([text for _, text in members]))
             self._generation, self._made_at, self.agreeing = generation, trio.current_time(), agreeing
@@ -45,7 +50,7 @@ class MemberTexts:
         return JsonList(text for _, text in chosen)
 
 
-def member_answer(member: MemberView) -> MemberAnswer:
+def member_answer(member: MemberView, maintenance: Check | None) -> MemberAnswer:
     """Return one member with all that is known of it."""
     low, high, current = member.protocol_range
     return {
@@ -68,6 +73,7 @@ def member_answer(member: MemberView) -> MemberAnswer:
         "created_at": format_moment(member.created_at / 1000),
         "rtt_s": member.rtt_s,
         "coordinate": None if member.coordinate is None else _coordinate_answer(member.coordinate),
+        "maintenance": maintenance_answer(maintenance),
         "since": member.since,
         "first_seen": member.first_seen,
         "created_at_ms": member.created_at,

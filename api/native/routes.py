@@ -9,6 +9,7 @@ from shoal.api.native.key import KeyRoutes
 from shoal.api.native.license import LicenseRoutes
 from shoal.api.native.messaging import MessagingRoutes
 from shoal.api.native.probe import add_probe_routes
+from shoal.api.native.registration import RegistrationRoutes
 from shoal.api.native.revocation import RevocationRoutes
 from shoal.api.native.service import ServiceListRoutes
 from shoal.api.native.sign_in import SignInRoutes
@@ -29,6 +30,7 @@ def add_native_routes(app: HttpApp, facade: Facade, access: Access, counter: Req
         ServiceListRoutes(facade, access),
     )
     messaging = MessagingRoutes(facade, access, counter)
+    registrations = RegistrationRoutes(facade, access)
     routes = (
         ("/v1/cluster/identity", GET_HEAD, cluster.identity),
         ("/v1/cluster/members", GET_HEAD, cluster.members),
@@ -66,6 +68,13 @@ def add_native_routes(app: HttpApp, facade: Facade, access: Access, counter: Req
         ("/v1/cluster/sign-in", POST, sign_in.exchange),
         ("/v1/cluster/services", GET_HEAD, services.list),
         ("/v1/cluster/services/<path:name>", GET_HEAD, services.instances),
+        ("/v1/cluster/nodes", GET_HEAD, services.nodes),
+        ("/v1/cluster/nodes/<path:node>", GET_HEAD, services.node),
+        ("/v1/cluster/registrations", GET_HEAD, registrations.list),
+        ("/v1/cluster/registrations", PUT, registrations.register),
+        ("/v1/cluster/registrations/<path:service_id>", DELETE, registrations.deregister),
+        ("/v1/cluster/maintenance/<path:service_id>", PUT, registrations.set_maintenance),
+        ("/v1/cluster/heartbeats/<path:service_id>", PUT, registrations.heartbeat),
     )
     app.add_routes(routes)
     add_probe_routes(app, facade, access, counter)

@@ -9,32 +9,52 @@ from collections.abc import Sequence
 from typing import Final
 
 from shoal.api.facade import Facade
-from shoal.api.facade.catalog import CatalogView, TopicWatch
-from shoal.api.facade.service_health import Instance, NodeChecks, TagsByService, limit_repeats, read_instances
+from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch
+from shoal.api.facade.service_health import (
+    Instance,
+    NodeChecks,
+    TagsByService,
+    limit_repeats,
+    read_instances,
+    worst_status,
+)
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import bound_wait_s, build_with_backoff, index_of, require_change, require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Query, Request, parse_index
-from shoal.api.http.responses import Response, write_response
-from shoal.api.native.answers import InstanceAnswer, InstancesAnswer, ServicesAnswer
+from shoal.api.http.responses import Problem, Response, quote_input, write_response
+from shoal.api.native.answers import (
+    InMaintenanceAnswer,
+    InstanceAnswer,
+    InstanceCheckAnswer,
+    InstancesAnswer,
+    NodeAnswer,
+    NodeHealthAnswer,
+    NodesAnswer,
+    ServicesAnswer,
+)
 from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
-from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_reason
 from shoal.protocol.catalog.duration import SECOND, parse_duration
+from shoal.protocol.catalog.listed import ListedCheck
 from shoal.protocol.error import InvalidRequest
 from shoal.scheduler import Backoff, Steps, gather
 
 LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 """What the list shows: the instances, and the status of all checks."""
+NODE_WATCHES: Final = (TopicWatch("nodes"), *LIST_WATCHES)
+REASONS_MAX: Final = 8
+"""Maintenance reasons in the summary of one service."""
 
 Fields = dict[str, object]
 """The fields of a response, except its index."""
 
 
 class ServiceListRoutes(Handlers):
-    """The handlers for /v1/cluster/services."""
+    """The handlers for /v1/cluster/services and /v1/cluster/nodes."""
 
     def __init__(self, facade: Facade, access: Access) -> None:
         super().__init__(facade, access)
@@ -66,6 +86,25 @@ class ServiceListRoutes(Handlers):
         watches = (TopicWatch("service", name),)
         index = self._index_when_due(request, watches)
         return self._build(request, watches, index, list_instances(self._facade.catalog, name, wanted, is_passing))
+
+    @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=NodesAnswer)
+    def nodes(self, request: Request) -> Steps[Response]:
+        """Summarize the services and checks of each node, sorted by name."""
+        self._access.require(Scope.SERVICE_READ, request)
+        index = self._index_when_due(request, NODE_WATCHES)
+        return self._build(request, NODE_WATCHES, index, list_nodes(self._facade.catalog))
+
+    @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=NodeAnswer)
+    def node(self, request: Request, node: str) -> Steps[Response]:
+        """Show the services and checks of a node, given its name, name.region or ID."""
+        self._access.require(Scope.SERVICE_READ, request)
+        catalog = self._facade.catalog
+        require_sync(request, catalog)
+        found = catalog.node(node)
+        if found is None:
+            raise Problem(404, "NOT_FOUND", f"no node {quote_input(node)} is in the catalog")
+        watches = (TopicWatch("node", found.name),)
+        return self._build(request, watches, self._index_when_due(request, watches), show_node(catalog, found))
 
     def _index_when_due(self, request: Request, watches: tuple[TopicWatch, ...]) -> int:
         """Return the index of an answer.
@@ -103,6 +142,7 @@ def list_services(catalog: CatalogView) -> Steps[Fields]:
     """Return all services by name, each a `ServiceAnswer`; each instance is counted once, by its status."""
     tags = TagsByService()
     counts: defaultdict[str, Counter[CheckStatus]] = defaultdict(Counter)
+    reasons: defaultdict[str, list[str]] = defaultdict(list)
     for node in catalog.nodes():
         services = catalog.services_of(node)
         checks = NodeChecks(catalog.checks_of(node) if services else ())
@@ -110,12 +150,14 @@ def list_services(catalog: CatalogView) -> Steps[Fields]:
         for service in (held.value for held in services):
             tags.add(service)
             counts[service.name][checks.status(service)] += 1
+            if maintenance := checks.maintenance(service):
+                reasons[service.name].append(maintenance_reason(maintenance.notes))
             yield
     named = yield from tags.in_order()
-    return {"services": JsonList(_service_answer(name, held, counts[name]) for name, held in named)}
+    return {"services": JsonList(_service_answer(name, held, counts[name], reasons[name]) for name, held in named)}
 
 
-def _service_answer(name: str, tags: Sequence[str], count: Counter[CheckStatus]) -> JsonObject:
+def _service_answer(name: str, tags: Sequence[str], count: Counter[CheckStatus], reasons: Sequence[str]) -> JsonObject:
     fields = {
         "name": name,
         "tags": JsonList(tags),
@@ -123,6 +165,8 @@ def _service_answer(name: str, tags: Sequence[str], count: Counter[CheckStatus])
         "passing": count[CheckStatus.PASSING],
         "warning": count[CheckStatus.WARNING],
         "critical": count[CheckStatus.CRITICAL],
+        "maintenance": len(reasons),
+        "maintenance_reasons": sorted(set(reasons) - {""})[:REASONS_MAX],
     }
     return JsonObject(fields.items())
 
@@ -135,11 +179,43 @@ def list_instances(catalog: CatalogView, name: str, tags: frozenset[str], is_pas
     yield from limit_repeats([one.node_checks for one in instances])
     if is_passing:
         instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
-    return {"service": name, "instances": JsonList(map(instance_answer, instances))}
+    return {"service": name, "instances": JsonList(instance_answer(one, one.checks) for one in instances)}
 
 
-def instance_answer(instance: Instance) -> InstanceAnswer:
-    """Return one instance with the checks that count for it."""
+def list_nodes(catalog: CatalogView) -> Steps[Fields]:
+    """Return a summary of every node."""
+    nodes = yield from gather(
+        _node_health(node, len(catalog.services_of(node)), catalog.checks_of(node)) for node in catalog.nodes()
+    )
+    return {"nodes": JsonList(nodes)}
+
+
+def show_node(catalog: CatalogView, node: CatalogNode) -> Steps[Fields]:
+    """Return a node with its checks and instances, all read in one step."""
+    services, listed = catalog.services_of(node), catalog.checks_of(node)
+    checks = NodeChecks(listed)
+    yield
+    instances = (instance_answer(Instance(node, one, checks), checks.of_service(one.value)) for one in services)
+    return {
+        **_node_health(node, len(services), listed),
+        "checks": JsonList(check_answer(one.check) for one in checks.of_node),
+        "instances": JsonList(instances),
+    }
+
+
+def _node_health(node: CatalogNode, service_count: int, checks: Sequence[ListedCheck]) -> NodeHealthAnswer:
+    return {
+        "node": node.name,
+        "node_id": node.member_id,
+        "status": worst_status(checks),
+        "maintenance": maintenance_answer(NodeChecks(checks).node_maintenance),
+        "services": service_count,
+        "failing": sum(one.check.status is not CheckStatus.PASSING and not one.check.is_maintenance for one in checks),
+    }
+
+
+def instance_answer(instance: Instance, checks: Sequence[ListedCheck]) -> InstanceAnswer:
+    """Return one instance with the given checks."""
     node, service = instance.node, instance.service.value
     return {
         "node": node.name,
@@ -150,19 +226,30 @@ def instance_answer(instance: Instance) -> InstanceAnswer:
         "tags": service.tags,
         "meta": dict(service.meta),
         "status": instance.status,
-        "checks": [
-            {
-                "id": check.id,
-                "name": check.name,
-                "status": check.status,
-                "notes": check.notes,
-                "output": check.output,
-                "service_id": check.service_id,
-                "kind": check.type_name,
-            }
-            for check in (listed.check for listed in instance.checks)
-        ],
+        "checks": [check_answer(listed.check) for listed in checks],
+        "service": service.name,
+        "maintenance": maintenance_answer(instance.node_checks.maintenance(service)),
     }
+
+
+def check_answer(check: Check) -> InstanceCheckAnswer:
+    """Return one check with its output."""
+    return {
+        "id": check.id,
+        "name": check.name,
+        "status": check.status,
+        "notes": check.notes,
+        "output": check.output,
+        "service_id": check.service_id,
+        "kind": check.type_name,
+    }
+
+
+def maintenance_answer(check: Check | None) -> InMaintenanceAnswer | None:
+    """Describe a maintenance check, if there is one."""
+    if check is None:
+        return None
+    return {"scope": "service" if check.service_id else "node", "reason": maintenance_reason(check.notes)}
 
 
 def _read_wait(query: Query) -> tuple[int, float]:

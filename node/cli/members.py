@@ -6,7 +6,7 @@ import time
 import click
 
 from shoal.node.cli.completion import complete_members
-from shoal.node.cli.output import UNKNOWN, format_duration, print_json, print_table, read_time
+from shoal.node.cli.output import NO_REASON, UNKNOWN, format_duration, print_json, print_table, read_time
 from shoal.node.cli.parameter import TagParam
 from shoal.node.cli.session import Session, agent_command
 from shoal.node.client.members import MEMBERS_PATH, MemberProtocol, MemberRow, read_members
@@ -59,7 +59,16 @@ def members(
         _print_detailed(rows, now)
     else:
         headings = ("Name", "Address", "Status", "Since", "RTT", "Tags")
-        print_table(headings, [_cells(row, now) for row in rows])
+        _print_members(headings, [_cells(row, now) for row in rows], rows)
+
+
+def _print_members(headings: tuple[str, ...], cells: list[list[str]], rows: list[MemberRow]) -> None:
+    """Print the table, with a column of reasons if any member is in maintenance."""
+    if any(row.maintenance for row in rows):
+        headings = (*headings, "Maintenance")
+        for line, row in zip(cells, rows, strict=True):
+            line.append((row.maintenance.reason or NO_REASON) if row.maintenance else "")
+    print_table(headings, cells)
 
 
 def _natural_order(row: MemberRow) -> tuple[list[tuple[int, str]], str]:
@@ -87,7 +96,7 @@ def _print_detailed(rows: list[MemberRow], now: float) -> None:
         name, *shown, tags = _cells(row, now)
         more = (str(row.incarnation), row.version, _show_protocol(row.protocol), row.region, row.datacenter)
         cells.append([name, row.id, *shown, *more, tags])
-    print_table(headings, cells)
+    _print_members(headings, cells, rows)
 
 
 def _show_protocol(protocol: MemberProtocol | None) -> str:

@@ -26,11 +26,13 @@ STATUS_STYLES = {
     "passing": "green",
     "warning": "yellow",
     "critical": "red",
+    "maintenance": "blue",
 }
 
 SECONDS_MAX = 253_402_300_800
 """The year 10000. Larger times and durations are shown as unknown."""
 UNKNOWN = "-"
+NO_REASON = "no reason given"
 PIECE = re.compile(r"[^ `]*`[^`]*`[^ ]*|[^ ]+")
 """Text that is never wrapped: a word, or a command in backticks with its adjacent punctuation."""
 HANGING = 2

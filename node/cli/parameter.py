@@ -49,6 +49,20 @@ class TagParam(click.ParamType[tuple[str, str]]):
             self.fail(str(error), param, ctx)
 
 
+class DurationParam(click.ParamType[float]):
+    """A duration such as 30s or 1h30m, converted to seconds."""
+
+    name = "duration"
+
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> float:
+        from shoal.node.config.parse import parse_duration
+
+        try:
+            return parse_duration(str(value).strip())
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+
+
 class VariableOption(click.Option):
     """An option whose environment variable is unquoted like the agent's. An empty variable counts as unset."""
 

@@ -12,11 +12,13 @@ import msgspec
 
 from shoal.node.cli import output
 from shoal.node.cli.completion import complete_services
+from shoal.node.cli.registration import deregister, heartbeat, register
 from shoal.node.cli.root import Failure
 from shoal.node.cli.session import Session, agent_command
 from shoal.node.client.error import RefusedError, UnreachableError
 from shoal.node.client.event_feed import RETRY_PAUSE_MAX_S
 from shoal.node.client.exchange import segment
+from shoal.node.client.members import Maintenance
 from shoal.node.client.response import expect
 from shoal.protocol.address import format_host_port
 from shoal.protocol.escape import escape
@@ -49,6 +51,8 @@ class ServiceItem(msgspec.Struct, frozen=True):
     passing: int
     warning: int
     critical: int
+    maintenance: int = 0
+    maintenance_reasons: list[str] = []
 
 
 class CheckItem(msgspec.Struct, frozen=True):
@@ -70,6 +74,7 @@ class InstanceItem(msgspec.Struct, frozen=True):
     tags: list[str]
     status: str
     checks: list[CheckItem]
+    maintenance: Maintenance | None = None
 
 
 class ServiceList(msgspec.Struct, frozen=True):
@@ -114,7 +119,45 @@ Fetch = Callable[[int | None], Listing]
 """Makes a request. With an index, the agent blocks until something has changed since."""
 
 
-@click.command()
+class ServicesGroup(click.Group):
+    """A command with an optional argument that also has subcommands.
+
+    A service may have the name of a subcommand. That word therefore selects the subcommand only if it comes with an
+    argument or option that the listing does not accept, or with --help.
+    """
+
+    allow_extra_args = False
+    allow_interspersed_args = True
+
+    def make_context(
+        self, info_name: str | None, args: list[str], parent: click.Context | None = None, **extra: Any
+    ) -> click.Context:
+        name, has_more = self._peek(args, parent)
+        if name not in self.commands or not has_more:
+            return super().make_context(info_name, args, parent, **extra)
+        position = next(index for index in range(len(args)) if self._peek(args[: index + 1], parent)[0] == name)
+        own = click.Context(self, parent, info_name)
+        own.command = click.Command(self.name)  # keeps [NAME] out of the subcommand's usage line
+        return self.commands[name].make_context(name, args[:position] + args[position + 1 :], own, **extra)
+
+    def _peek(self, args: list[str], parent: click.Context | None) -> tuple[str, bool]:
+        """Return the first argument, and whether the command line has more than a listing would."""
+        ctx = click.Context(self, parent, resilient_parsing=True, ignore_unknown_options=True)
+        values, rest, _ = self.make_parser(ctx).parse_args(list(args))
+        name, help_option = values.get("name"), self.get_help_option(ctx)
+        wants_help = help_option is not None and values.get(help_option.name or "") is True
+        return name if isinstance(name, str) else "", bool(rest) or wants_help
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        return click.Command.parse_args(self, ctx, args)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        return click.Command.invoke(self, ctx)
+
+
+@click.group(
+    cls=ServicesGroup, commands=[register, deregister, heartbeat], invoke_without_command=True, subcommand_metavar=""
+)
 @click.argument("name", metavar="[NAME]", required=False, shell_complete=complete_services)
 @click.option("--tag", "tags", metavar="T", multiple=True, help="Filter by tag. Repeat to require several tags.")
 @click.option("--passing", is_flag=True, help="Show only passing instances, or services that have one.")
@@ -123,7 +166,8 @@ Fetch = Callable[[int | None], Listing]
 def services(session: Session, name: str | None, tags: tuple[str, ...], passing: bool, watch: bool) -> None:
     """List the cluster's services, or the instances of the service NAME.
 
-    An instance's status is the worst status among its own checks and its node's checks.
+    An instance's status is the worst status among its own checks and its node's checks, or maintenance. The
+    name of a subcommand on its own is the name of a service, so `shoal services register` lists a service's instances.
 
     On a terminal, --watch redraws the table after each change. In a pipe it prints a line for each changed row, and
     with --json it prints each new list on one line.
@@ -177,9 +221,11 @@ def _fetch_services(session: Session, tags: Sequence[str], passing: bool, index:
         for raw, item in zip(response["services"], listed.services, strict=True)
         if set(tags) <= set(item.tags) and (item.passing or not passing)
     ]
-    rows = [_service_row(item) for _, item in kept]
+    has_maintenance = any(item.maintenance for _, item in kept)
+    headings = (*SERVICE_HEADINGS, "Maintenance") if has_maintenance else SERVICE_HEADINGS
+    rows = [_service_row(item, has_maintenance) for _, item in kept]
     empty = "no services match" if tags or passing else "no services are registered"
-    return Listing(listed.index, "services", [raw for raw, _ in kept], SERVICE_HEADINGS, rows, empty, listed.partial)
+    return Listing(listed.index, "services", [raw for raw, _ in kept], headings, rows, empty, listed.partial)
 
 
 def _fetch_instances(session: Session, name: str, tags: Sequence[str], passing: bool, index: int | None) -> Listing:
@@ -191,17 +237,29 @@ def _fetch_instances(session: Session, name: str, tags: Sequence[str], passing: 
     return Listing(listed.index, "instances", response["instances"], INSTANCE_HEADINGS, rows, empty, listed.partial)
 
 
-def _service_row(item: ServiceItem) -> Row:
-    counts = [str(item.instances), str(item.passing), str(item.warning), str(item.critical)]
+def _service_row(item: ServiceItem, has_maintenance: bool) -> Row:
+    counts = [str(item.instances), str(item.passing), str(item.warning), str(item.critical - item.maintenance)]
     nouns = ("instance" if item.instances == 1 else "instances", "passing", "warning", "critical")
     words = [f"{count} {noun}" for count, noun in zip(counts, nouns, strict=True)]
     tags = ",".join(item.tags)
-    return Row(item.name, (item.name, *counts, tags), (item.name, *words, tags))
+    cells = [item.name, *counts, tags]
+    reasons = f" ({_shorten('; '.join(item.maintenance_reasons))})" if item.maintenance_reasons else ""
+    if has_maintenance:
+        cells.append(f"{item.maintenance}{reasons}")
+    if item.maintenance:
+        words.append(f"{item.maintenance} in maintenance{reasons}")
+    return Row(item.name, cells, (item.name, *words, tags))
 
 
 def _instance_row(item: InstanceItem) -> Row:
     address = _join_address(item.address, item.port)
-    cells = (item.node, address, item.id, ",".join(item.tags), item.status, _worst_output(item))
+    status, text = item.status, _worst_output(item)
+    if item.maintenance:
+        status, text = (
+            "maintenance",
+            _shorten(f"{item.maintenance.scope}: {item.maintenance.reason or output.NO_REASON}"),
+        )
+    cells = (item.node, address, item.id, ",".join(item.tags), status, text)
     return Row(f"{item.node_id} {item.id}", cells, cells)
 
 
@@ -216,10 +274,12 @@ def _worst_output(item: InstanceItem) -> str:
     if not failing:
         return ""
     worst = next((check for check in failing if check.status == item.status), failing[0])
-    text = f"{worst.id}: {' '.join(worst.output.split()) or worst.status}"
-    if len(text) > OUTPUT_LENGTH_MAX:
-        text = f"{text[:OUTPUT_LENGTH_MAX]}..."
+    text = _shorten(f"{worst.id}: {' '.join(worst.output.split()) or worst.status}")
     return text if len(failing) == 1 else f"{text} (and {len(failing) - 1} more)"
+
+
+def _shorten(text: str) -> str:
+    return f"{text[:OUTPUT_LENGTH_MAX]}..." if len(text) > OUTPUT_LENGTH_MAX else text
 
 
 def _watch(fetch: Fetch, *, as_json: bool) -> None:

@@ -82,6 +82,11 @@ def agent_command(function: Callable[..., None]) -> Callable[..., None]:
         except ClientError as error:
             raise Failure(name_commands(str(error))) from None
 
+    return connection_options(command)
+
+
+def connection_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options that `connect` reads to a command."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command

@@ -30,3 +30,7 @@ class UnreachableError(ClientError):
 
 class StreamBrokenError(UnreachableError):
     """An event stream was interrupted after it had started."""
+
+
+class WaitTimeoutError(ClientError):
+    """The conditions of `Client.wait` did not hold in time. The message says which one."""

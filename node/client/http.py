@@ -16,6 +16,7 @@ from shoal.node.client.exchange import DEFAULT_URL, HttpClient, Params, segment
 from shoal.node.client.server_event import ServerEvent
 from shoal.node.client.stream import QUERIES_PATH, Query, Stream, payload_fields
 from shoal.node.client.token_file import find_token
+from shoal.node.client.waiting import WaitResult, wait_until_ready
 from shoal.node.config.text import read_path, unquote, unquote_path
 
 JOIN_TIMEOUT_S = 30.0
@@ -266,6 +267,54 @@ class Client(HttpClient):
         """
         params = [("tag", tag) for tag in tags] + ([("passing", "true")] if passing else [])
         return self._wait(f"/v1/cluster/services/{segment(service)}", params, index, wait_s, answers.InstancesAnswer)
+
+    def nodes(self, index: int | None = None, wait_s: float = WAIT_S) -> answers.NodesAnswer:
+        """Return a summary of each node's services and checks. `index` and `wait_s` work as in `services`."""
+        return self._wait("/v1/cluster/nodes", [], index, wait_s, answers.NodesAnswer)
+
+    def node(self, member: str, index: int | None = None, wait_s: float = WAIT_S) -> answers.NodeAnswer:
+        """Return one node's services and checks. `index` and `wait_s` work as in `services`."""
+        return self._wait(f"/v1/cluster/nodes/{segment(member)}", [], index, wait_s, answers.NodeAnswer)
+
+    def registrations(self) -> answers.RegistrationsAnswer:
+        """Return the services that are registered on this agent."""
+        return self.request("GET", "/v1/cluster/registrations", answer=answers.RegistrationsAnswer)
+
+    def register(self, name: str, port: int = 0, **fields: object) -> answers.RegistrationAnswer:
+        """Register a service on the agent, replacing any service with the same ID and its checks.
+
+            client.register("web", 8080, tags=["v1"], checks=[{"tcp": "127.0.0.1:8080", "interval": "5s"}])
+
+        `fields` are `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses` and `enable_tag_override`,
+        as in a configuration file.
+        """
+        body = {"name": name, "port": port, **fields}
+        return self.request("PUT", "/v1/cluster/registrations", body=body, answer=answers.RegistrationAnswer)
+
+    def deregister(self, service_id: str) -> answers.DeregistrationAnswer:
+        """Remove a service and its checks from the agent. An unknown ID is an error."""
+        path = f"/v1/cluster/registrations/{segment(service_id)}"
+        return self.request("DELETE", path, answer=answers.DeregistrationAnswer)
+
+    def set_service_maintenance(self, service_id: str, enabled: bool, reason: str = "") -> answers.RegistrationAnswer:
+        """Turn maintenance mode on or off for one of the agent's services."""
+        path, body = f"/v1/cluster/maintenance/{segment(service_id)}", {"enabled": enabled, "reason": reason}
+        return self.request("PUT", path, body=body, answer=answers.RegistrationAnswer)
+
+    def heartbeat(self, service_id: str, status: str = "passing", output: str = "") -> answers.RegistrationAnswer:
+        """Report "passing", "warning" or "critical" to the TTL checks of one of the agent's services."""
+        path, body = f"/v1/cluster/heartbeats/{segment(service_id)}", {"status": status, "output": output}
+        return self.request("PUT", path, body=body, answer=answers.RegistrationAnswer)
+
+    def wait(self, *, members: int | None = None, service: str | None = None, timeout_s: float = WAIT_S) -> WaitResult:
+        """Wait until at least `members` members are alive and `service` has a passing instance.
+
+        With neither, wait until the agent is ready. The agent does not have to be running yet.
+
+        Raises:
+            WaitTimeoutError: if that takes longer than `timeout_s` seconds.
+        """
+        return wait_until_ready(lambda: self, members, service, timeout_s)
 
     def _wait(self, path: str, params: list[tuple[str, str]], index: int | None, wait_s: float, answer: type[T]) -> T:
         if index is None:

@@ -15,6 +15,13 @@ class MemberProtocol(msgspec.Struct, frozen=True):
     current: int
 
 
+class Maintenance(msgspec.Struct, frozen=True):
+    """Why a member or an instance is in maintenance."""
+
+    scope: str
+    reason: str
+
+
 class MemberRow(msgspec.Struct, frozen=True):
     """One member in the response of /v1/cluster/members."""
 
@@ -31,6 +38,7 @@ class MemberRow(msgspec.Struct, frozen=True):
     tags: dict[str, str] = {}
     rtt_s: float | None = None
     is_local: bool = False
+    maintenance: Maintenance | None = None
 
 
 def read_members(response: object) -> list[MemberRow]:

@@ -192,6 +192,11 @@ def maintenance_check(service_id: str | None, reason: str) -> Check:
     return check.checked()
 
 
+def maintenance_reason(notes: str) -> str:
+    """Return the reason in the notes of a maintenance check, which is empty if none was given."""
+    return "" if notes in (_DEFAULT_NOTES.format("node"), _DEFAULT_NOTES.format("service")) else notes
+
+
 def is_pending_id(id: str) -> bool:
     """Return whether an ID is reserved for the check that stands in for missing ones."""
     return id.partition(":")[0] == PENDING_ID

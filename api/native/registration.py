@@ -1,0 +1,145 @@
+"""Routes for the services that are registered on this node. They work before the catalog has synced."""
+
+from typing import Any
+
+import msgspec
+import trio
+
+from shoal.api.facade.definition import read_definition
+from shoal.api.facade.service_health import NodeChecks
+from shoal.api.facade.tokens import Scope
+from shoal.api.http.body import json_response, read_body
+from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.operation import operation
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Problem, Response, quote_input, write_response
+from shoal.api.native.answers import DeregistrationAnswer, RegistrationAnswer, RegistrationsAnswer
+from shoal.api.native.cluster import MaintenanceChange
+from shoal.api.native.handlers import Handlers
+from shoal.api.native.service import check_answer, maintenance_answer
+from shoal.api.openapi.parameters import PRETTY
+from shoal.protocol.catalog.check import CheckKind, CheckStatus
+from shoal.protocol.catalog.definition import NotTtl
+from shoal.protocol.catalog.service import NoSuchService, Service
+from shoal.scheduler import Steps
+
+
+class ServiceRegistration(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The body of PUT /v1/cluster/registrations. The fields are those of `[[service]]` in a configuration file."""
+
+    name: str
+    id: str = ""
+    """Defaults to the name."""
+    port: int = 0
+    address: str = ""
+    """Defaults to the node's address."""
+    tags: list[str] = []
+    meta: dict[str, str] = {}
+    checks: list[dict[str, Any]] = []
+    """For example `{"http": "http://localhost:8080/", "interval": "10s"}` or `{"ttl": "30s"}`."""
+    weights: dict[str, int] | None = None
+    tagged_addresses: dict[str, dict[str, Any]] = {}
+    enable_tag_override: bool = False
+
+
+class Heartbeat(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The body of PUT /v1/cluster/heartbeats/ID."""
+
+    status: CheckStatus = CheckStatus.PASSING
+    output: str = ""
+
+
+class RegistrationRoutes(Handlers):
+    """The handlers that list and change this node's services."""
+
+    @operation(Scope.SERVICE_READ, PRETTY, answer=RegistrationsAnswer)
+    def list(self, request: Request) -> Steps[Response]:
+        """List the services that are registered on this node, sorted by ID."""
+        self._access.require(Scope.SERVICE_READ, request)
+        checks, services = self._checks(), sorted(self._facade.services.services().items())
+        listed = JsonList(_answer(service, checks) for _, service in services)
+        return write_response(JsonObject([("registrations", listed)]), request.query().is_pretty)
+
+    @operation(Scope.SERVICE_WRITE, PRETTY, body=ServiceRegistration, answer=RegistrationAnswer)
+    async def register(self, request: Request) -> Response:
+        """Register a service on this node, replacing any service with the same ID and its checks.
+
+        A check that runs a program requires an admin token, even without `--acl`.
+        """
+        token_id = self._access.require(Scope.SERVICE_WRITE, request)
+        service, checks, warnings = read_definition(msgspec.to_builtins(read_body(request, ServiceRegistration)))
+        if any(check.runs_programs for check in checks):
+            token_id = self._access.require(Scope.ADMIN, request)
+        with trio.CancelScope(shield=True):
+            await self._facade.services.register_service(service, checks, replace_checks=True, token_id=token_id)
+        answer = _answer(service, self._checks())
+        if warnings:
+            answer["warnings"] = warnings
+        return json_response(request, answer)
+
+    @operation(Scope.SERVICE_WRITE, PRETTY, answer=DeregistrationAnswer)
+    async def deregister(self, request: Request, service_id: str) -> Response:
+        """Remove a service and its checks from this node."""
+        self._access.require(Scope.SERVICE_WRITE, request)
+        with trio.CancelScope(shield=True):
+            if not await self._facade.services.deregister_service(service_id):
+                raise _not_found(service_id)
+        return json_response(request, {"deregistered": service_id})
+
+    @operation(Scope.SERVICE_WRITE, PRETTY, body=MaintenanceChange, answer=RegistrationAnswer)
+    async def set_maintenance(self, request: Request, service_id: str) -> Response:
+        """Turn maintenance mode on or off for one of this node's services."""
+        token_id = self._access.require(Scope.SERVICE_WRITE, request)
+        change, service = read_body(request, MaintenanceChange), self._find(service_id)
+        try:
+            with trio.CancelScope(shield=True):
+                await self._facade.services.set_maintenance(
+                    service_id, enabled=change.enabled, reason=change.reason, token_id=token_id
+                )
+        except NoSuchService:
+            raise _not_found(service_id) from None
+        return json_response(request, _answer(service, self._checks()))
+
+    @operation(Scope.SERVICE_WRITE, PRETTY, body=Heartbeat, answer=RegistrationAnswer)
+    async def heartbeat(self, request: Request, service_id: str) -> Response:
+        """Set the status of a service's TTL checks, and restart their timers."""
+        self._access.require(Scope.SERVICE_WRITE, request)
+        report, service = read_body(request, Heartbeat, Heartbeat()), self._find(service_id)
+        ids = [one.check.id for one in self._checks().of_service(service) if one.check.kind is CheckKind.TTL]
+        no_ttl = Problem(409, "NO_TTL_CHECK", f"the service {quote_input(service_id)} has no TTL check")
+        if not ids:
+            raise no_ttl
+        try:
+            with trio.CancelScope(shield=True):
+                for id in ids:
+                    await self._facade.services.update_ttl(id, report.status, report.output)
+        except NotTtl:  # a concurrent request removed it
+            raise no_ttl from None
+        return json_response(request, _answer(service, self._checks()))
+
+    def _find(self, service_id: str) -> Service:
+        service = self._facade.services.service(service_id)
+        if service is None:
+            raise _not_found(service_id)
+        return service
+
+    def _checks(self) -> NodeChecks:
+        return NodeChecks(self._facade.catalog.local_checks().values())
+
+
+def _not_found(service_id: str) -> Problem:
+    return Problem(404, "NOT_FOUND", f"no service with the ID {quote_input(service_id)} is registered on this agent")
+
+
+def _answer(service: Service, checks: NodeChecks) -> RegistrationAnswer:
+    return {
+        "id": service.id,
+        "service": service.name,
+        "address": service.address,
+        "port": service.port,
+        "tags": service.tags,
+        "meta": dict(service.meta),
+        "status": checks.status(service),
+        "maintenance": maintenance_answer(checks.maintenance(service)),
+        "checks": [check_answer(listed.check) for listed in checks.of_service(service)],
+    }

@@ -1,0 +1,49 @@
+"""Reads the file that `shoal services register --file` sends to an agent."""
+
+from pathlib import Path
+from typing import Any
+
+from shoal.node.config.definition_rules import DefinitionRules, find_blocks
+from shoal.node.config.definitions import CONSUL_SUFFIXES, KEYS, DefinitionReader, read_consul_file
+from shoal.node.config.duplicate_keys import occurrences
+from shoal.node.config.files import read_config_text, read_toml
+from shoal.node.config.parse import ConfigError
+
+
+def read_service_file(file: Path) -> tuple[list[dict[str, Any]], tuple[str, ...]]:
+    """Validate a whole file, and return each service as the body of a registration, along with any warnings.
+
+    The file has definitions like a configuration file, or the fields of a single service at its top level.
+
+    Raises:
+        ConfigError: it is unreadable or invalid, defines no service, or defines a node check.
+    """
+    text = read_config_text(file)
+    is_toml = file.suffix not in CONSUL_SUFFIXES and not text.lstrip().startswith("{")
+    reader = DefinitionReader()
+    try:
+        values = read_toml(text, file) if is_toml else read_consul_file(text, file)
+        keys = {key.lower() for key in values}
+        if "name" in keys and not keys & {"service", "services"}:
+            values = {"service": values}
+        reader.read(file, values, is_ours=is_toml)
+    except RecursionError:
+        raise ConfigError(f"in {file}: its values are nested too deeply") from None
+    warnings = reader.finish(scripts_enabled=True).warnings  # the agent decides whether it allows scripts
+    rules = DefinitionRules(lambda _: None, is_toml=is_toml)
+    services = {one.get("id") or one["name"]: one for one in map(rules.service, _find_parts(values, "service"))}
+    if not services:
+        raise ConfigError(f"{file} defines no service")
+    for check in map(rules.check, _find_parts(values, "check")):
+        if check.get("service_id") not in services:
+            raise ConfigError(f"in {file}: check {check['name']!r} has no service_id; define node checks with --config")
+        check["id"] = check.get("id") or check.get("check_id") or check["name"]
+        services[check["service_id"]]["checks"].append(check)
+    for service in services.values():
+        service.pop("namespace", None)  # only the default passes validation
+    return list(services.values()), warnings
+
+
+def _find_parts(values: dict[str, Any], what: str) -> list[dict[str, Any]]:
+    found = (value for key, value in values.items() if key.lower() in KEYS and key.lower().startswith(what))
+    return [part for value in found for part in find_blocks(occurrences(value)) or ()]
