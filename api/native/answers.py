@@ -251,6 +251,8 @@ class CheckEventAnswer(EventHeader):
     status: CheckStatus | None
     """Null if the check was removed."""
     output: str
+    maintenance: NotRequired[InMaintenanceAnswer | None]
+    """Present if the check marks maintenance, which has ended if `status` is null."""
 
 
 class FiredAnswer(TypedDict):

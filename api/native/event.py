@@ -44,8 +44,9 @@ from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Request, parse_index
 from shoal.api.http.responses import OpenStreams, Response, quote_input, write_response
-from shoal.api.native.answers import AnyEventAnswer, EventAnswer, EventHeader, HistoryAnswer
+from shoal.api.native.answers import AnyEventAnswer, CheckEventAnswer, EventAnswer, EventHeader, HistoryAnswer
 from shoal.api.native.handlers import Handlers
+from shoal.api.native.service import maintenance_answer
 from shoal.api.openapi.parameters import EVENT_KIND, EVENT_NAME, EVENTS_INDEX, PRETTY, REPLAY, SINCE
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
@@ -229,7 +230,7 @@ def event_answer(event: Event) -> AnyEventAnswer:
             "meta": dict(change.service.meta),
         }
     if isinstance(change, CheckChange):
-        return {
+        answer: CheckEventAnswer = {
             **header,
             "event": change.kind.value,
             "node": change.node,
@@ -241,6 +242,9 @@ def event_answer(event: Event) -> AnyEventAnswer:
             "status": change.status,
             "output": change.check.output,
         }
+        if change.check.is_maintenance:
+            answer["maintenance"] = maintenance_answer(change.check)
+        return answer
     return {
         **header,
         "event": change.kind.value,

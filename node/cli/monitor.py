@@ -110,6 +110,9 @@ def _columns(kind: str, data: dict[str, Any]) -> tuple[str, ...]:
         return text("node"), text("service"), instance, *details, shown_tags
     if kind.startswith("check-"):
         service = text("service") or text("service_id")  # the name is unknown once the service is gone
+        if isinstance(maintenance := data.get("maintenance"), dict):
+            change = "enabled" if data.get("status") else "disabled"
+            return text("node"), service, f"maintenance {change}", escape(str(maintenance.get("reason") or ""))
         return text("node"), service, text("check_id"), f"{text('previous') or 'new'} -> {status}"
     return text("name") or "?", text("address"), status
 

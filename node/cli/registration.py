@@ -9,6 +9,7 @@ from click.core import ParameterSource
 from shoal.node.cli.output import print_json, print_text
 from shoal.node.cli.parameter import AddressParam, DurationParam, PathParam, TagParam
 from shoal.node.cli.session import AGENT_OPTIONS, Session, agent_command
+from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.escape import escape
 
 CHECK_INTERVAL = "5s"
@@ -57,7 +58,7 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
     for definition in definitions:
         registered.append(one := session.client.register(**definition))
         if not session.as_json:
-            is_waiting = any(check["status"] != "passing" and not check["output"] for check in one["checks"])
+            is_waiting = any(check["status"] is CheckStatus.CRITICAL and not check["output"] for check in one["checks"])
             note = "; it is critical until its checks pass" if is_waiting and not one["maintenance"] else ""
             print_text(escape(f"registered {one['id']}{note}"))
     if session.as_json:

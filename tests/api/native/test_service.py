@@ -103,6 +103,8 @@ async def test_instances_come_with_their_checks(view: MemoryNode) -> None:
         "tags": ["v1", "b"],
         "meta": {"v": "1"},
         "status": "warning",
+        "service": "web",
+        "maintenance": None,
         "checks": [
             {
                 "id": id,

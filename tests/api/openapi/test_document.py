@@ -42,6 +42,7 @@ PATHS = GIVEN | {
     "/v1/cluster/tokens/<token_id>": id_of(WEAK_TOKEN),
     "/v1/peers/<path:peer_id>": member_id(2),
     "/v1/kv/<rest:key>": "",
+    "/v1/cluster/nodes/<path:node>": "n1",
     "/v1/cluster/queries/<query_id>/response": "1/response",
     "/v1/cluster/queries/<query_id>/decline": "1/decline",
     "/v1/query/<rest:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
@@ -60,6 +61,8 @@ BODIES: dict[tuple[str, str], Any] = {
     ("/v1/cluster/tokens", "POST"): {"name": "x", "scopes": ["node:read"]},
     ("/v1/cluster/force-leave", "POST"): {"node": "n3"},
     ("/v1/cluster/maintenance", "PUT"): {"enabled": True, "reason": "disk"},
+    ("/v1/cluster/maintenance/<path:service_id>", "PUT"): {"enabled": True},
+    ("/v1/cluster/registrations", "PUT"): {"name": "web", "checks": [{"ttl": "10s"}]},
     ("/v1/peers", "POST"): {"address": "127.0.0.1:4655"},
     ("/v1/agent/service/register", "PUT"): {"Name": "web", "Checks": [CHECK, DOCKER_CHECK], "Weights": {"Passing": 1},
                                             "Connect": {},
@@ -117,6 +120,8 @@ async def ask(name: str, path: str, method: str, body: object = None, recorder: 
     if path.startswith("/v1/cluster/keys/"):
         view = MemoryNode(1)  # alone, so that no other member has to confirm a key
         target = target.replace("web", (await view.keys.add(None)).id)
+    if path.startswith("/v1/cluster/heartbeats/"):
+        await view.services.register_check(CheckDefinition("beat", "beat", service_id="web", ttl_s=10.0))
     if path.startswith("/v1/cluster/queries/"):
         view.messaging.respond()
         view.ask(2, "load")

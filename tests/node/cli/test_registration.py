@@ -100,7 +100,7 @@ async def test_maintenance_shows_with_its_reason(flag, scope):
         assert instance["maintenance"] == {"scope": scope, "reason": "repainting"}
         (summary,) = await run("services --json")
         assert (summary["critical"], summary["maintenance"]) == (1, 1)
-        assert [one["node"] for one in (await client.nodes())["nodes"] if one["status"] == "critical"] == [name]
+        assert [one["node"] for one in (await client.nodes())["nodes"] if one["status"].value == "critical"] == [name]
         await run(f"maint {flag} --disable")
         assert await run("maint --json") == []
         assert not any(one["maintenance"] for one in await run("members --json"))
