@@ -1,8 +1,7 @@
 // The Security tab: the license, the IDs of the cluster keys, and revoked members.
 
 import { change, read } from "./api.js";
-import { make, terms } from "./dom.js";
-import { table } from "./services.js";
+import { make, table, terms } from "./dom.js";
 
 export class AccessView {
   #place;

@@ -1,59 +1,81 @@
-// One member: what it says of itself, and why this node holds it alive, suspect, failed or left.
+// The member panel: a member's facts, services and checks, and the evidence for its status.
 
 import { change, read } from "./api.js";
-import { ago, clock, make, readTime, roundTrip, statusMark, terms } from "./dom.js";
+import { byHealth, checkCards, endpoint, healthOf, isMaintenance, maintenanceNotices } from "./checks.js";
+import { ago, byName, chips, clock, make, readTime, redraw, roundTrip, statusMark, terms } from "./dom.js";
+import { link } from "./location.js";
 
 export class DetailsView {
   #place;
   #cluster;
+  #catalog;
   #changes;
   #id = "";
-  #shown = "";
+  #story = {};
+  #title = make("h2");
+  #close;
+  #parts = Object.fromEntries(["notices", "facts", "health", "history", "actions"].map((name) => [name, make("div", { class: name })]));
 
-  constructor(place, cluster, changes) {
+  /** `close` removes the member from the URL. */
+  constructor(place, cluster, catalog, changes, close) {
     this.#place = place;
     this.#cluster = cluster;
+    this.#catalog = catalog;
     this.#changes = changes;
-    place.addEventListener("keydown", (event) => event.key === "Escape" && this.close());
+    this.#close = make("button", { class: "offer", onclick: close }, "Close");
+    place.append(make("div", { class: "heading" }, this.#title, this.#close), ...Object.values(this.#parts));
+    place.addEventListener("keydown", (event) => event.key === "Escape" && close());
   }
 
-  /** Show a member, and the evidence about it. */
-  async open(id) {
+  /** Show a member, or hide the panel if `id` is empty. A former member may be given by name. */
+  async render(id) {
+    const isNew = id !== this.#id;
     this.#id = id;
-    this.#shown = "";
-    this.#place.hidden = false;
-    await this.render();
-    this.#place.querySelector("button")?.focus();
+    this.#place.hidden = !id;
+    if (!id) return;
+    const member = this.#cluster.members.get(id);
+    if (isNew) {
+      for (const part of Object.values(this.#parts)) redraw(part, null, () => []);
+      this.#title.textContent = member?.name ?? "";
+      this.#close.focus();
+    }
+    const [story, health] = await Promise.all([
+      this.#explain(id, member),
+      member && member.status !== "left" ? this.#catalog.node(id).catch((error) => ({ error: error.message })) : {},
+    ]);
+    if (id !== this.#id) return;
+
+    const parts = this.#parts;
+    const checks = [health, ...(health.instances ?? [])].flatMap((owner) => owner.checks ?? []);
+    const maintenance = health.maintenance;
+    this.#title.textContent = member?.name ?? story.name ?? id;
+    redraw(parts.notices, checks.filter(isMaintenance), () => maintenanceNotices(checks));
+    redraw(parts.facts, [member, ago(member?.since)], () => [member && make("dl", { class: "fields" }, facts(member))]);
+    redraw(parts.health, { ...health, index: 0 }, () => servicesAndChecks(health, checks));
+    redraw(parts.history, story, () => [make("h3", {}, "History"), story.error ? hint(story.error) : evidence(story)]);
+    redraw(parts.actions, [id, member?.status, maintenance], () => (
+      member ? [make("h3", {}, "Actions"), make("div", { class: "tools" }, this.#offers(member, maintenance))] : []
+    ));
+    // The evidence matters most for a member that is not alive.
+    const [first, second] = member?.status === "alive" ? [parts.health, parts.history] : [parts.history, parts.health];
+    if (first.nextSibling !== second) second.before(first);
   }
 
-  close() {
-    this.#id = "";
-    this.#place.hidden = true;
+  /** Fetch the evidence about a member, unless its status is unchanged since the last time. */
+  #explain(id, member) {
+    const version = JSON.stringify([id, member?.status, member?.incarnation, member?.since]);
+    if (version !== this.#story.version) {
+      const response = read(`/v1/cluster/explain/${encodeURIComponent(id)}`).catch((error) => {
+        if (error.status !== 404) this.#story = {};
+        return { error: error.message };
+      });
+      this.#story = { version, response };
+    }
+    return this.#story.response;
   }
 
-  /** Show the evidence again, where there is more. */
-  async render() {
-    const member = this.#cluster.members.get(this.#id);
-    const version = JSON.stringify([this.#id, member?.status, member?.incarnation, member?.since]);
-    if (!this.#id || version === this.#shown) return;
-    this.#shown = version;
-    const story = await read(`/v1/cluster/explain/${this.#id}`).catch((error) => ({ entries: [], error: error.message }));
-    const offers = member ? await this.#offers(member) : [];
-    if (version !== this.#shown) return;
-    this.#place.replaceChildren(
-      make(
-        "header", {}, make("h2", {}, member?.name ?? story.name ?? "Former member"),
-        make("button", { onclick: () => this.close(), "aria-label": "Close" }, "Close"),
-      ),
-      make("dl", {}, member ? facts(member) : []),
-      make("h3", {}, "History"),
-      story.error ? make("p", { class: "hint" }, story.error) : evidence(story),
-      ...(member ? [make("h3", {}, "Actions"), make("div", { class: "tools" }, offers)] : []),
-    );
-  }
-
-  async #offers(member) {
-    if (member.is_local) return [await this.#offerMaintenance(member)];
+  #offers(member, maintenance) {
+    if (member.is_local) return [this.#offerMaintenance(member, maintenance)];
     const offers = [this.#changes.offer({
       title: "Revoke", name: member.name,
       effect: `${member.name} will be expelled from the cluster until it is reinstated. If its machine may be compromised, also rotate the cluster key.`,
@@ -67,20 +89,36 @@ export class DetailsView {
     return offers;
   }
 
-  async #offerMaintenance(member) {
-    const { enabled, reason } = await read("/v1/cluster/maintenance").catch(() => ({}));
+  #offerMaintenance(member, maintenance) {
+    const enabled = !!maintenance;
     const run = async (why) => {
       await change("PUT", "/v1/cluster/maintenance", { enabled: !enabled, reason: why });
-      this.#shown = "";
-      await this.render();
+      await this.#catalog.poll();
     };
     return this.#changes.offer(enabled
-      ? { title: "End maintenance", name: member.name, run, effect: `The services on ${member.name} will be available again. Reason for maintenance: ${reason || "none given"}.` }
+      ? { title: "End maintenance", name: member.name, run, effect: `The services on ${member.name} will be available again.` }
       : { title: "Start maintenance", name: member.name, run, reason: "Reason", effect: `The services on ${member.name} will be marked critical, so that clients use other instances. The node stays in the cluster.` });
   }
 }
 
+const hint = (text) => make("p", { class: "hint" }, text);
+
+function servicesAndChecks({ instances, error }, checks) {
+  if (!instances) return error ? [make("h3", {}, "Services and checks"), hint(error)] : [];
+  const rows = instances
+    .toSorted((one, other) => byHealth(healthOf(one), healthOf(other)) || byName(one.id, other.id))
+    .map((one) => make(
+      "li", {}, make("a", { href: link("services", one.service), title: one.id }, one.id.startsWith(one.service) ? one.id : `${one.service} (${one.id})`),
+      make("span", { class: "soft" }, endpoint(one)), statusMark(healthOf(one)),
+    ));
+  return [
+    make("h3", {}, "Services"), rows.length ? make("ul", { class: "offered" }, rows) : hint("No services are registered on this member."),
+    make("h3", {}, "Checks"), checkCards(checks),
+  ];
+}
+
 function facts(member) {
+  const tags = Object.entries(member.tags).map(([key, value]) => `${key}=${value}`);
   return terms([
     ["status", statusMark(member.status)],
     ["last change", member.since ? `${ago(member.since)} ago` : ""],
@@ -92,7 +130,7 @@ function facts(member) {
     ["region", member.region],
     ["datacenter", member.datacenter],
     ["display name", member.display_name],
-    ...Object.entries(member.tags).map(([key, value]) => [`tag ${key}`, value]),
+    ["tags", tags.length ? chips(tags) : null],
   ]);
 }
 

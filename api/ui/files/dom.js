@@ -24,10 +24,49 @@ function asNode(child) {
   return child instanceof Node ? child : document.createTextNode(String(child));
 }
 
-/** Show a status with its colour and shape. */
-export function statusMark(status) {
-  return make("span", { class: `status ${status}` }, status);
+const drawn = new WeakMap();
+
+/** Replace an element's children only if their data has changed, so that a refresh keeps the selection and focus. */
+export function redraw(element, data, build) {
+  const key = JSON.stringify(data);
+  if (drawn.get(element) === key) return;
+  drawn.set(element, key);
+  const href = element.contains(document.activeElement) && document.activeElement.getAttribute("href");
+  element.replaceChildren(...build().flat().filter(Boolean));
+  if (href) element.querySelector(`[href="${CSS.escape(href)}"]`)?.focus({ preventScroll: true });
 }
+
+/** Show a status with its color and shape. */
+export function statusMark(status, text = status) {
+  return make("span", { class: `status ${status}` }, text);
+}
+
+/** Show a status on a tinted background. */
+export function badge(status, text = status) {
+  return make("span", { class: `status badge ${status}` }, text);
+}
+
+/** Show tags or other short texts side by side. */
+export function chips(texts) {
+  return make("div", { class: "chips" }, texts.map((text) => make("span", { class: "chip", title: text }, text)));
+}
+
+/** Make a table that is as large as its rows. */
+export function table(headings, rows) {
+  return make(
+    "table", { class: "plain" },
+    make("thead", {}, make("tr", {}, headings.map((heading) => make("th", { scope: "col" }, heading)))),
+    make("tbody", {}, rows),
+  );
+}
+
+/** Return a number with its noun: 1 service, 2 services. */
+export function counted(count, noun) {
+  return `${count.toLocaleString()} ${noun}${count === 1 ? "" : "s"}`;
+}
+
+/** Compare names so that n2 comes before n10. */
+export const byName = new Intl.Collator(undefined, { numeric: true }).compare;
 
 /** Return a list of terms and their values. */
 export function terms(pairs) {

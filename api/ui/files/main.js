@@ -1,12 +1,14 @@
-// The page: one cluster, five views of it, and the member that was chosen.
+// The dashboard: five views of one cluster, and the member panel. The URL says what is shown (see location.js).
 
 import { AccessView } from "./access.js";
 import { useCode, useToken } from "./api.js";
+import { Catalog } from "./catalog.js";
 import { Changes } from "./changes.js";
 import { Cluster } from "./cluster.js";
 import { DetailsView } from "./details.js";
 import { DistancesView } from "./distances.js";
-import { make, terms } from "./dom.js";
+import { make, redraw, terms } from "./dom.js";
+import { current, go, link } from "./location.js";
 import { MembersView } from "./members.js";
 import { ServicesView } from "./services.js";
 import { TimelineView } from "./timeline.js";
@@ -14,24 +16,66 @@ import { TimelineView } from "./timeline.js";
 const place = (id) => document.getElementById(id);
 const cluster = new Cluster();
 const changes = new Changes(place("change"), logIn);
-const details = new DetailsView(place("details"), cluster, changes);
-const choose = (id) => details.open(id);
+const catalog = new Catalog();
+const details = new DetailsView(place("details"), cluster, catalog, changes, closePanel);
+const choose = (id) => go(panelLink(id));
 const views = {
-  members: new MembersView(place("members"), cluster, choose),
-  services: new ServicesView(place("services")),
+  members: new MembersView(place("members"), cluster, catalog, choose),
+  services: new ServicesView(place("services"), catalog, (id) => (cluster.members.has(id) ? panelLink(id) : null)),
   timeline: new TimelineView(place("timeline"), cluster, choose),
   distances: new DistancesView(place("distances"), cluster, choose),
   access: new AccessView(place("access"), cluster, changes, logIn),
 };
-let open = "members";
+/** The views whose names in the URL, which match their labels, differ from their IDs. */
+const URL_NAMES = { distances: "latency", access: "security" };
+
+function openView() {
+  return Object.keys(views).find((name) => (URL_NAMES[name] ?? name) === current().tab) ?? "members";
+}
+
+/** Return the ID of the member in the URL: #members/NAME, or ?member=NAME on any other tab. */
+function chosenMember() {
+  const { item, params } = current();
+  const wanted = (openView() === "members" ? item : params.get("member")) ?? "";
+  if (!wanted || cluster.members.has(wanted)) return wanted;
+  const named = membersNamed(wanted);
+  return (named.find((member) => member.status === "alive") ?? named[0])?.id ?? wanted;
+}
+
+function membersNamed(name) {
+  return [...cluster.members.values()].filter((member) => member.name === name);
+}
+
+/** Return the current URL with a member's panel open, or with none if `id` is empty. An ambiguous name becomes an ID. */
+function panelLink(id) {
+  const name = cluster.members.get(id)?.name;
+  const member = name && membersNamed(name).length === 1 ? name : id;
+  const { tab, item, params } = current();
+  const filters = Object.fromEntries(params);
+  return openView() === "members" ? link("members", member, filters) : link(tab, item, { ...filters, member });
+}
+
+function closePanel() {
+  const id = chosenMember();
+  go(panelLink(""));
+  document.querySelector(`tr[data-id="${CSS.escape(id)}"]`)?.focus();
+}
 
 async function render() {
-  const name = open;
+  const name = openView();
+  for (const tab of document.querySelectorAll("[role=tab]")) {
+    const isOpen = tab.getAttribute("aria-controls") === name;
+    tab.setAttribute("aria-selected", isOpen);
+    tab.tabIndex = isOpen ? 0 : -1;
+    place(tab.getAttribute("aria-controls")).hidden = !isOpen;
+  }
+  if (!cluster.about.local_id) return; // not signed in or not loaded yet
   showFacts();
+  const chosen = chosenMember();
   try {
-    await Promise.all([views[name].render(), details.render()]);
+    await Promise.all([details.render(chosen), name === "members" ? views.members.render(chosen) : views[name].render()]);
   } catch (error) {
-    place(name).replaceChildren(make("p", { class: "hint" }, error.message));
+    place(name).replaceChildren(make("p", { class: "empty" }, error.message));
   }
 }
 
@@ -42,10 +86,10 @@ function showFacts() {
   const own = members.get(about.local_id);
   const live = counts.alive + counts.suspect;
   const count = (status) => make(
-    "button", { class: `status ${status}`, onclick: () => { show("members"); views.members.filter(`status=${status}`); } },
+    "a", { class: `status ${status}`, href: link("members", "", { q: `status=${status}` }) },
     `${counts[status].toLocaleString()} ${status}`,
   );
-  place("facts").replaceChildren(
+  redraw(place("facts"), [own?.name, cluster.shortId, counts, about.agreeing, about.awareness], () => [
     ...terms([["this node", own?.name], ["cluster", cluster.shortId]]),
     make("div", {}, make("dt", {}, "members"), make("dd", {}, Object.keys(counts).filter((status) => counts[status] || status === "alive").map(count))),
     ...terms([
@@ -53,21 +97,22 @@ function showFacts() {
       ["in sync", `${Math.min(about.agreeing, live)} of ${live}`],
       ["awareness", about.awareness ? `${about.awareness} (degraded)` : "0 (healthy)"],
     ]),
-  );
+  ]);
   document.title = `${counts.failed ? `${counts.failed} failed, ` : ""}${live} live: Shoal`;
 }
 
 function show(name) {
-  open = name;
-  for (const tab of document.querySelectorAll("[role=tab]")) {
-    const isOpen = tab.getAttribute("aria-controls") === name;
-    tab.setAttribute("aria-selected", isOpen);
-    tab.tabIndex = isOpen ? 0 : -1;
-    place(tab.getAttribute("aria-controls")).hidden = !isOpen;
-  }
-  render();
+  go(link(URL_NAMES[name] ?? name));
 }
 
+addEventListener("hashchange", () => {
+  if (location.hash.startsWith("#code=")) location.reload(); // a sign-in link, pasted into an open dashboard
+  else render();
+});
+document.querySelector(".skip").addEventListener("click", (event) => {
+  event.preventDefault(); // its fragment would replace the URL's state
+  place("content").focus();
+});
 document.querySelector("nav").addEventListener("click", (event) => {
   const tab = event.target.closest("[role=tab]");
   if (tab) show(tab.getAttribute("aria-controls"));
@@ -82,7 +127,12 @@ document.querySelector("nav").addEventListener("keydown", (event) => {
 });
 
 cluster.addEventListener("change", render);
+catalog.addEventListener("poll", ({ detail }) => {
+  if (openView() === "services" || (openView() === "members" && detail.isChanged)) render();
+  else if (cluster.about.local_id) details.render(chosenMember());
+});
 cluster.addEventListener("live", ({ detail }) => {
+  if (detail === "live") catalog.poll();
   place("live").textContent = detail === "live" ? "live" : `${detail}; retrying`;
   place("live").className = detail === "live" ? "is-live" : "is-broken";
 });
@@ -97,6 +147,7 @@ async function logIn(why) {
   place("token").value = "";
 }
 
+render();
 for (;;) {
   try {
     await useCode();

@@ -1,23 +1,38 @@
 // The table of members. Only the rows in sight are in the page, so ten thousand scroll as smoothly as ten.
 
-import { ago, make, roundTrip, statusMark } from "./dom.js";
+import { HEALTH } from "./checks.js";
+import { ago, badge, byName, counted, make, roundTrip, statusMark } from "./dom.js";
+import { param, setParams } from "./location.js";
 
-const ROW_HEIGHT = 34;
+const ROW_HEIGHT = 38;
 /** Rows made above and below those in sight, so that a quick scroll shows no gap. */
 const SPARE = 8;
 /** Trouble first. */
 const RANK = { failed: 0, suspect: 1, alive: 2, left: 3 };
-const natural = new Intl.Collator(undefined, { numeric: true });
+const DEFAULT_SORT = "status";
 
 const COLUMNS = [
   ["Name", (member) => (member.is_local ? `${member.name} (this node)` : member.name), (member) => member.name],
-  ["Status", (member) => statusMark(member.status), (member) => RANK[member.status]],
-  ["Since", (member) => ago(member.since), (member) => -member.since],
+  ["Status", statusCell, (member) => RANK[member.status] * HEALTH.length + HEALTH.indexOf(member.health)],
+  ["Since", (member) => ago(member.since), (member) => -member.since, "wide"],
   ["RTT", (member) => roundTrip(member.rtt_s), (member) => member.rtt_s ?? Infinity, "wide"],
   ["Address", (member) => member.address, (member) => member.address, "wide"],
-  ["Version", (member) => member.version, (member) => member.version, "wide"],
-  ["Tags", tagText, tagText, "wide"],
+  ["Version", (member) => member.version, (member) => member.version, "wide extra"],
+  ["Tags", tagText, tagText, "wide extra"],
 ];
+
+/** Return the worst state of a member's checks, given its entry in the list of unhealthy nodes. */
+function worstCheck(checks) {
+  if (!checks) return "passing";
+  return checks.maintenance || !checks.failing ? "maintenance" : checks.status;
+}
+
+function statusCell({ status, checks, health }) {
+  if (!checks || status === "failed" || status === "left") return statusMark(status);
+  const maintenance = checks.maintenance ? "maintenance" : "service maintenance";
+  const text = health === "maintenance" ? maintenance : counted(checks.failing, "failing check");
+  return make("div", { class: "chips", "data-health": health }, statusMark(status), badge(health, text));
+}
 
 function tagText(member) {
   return Object.entries({ dc: member.datacenter, ...member.tags }).map(([key, value]) => `${key}=${value}`).join(" ");
@@ -35,18 +50,19 @@ export function fits(member, words) {
 
 export class MembersView {
   #cluster;
+  #catalog;
   #choose;
   #rows = [];
-  #sort = { column: 1, down: false };
   #chosen = "";
   #body = make("tbody");
-  #count = make("span", { class: "soft", role: "status" });
+  #count = make("span", { class: "soft count", role: "status" });
   #filter = make("input", {
-    type: "search", id: "filter", placeholder: "role=web status!=alive", "aria-label": "Filter members",
-    oninput: () => this.render(),
+    type: "search", id: "filter", placeholder: "role=web health!=passing", "aria-label": "Filter members",
+    oninput: () => setParams({ q: this.#filter.value }),
   });
 
-  constructor(place, cluster, choose) {
+  constructor(place, cluster, catalog, choose) {
+    this.#catalog = catalog;
     this.#cluster = cluster;
     this.#choose = choose;
     this.head = make("tr", {}, COLUMNS.map(([title, , , kind], column) => make(
@@ -61,24 +77,24 @@ export class MembersView {
     new ResizeObserver(() => this.#draw()).observe(this.scroll);
   }
 
-  /** Show only members that fit some words. */
-  filter(text) {
-    this.#filter.value = text;
-    this.render();
-  }
-
-  render() {
+  /** `chosen` is the ID of the member whose panel is open. */
+  render(chosen) {
+    this.#chosen = chosen;
+    if (this.#filter.value !== param("q")) this.#filter.value = param("q");
     const words = this.#filter.value.toLowerCase().split(/\s+/).filter(Boolean);
-    const { column, down } = this.#sort;
+    const { column, down } = sortOrder();
     const key = COLUMNS[column][2];
     const all = [...this.#cluster.members.values()];
+    for (const member of all) {
+      member.checks = this.#catalog.unhealthy.get(member.id);
+      member.health = worstCheck(member.checks);
+    }
     this.#rows = all.filter((member) => fits(member, words)).sort((one, other) => {
       const [a, b] = [key(one), key(other)];
-      const order = typeof a === "number" ? Math.sign(a - b) || 0 : natural.compare(a, b);
-      return (down ? -order : order) || natural.compare(one.name, other.name) || natural.compare(one.id, other.id);
+      const order = typeof a === "number" ? Math.sign(a - b) || 0 : byName(a, b);
+      return (down ? -order : order) || byName(one.name, other.name) || byName(one.id, other.id);
     });
-    const count = all.length.toLocaleString();
-    this.#count.textContent = words.length ? `${this.#rows.length.toLocaleString()} of ${count} members` : `${count} members`;
+    this.#count.textContent = `${words.length ? `${this.#rows.length.toLocaleString()} of ` : ""}${counted(all.length, "member")}`;
     [...this.head.children].forEach((cell, place) => {
       if (place === column) cell.setAttribute("aria-sort", down ? "descending" : "ascending");
       else cell.removeAttribute("aria-sort");
@@ -88,8 +104,9 @@ export class MembersView {
   }
 
   #sortBy(column) {
-    this.#sort = { column, down: column === this.#sort.column && !this.#sort.down };
-    this.render();
+    const order = sortOrder();
+    const sort = `${column === order.column && !order.down ? "-" : ""}${COLUMNS[column][0].toLowerCase()}`;
+    setParams({ sort: sort === DEFAULT_SORT ? null : sort });
   }
 
   #draw() {
@@ -115,10 +132,7 @@ export class MembersView {
   }
 
   #pick(row) {
-    if (!row) return;
-    this.#chosen = row.dataset.id;
-    this.#draw();
-    this.#choose(this.#chosen);
+    if (row) this.#choose(row.dataset.id);
   }
 
   #steer(event) {
@@ -129,6 +143,13 @@ export class MembersView {
     else return;
     event.preventDefault();
   }
+}
+
+/** Return the order that the URL asks for: `sort=rtt`, or `sort=-rtt` for descending. */
+function sortOrder() {
+  const find = (name) => COLUMNS.findIndex(([title]) => title.toLowerCase() === name);
+  const column = find(param("sort").replace(/^-/, ""));
+  return column < 0 ? { column: find(DEFAULT_SORT), down: false } : { column, down: param("sort").startsWith("-") };
 }
 
 function gap(rows) {

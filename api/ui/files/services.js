@@ -1,58 +1,135 @@
-// The services of the cluster, and the instances of one with their checks.
+// The Services tab: a searchable list, or the instances of the service that the URL names. Failing ones come first.
 
-import { read } from "./api.js";
-import { make, statusMark } from "./dom.js";
+import { HEALTH, byHealth, checkCards, endpoint, healthOf, maintenanceNotices } from "./checks.js";
+import { badge, byName, chips, counted, make, redraw, statusMark, table, terms } from "./dom.js";
+import { current, go, link, param, setParams } from "./location.js";
+
+/** Rows and cards drawn at once. The search finds the others. */
+const SERVICES_MAX = 1000;
+const INSTANCES_MAX = 200;
+const TAGS_MAX = 4;
 
 export class ServicesView {
-  #place;
+  #catalog;
+  #memberLink;
   #name = "";
+  /** The list's URL and scroll position, which are restored on the way back from a service. */
+  #list = { href: link("services"), top: 0 };
+  #title = make("div", { class: "title" });
+  #body = make("div", { class: "scroll" });
+  #count = make("span", { class: "soft count", role: "status" });
+  #search = make("input", { type: "search", id: "service-search", oninput: () => setParams({ q: this.#search.value }) });
+  #status = make(
+    "select", { id: "service-status", "aria-label": "Filter by health", onchange: () => setParams({ status: this.#status.value }, { push: true }) },
+    make("option", { value: "" }, "Any health"), HEALTH.map((status) => make("option", {}, status)),
+  );
 
-  constructor(place) {
-    this.#place = place;
+  /** `memberLink` returns the href that opens a member's panel, or null for a node that is not a member. */
+  constructor(place, catalog, memberLink) {
+    this.#catalog = catalog;
+    this.#memberLink = memberLink;
+    place.append(this.#title, make("div", { class: "tools" }, this.#search, this.#status, this.#count), this.#body);
   }
 
   async render() {
-    const { services } = await read("/v1/cluster/services");
-    const rows = services.map((service) => make(
-      "tr", {},
-      make("th", { scope: "row" }, make("button", { onclick: () => this.#open(service.name) }, service.name)),
-      make("td", {}, ["passing", "warning", "critical"].filter((status) => service[status]).map(
-        (status) => make("span", {}, statusMark(status), ` ${service[status]}  `),
-      )),
-      make("td", {}, (service.tags ?? []).join(", ")),
-    ));
-    const list = rows.length
-      ? table(["Service", "Instances", "Tags"], rows)
-      : make("p", { class: "hint" }, "No services are registered. Define one in the agent's configuration, or use PUT /v1/agent/service/register on the Consul listener.");
-    this.#place.replaceChildren(make("div", { class: "scroll" }, list, make("div", { id: "instances" })));
-    if (this.#name) await this.#open(this.#name);
+    const href = location.hash;
+    const name = current().item;
+    if (this.#search.value !== param("q")) this.#search.value = param("q");
+    this.#status.value = HEALTH.includes(param("status")) ? param("status") : "";
+    const response = await (name ? this.#catalog.instances(name) : this.#catalog.services()).catch((error) => ({ error: error.message }));
+    if (href !== location.hash) return;
+
+    const isNewPage = name !== this.#name;
+    if (isNewPage && !this.#name) this.#list.top = this.#body.scrollTop;
+    if (!name) this.#list.href = href;
+    this.#name = name;
+    this.#search.placeholder = this.#search.ariaLabel = name ? "Search instances" : "Search by name or tag";
+    this.#title.hidden = !name;
+    this.#body.classList.toggle("cards", !!name);
+    redraw(this.#title, name, () => [make("a", { href: this.#list.href }, "Services"), make("span", { class: "soft" }, "/"), make("h2", { tabindex: "-1" }, name)]);
+    redraw(this.#body, [href, { ...response, index: 0 }], () => {
+      this.#count.textContent = "";
+      if (response.error) return [empty(response.error)];
+      return [
+        response.partial ? make("p", { class: "notice" }, "No other member has responded yet, so this list may be incomplete.") : null,
+        name ? this.#instances(response.instances) : this.#services(response.services),
+      ].flat();
+    });
+    if (isNewPage) this.#body.scrollTop = name ? 0 : this.#list.top;
+    if (isNewPage && name && !param("member")) this.#title.lastChild.focus();
   }
 
-  async #open(name) {
-    this.#name = name;
-    const { instances } = await read(`/v1/cluster/services/${encodeURIComponent(name)}`);
-    const rows = instances.map((one) => make(
-      "tr", {}, make("th", { scope: "row" }, one.node), make("td", {}, one.id), make("td", {}, address(one)),
-      make("td", {}, statusMark(one.status)),
-      make("td", {}, (one.checks ?? []).map((check) => make("div", {}, statusMark(check.status), ` ${check.name}: `, check.output || "no output"))),
-    ));
-    this.#place.querySelector("#instances").replaceChildren(
-      make("h3", { class: "tools" }, name), table(["Node", "ID", "Address", "Status", "Checks"], rows),
+  #services(services) {
+    if (!services.length) {
+      return empty("No services are registered. To add one, run ", make("code", {}, "shoal services register web --port 8080"), ".");
+    }
+    const rows = services.map((service) => {
+      const counts = { ...service, critical: service.critical - service.maintenance };
+      return { ...counts, health: HEALTH.find((status) => counts[status]) };
+    });
+    const status = this.#status.value;
+    const found = rows
+      .filter((row) => (!status || (status === "passing" ? row.health === status : row[status])) && matches([row.name, ...row.tags]))
+      .sort((one, other) => byHealth(one.health, other.health) || byName(one.name, other.name));
+    return this.#results(found, rows.length, "service", SERVICES_MAX, (shown) => table(["Service", "Health", "Instances", "Tags"], shown.map(serviceRow)));
+  }
+
+  #instances(instances) {
+    if (!instances.length) return empty(`No instances of ${this.#name} are registered.`);
+    const status = this.#status.value;
+    const found = instances
+      .filter((one) => (!status || healthOf(one) === status) && matches([one.id, one.node, endpoint(one), ...one.tags, ...pairs(one.meta)]))
+      .sort((one, other) => byHealth(healthOf(one), healthOf(other)) || byName(one.node, other.node) || byName(one.id, other.id));
+    return this.#results(found, instances.length, "instance", INSTANCES_MAX, (shown) => shown.map((one) => this.#instanceCard(one)));
+  }
+
+  /** Show the number of matches, and return the elements for the first `limit` of them. */
+  #results(found, total, noun, limit, show) {
+    this.#count.textContent = `${found.length < total ? `${found.length.toLocaleString()} of ` : ""}${counted(total, noun)}`;
+    if (!found.length) return empty(`No ${noun}s match. `, make("a", { href: link("services", this.#name) }, "Clear the filters"));
+    const more = found.length - limit;
+    return [show(found.slice(0, limit)), more > 0 ? empty(`${more.toLocaleString()} more are not shown. Narrow the search to find them.`) : null].flat();
+  }
+
+  #instanceCard(instance) {
+    const href = this.#memberLink(instance.node_id);
+    return make(
+      "article", { class: "instance" },
+      make(
+        "div", {},
+        make("div", { class: "heading" }, make("h3", {}, instance.id), badge(healthOf(instance))),
+        make("dl", { class: "fields" }, terms([
+          ["node", href ? make("a", { href }, instance.node) : instance.node],
+          ["address", endpoint(instance)],
+          ["tags", instance.tags.length ? chips(instance.tags) : null],
+          ["meta", pairs(instance.meta).length ? chips(pairs(instance.meta)) : null],
+        ])),
+      ),
+      make("div", {}, maintenanceNotices(instance.checks), checkCards(instance.checks)),
     );
   }
 }
 
-function address(instance) {
-  if (!instance.port) return instance.address;
-  const isBareIPv6 = instance.address.includes(":") && !instance.address.startsWith("[");
-  return `${isBareIPv6 ? `[${instance.address}]` : instance.address}:${instance.port}`;
-}
-
-/** Make a table that is as large as its rows. */
-export function table(headings, rows) {
+function serviceRow(service) {
+  const href = link("services", service.name);
+  const reasons = service.maintenance_reasons.filter(Boolean).join("; ");
+  const more = service.tags.length - TAGS_MAX;
   return make(
-    "table", { class: "plain" },
-    make("thead", {}, make("tr", {}, headings.map((heading) => make("th", { scope: "col" }, heading)))),
-    make("tbody", {}, rows),
+    "tr", { "data-service": service.name, onclick: (event) => event.target.closest("a") || go(href) },
+    make("th", { scope: "row" }, make("a", { href }, service.name)),
+    make("td", {}, make("div", { class: "chips" }, HEALTH.filter((status) => service[status]).map(
+      (status) => (status === "passing" ? statusMark : badge)(status, `${service[status]} ${status}`),
+    ), reasons ? make("span", { class: "hint reason" }, reasons) : null)),
+    make("td", {}, service.instances),
+    make("td", {}, chips([...service.tags.slice(0, TAGS_MAX), ...(more > 0 ? [`+${more}`] : [])])),
   );
 }
+
+/** Return whether every word of the search occurs in one of the texts. */
+function matches(texts) {
+  const text = texts.join(" ").toLowerCase();
+  return param("q").toLowerCase().split(/\s+/).every((word) => text.includes(word));
+}
+
+const pairs = (meta) => Object.entries(meta).map(([key, value]) => `${key}=${value}`);
+const empty = (...content) => make("p", { class: "empty" }, content);
