@@ -52,6 +52,7 @@ def running(directory: Path, *command: str, **environ: str) -> Iterator[subproce
             with suppress(subprocess.TimeoutExpired):
                 process.wait(20)
             process.kill()
+            sys.stdout.write((directory / "output.txt").read_text())  # pytest shows it if the test fails
 
 
 def ask(port: int, path: str, method: str = "GET") -> Any:
