@@ -97,12 +97,14 @@ def _entry(node: Node, member: Member, evidence: Evidence) -> ExplainedChange:
 
 
 def _name_of(node: Node, id: MemberId) -> str:
-    """Return a member's name, or its ID if the name is no longer known."""
+    """Return a member's name, with its ID if the name has passed to another member or is no longer known."""
     member = node.membership.get(id)
     if member is not None:
         return node.membership.shown_name(member)
     contact = node.engine.context.book.get(id)
-    return contact.name if contact else format_ulid(id)
+    if contact is None:
+        return format_ulid(id)
+    return f"{contact.name} ({format_ulid(id)})" if node.membership.names.holder(contact.name) else contact.name
 
 
 def _path(node: Node, path: PathTried) -> str:

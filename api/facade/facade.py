@@ -9,6 +9,7 @@ from shoal.api.facade.cluster import ClusterOperations
 from shoal.api.facade.external import ExternalNodes
 from shoal.api.facade.keys import Keys
 from shoal.api.facade.license import Licensing
+from shoal.api.facade.log import LogHistory
 from shoal.api.facade.members import Members
 from shoal.api.facade.metrics import HandlerStats, Metric, measure, measure_certificate, measure_handlers
 from shoal.api.facade.peers import Peers
@@ -73,6 +74,8 @@ class Facade:
         """The address of the main HTTP listener, which updates it once it is bound."""
         self.certificate_expires_at: float | None = None
         """Set by the listener that serves TLS."""
+        self.log_history = LogHistory()
+        """Empty unless the program attaches it, as the agent does."""
         self.handler_stats: dict[str, HandlerStats] = {}
         """By handler name. Set by the agent's dispatcher."""
 

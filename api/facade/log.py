@@ -7,8 +7,11 @@ log level. If it reads too slowly, lines are dropped and a warning says how many
 
 import json
 import logging
+import re
 from collections import deque
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from copy import copy
 from datetime import UTC, datetime
 from math import isfinite
 from typing import Any, Final
@@ -31,9 +34,12 @@ LOG_LEVELS: Final = {
 }
 FIELDS: Final = "fields"
 """The record attribute that holds an event's fields, as in `node.process.log`."""
+TEMPLATE: Final = "template"
+"""The attribute of a retained record that holds its message with `***` in place of each argument."""
 LOST: Final = "lines were lost: they came faster than they were read"
 
 _LEVEL_NAMES: Final = {level: name for name, level in LOG_LEVELS.items()} | {logging.CRITICAL: "error"}
+_PLACEHOLDER: Final = re.compile(r"%[-#0-9.]*[a-z]")
 _MARK_WIDTH: Final = len("[ERROR] ")
 
 
@@ -90,6 +96,42 @@ class LogFollower(logging.Handler):
         return "".join(f"{line}\n" for line in lines)
 
 
+class LogHistory(logging.Handler):
+    """The latest log records."""
+
+    never_blocks = True
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._records: deque[logging.LogRecord] = deque(maxlen=LINES_MAX)
+
+    @contextmanager
+    def attached(self) -> Iterator[None]:
+        """Collect the records of all the node's loggers."""
+        logging.getLogger("shoal").addHandler(self)
+        try:
+            yield
+        finally:
+            logging.getLogger("shoal").removeHandler(self)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Keep a copy that refers to no live objects, such as a traceback. This may be called on any thread."""
+        kept = copy(record)
+        try:
+            kept.msg = record.getMessage()[:TEXT_LENGTH_MAX]
+        except (ValueError, TypeError):  # the arguments do not fit the message, which logging itself reports
+            return
+        kept.args = kept.exc_info = kept.exc_text = None
+        is_event = "event" in getattr(record, FIELDS, {})
+        setattr(kept, TEMPLATE, kept.msg if is_event else _PLACEHOLDER.sub("***", str(record.msg)))
+        setattr(kept, FIELDS, {key: _value(value) for key, value in _fields(record).items()})
+        self._records.append(kept)
+
+    def records(self, level: int = logging.NOTSET) -> list[logging.LogRecord]:
+        """Return the records at or above a level, oldest first."""
+        return [record for record in self._records.copy() if record.levelno >= level]
+
+
 class TextLine(logging.Formatter):
     """Formats as `2026-12-01T02:38:15.059Z [INFO]  shoal.member: member-join: name=n2 address=192.0.2.7:7946`."""
 
@@ -115,6 +157,17 @@ class JsonLine(logging.Formatter):
         }
         entry.update({key: _value(value) for key, value in _fields(record).items() if key not in entry})
         return escape_json(json.dumps(entry, separators=(",", ":")))
+
+
+def describe_record(record: logging.LogRecord) -> dict[str, Any]:
+    """Return a record as the native API shows it."""
+    return {
+        "time": _time(record, "milliseconds"),
+        "level": _level(record),
+        "logger": record.name,
+        "message": _value(record.getMessage()),
+        "fields": {key: _value(value) for key, value in _fields(record).items()},
+    }
 
 
 def stream_record(level: int, message: str, **fields: Any) -> logging.LogRecord:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 
 from shoal.api.facade.explain import Explanation, explain
 from shoal.node.cluster.tags import RESERVED_TAGS
@@ -12,6 +13,9 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
+
+NAMESAKES_MAX = 8
+"""A host that loses its data directory at every start leaves one member behind each time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +98,25 @@ class Members:
         """Return the member that is shown under exactly this name."""
         member = self._node.membership.find(name)
         return None if member is None or self._node.membership.shown_name(member) != name else self._view(member)
+
+    def find(self, text: str) -> MemberView | None:
+        """Return a member by name, name.region or ID."""
+        member = self._node.membership.find(text)
+        return None if member is None else self._view(member)
+
+    def namesakes(self, id: str) -> list[MemberView]:
+        """Return up to `NAMESAKES_MAX` other listed members that have the same name as this one, live ones first."""
+        membership = self._node.membership
+        member = membership.find(id)
+        ids = () if member is None else (one for one in membership.names.ids(member.record.name) if one != member.id)
+        return list(filter(None, map(self.get, islice(ids, NAMESAKES_MAX))))
+
+    def describe(self, id: str) -> str:
+        """Name a member in a message. If another member has the same name, add the ID and address."""
+        member = self.find(id)
+        if member is None:
+            return id
+        return f"{member.name} ({id} at {member.address})" if self.namesakes(id) else member.name
 
     def explain(self, name: str) -> Explanation | None:
         """Return the evidence for the status of a member, given by name, name.region or ID."""

@@ -55,7 +55,8 @@ def _protocol(node: Node) -> dict[str, str]:
     older = (member for member in node.membership if member.record.protocol_range.current < own.current)
     records = sorted((member.record for member in older if member.is_live), key=lambda record: record.id)
     common = common_version((own, *(record.protocol_range for record in records)))
-    behind = [record.name for record in records if record.protocol_range.current == common]
+    oldest = (node.membership.get(record.id) for record in records if record.protocol_range.current == common)
+    behind = [node.membership.shown_name(member) for member in oldest if member is not None]
     shown = {"version": str(own.current), "lowest": str(own.lowest), "highest": str(own.highest)}
     if common < own.current:
         shown["held_back_by"] = ", ".join(behind[:OUTDATED_SHOWN]) + (", ..." if len(behind) > OUTDATED_SHOWN else "")

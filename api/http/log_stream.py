@@ -1,4 +1,4 @@
-"""The node's log as a streaming response, for the monitor routes of Consul and Nomad."""
+"""The node's log as a streaming response, for /v1/cluster/logs and the monitor routes of Consul and Nomad."""
 
 from collections.abc import AsyncIterator, Callable
 from math import inf

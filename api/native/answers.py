@@ -4,7 +4,7 @@ Times are RFC 3339 in UTC (`Moment`), and durations are in seconds (`_s`). Field
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Literal, NotRequired, TypedDict
+from typing import Annotated, Any, Literal, NotRequired, TypedDict
 
 from msgspec import Meta
 
@@ -187,6 +187,15 @@ class EvidenceAnswer(TypedDict):
     """A human-readable summary."""
 
 
+class MemberRefAnswer(TypedDict):
+    """The fields that identify a member."""
+
+    id: str
+    name: str
+    address: str
+    status: Status
+
+
 class ExplanationAnswer(TypedDict):
     """All evidence that is kept about a member."""
 
@@ -196,6 +205,40 @@ class ExplanationAnswer(TypedDict):
     forgotten: int
     """How many older entries were dropped."""
     entries: Sequence[EvidenceAnswer]
+    namesakes: NotRequired[Sequence[MemberRefAnswer]]
+    """Up to eight other listed members with the same name, if there are any."""
+
+
+class RoundTripAnswer(TypedDict):
+    """The round-trip time between two members."""
+
+    source: MemberRefAnswer
+    target: MemberRefAnswer
+    rtt_s: float | None
+    """Null until there is a measurement to base it on."""
+    method: Literal["measured", "coordinates", "via_agent"] | None
+    """`via_agent` is the sum of this node's round trips to both members, an approximate upper bound."""
+
+
+class OwnerAnswer(TypedDict):
+    """The member that owns a key."""
+
+    key: str
+    owner: MemberAnswer
+    member_count: int
+    """How many live members have the requested tags."""
+
+
+class LogAnswer(TypedDict):
+    """One log record."""
+
+    time: Moment
+    level: str
+    """`debug`, `info`, `warn` or `error`."""
+    logger: str
+    message: str
+    """A message, or the name of an event such as `member-join`."""
+    fields: Mapping[str, Any]
 
 
 class EventHeader(TypedDict):
@@ -218,6 +261,30 @@ class EventAnswer(EventHeader):
     incarnation: int
     status: Status | None
     """Null if the member was removed from the list."""
+
+
+class DebugAnswer(TypedDict):
+    """A support bundle. It is meant for people, and its contents may change between releases."""
+
+    time: Moment
+    name: str
+    id: str
+    version: str
+    platform: str
+    started_at: Moment
+    health: Mapping[str, Any]
+    settings: Mapping[str, Any]
+    """Each event handler is replaced by `***`."""
+    stats: Mapping[str, Mapping[str, str]]
+    metrics: Sequence[Mapping[str, Any]]
+    checks: Sequence[Mapping[str, str]]
+    """This node's checks, without their output."""
+    members: Sequence[MemberAnswer]
+    explanations: Sequence[ExplanationAnswer]
+    """The evidence about up to 64 suspect and failed members."""
+    history: Sequence[EventAnswer]
+    log: Sequence[LogAnswer]
+    """The last 512 records. Text that could quote a handler, a check or a configuration file is replaced by `***`."""
 
 
 class ServiceEventAnswer(EventHeader):

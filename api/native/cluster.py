@@ -26,6 +26,7 @@ from shoal.api.native.answers import (
     TagsAnswer,
 )
 from shoal.api.native.handlers import Handlers
+from shoal.api.native.lookup import reference_answer
 from shoal.api.native.member import MemberTexts
 from shoal.api.native.member_filter import read_filter
 from shoal.api.openapi.parameters import MEMBER_TAG, NAME, PRETTY, STATUS, STAY
@@ -111,7 +112,11 @@ class ClusterRoutes(Handlers):
     def explain(self, request: Request, node: str) -> Response:
         """Explain the status of a member, given its name, name.region or ID."""
         self._access.require(Scope.NODE_READ, request)
-        return json_response(request, log_answer(self._find(node)))
+        found = self._find(node)
+        answer = log_answer(found)
+        if namesakes := self._facade.members.namesakes(found.member_id):
+            answer["namesakes"] = list(map(reference_answer, namesakes))
+        return json_response(request, answer)
 
     def _find(self, node: str) -> Explanation:
         log = self._facade.members.explain(node) if len(node) <= NODE_TEXT_MAX else None
@@ -127,7 +132,9 @@ class ClusterRoutes(Handlers):
         body = read_body(request, EvictionRequest)
         found = self._find(body.node)
         if found.status is Status.ALIVE:
-            sentence = f"{found.name} is alive and would stay: stop it, or revoke it"
+            sentence = (
+                f"{self._facade.members.describe(found.member_id)} is alive and would stay: stop it, or revoke it"
+            )
             raise Problem(409, "NOT_FAILED", sentence)
         with trio.CancelScope(shield=True):
             await self._facade.cluster.force_leave(found.member_id, body.prune)

@@ -4,9 +4,11 @@ from shoal.api.facade import Facade
 from shoal.api.http.auth import Access
 from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, HttpApp, RequestCounter
 from shoal.api.native.cluster import ClusterRoutes
+from shoal.api.native.diagnostics import DiagnosticRoutes
 from shoal.api.native.event import EventRoutes
 from shoal.api.native.key import KeyRoutes
 from shoal.api.native.license import LicenseRoutes
+from shoal.api.native.lookup import LookupRoutes
 from shoal.api.native.messaging import MessagingRoutes
 from shoal.api.native.probe import add_probe_routes
 from shoal.api.native.registration import RegistrationRoutes
@@ -31,10 +33,15 @@ def add_native_routes(app: HttpApp, facade: Facade, access: Access, counter: Req
     )
     messaging = MessagingRoutes(facade, access, counter)
     registrations = RegistrationRoutes(facade, access)
+    lookup, diagnostics = LookupRoutes(facade, access), DiagnosticRoutes(facade, access)
     routes = (
         ("/v1/cluster/identity", GET_HEAD, cluster.identity),
         ("/v1/cluster/members", GET_HEAD, cluster.members),
         ("/v1/cluster/explain/<path:node>", GET_HEAD, cluster.explain),
+        ("/v1/cluster/rtt", GET_HEAD, lookup.rtt),
+        ("/v1/cluster/owner", GET_HEAD, lookup.owner),
+        ("/v1/cluster/logs", GET_HEAD, diagnostics.logs),
+        ("/v1/cluster/debug", GET_HEAD, diagnostics.debug),
         ("/v1/cluster/tags", GET_HEAD, cluster.own_tags),
         ("/v1/cluster/maintenance", GET_HEAD, cluster.maintenance),
         ("/v1/cluster/maintenance", PUT, cluster.set_maintenance),

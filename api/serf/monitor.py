@@ -2,14 +2,11 @@
 
 import logging
 import time
-from collections import deque
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Final
 
 import trio
 
-from shoal.api.facade.log import LINES_MAX, LOG_LEVELS, LogFollower, TextLine
+from shoal.api.facade.log import LOG_LEVELS, LogFollower, LogHistory, TextLine
 from shoal.api.serf.cluster import Rejected
 from shoal.api.serf.connection import Connection
 
@@ -26,37 +23,6 @@ class SerfLine(TextLine):
         return f"{moment} {mark.replace('ERROR', 'ERR')} {text.removeprefix('shoal.')}"
 
 
-class LogHistory(logging.Handler):
-    """The latest log lines, with which every monitor begins."""
-
-    never_blocks = True
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.setFormatter(SerfLine())
-        self._lines: deque[tuple[int, str]] = deque(maxlen=LINES_MAX)
-
-    @contextmanager
-    def attached(self) -> Iterator[None]:
-        """Collect the records of all the node's loggers."""
-        logging.getLogger("shoal").addHandler(self)
-        try:
-            yield
-        finally:
-            logging.getLogger("shoal").removeHandler(self)
-
-    def emit(self, record: logging.LogRecord) -> None:
-        """Keep a record. This may be called on any thread."""
-        try:
-            self._lines.append((record.levelno, self.format(record)))
-        except (ValueError, TypeError):  # the arguments do not fit the message, which logging itself reports
-            return
-
-    def lines(self, level: int) -> list[str]:
-        """Return the lines at or above a level, oldest first."""
-        return [line for line_level, line in self._lines.copy() if line_level >= level]
-
-
 def parse_level(name: str) -> int:
     """Return the level for one of Serf's names, in any case."""
     if name.upper() not in LEVELS:
@@ -70,7 +36,7 @@ async def follow_log(
     """Send the earlier lines, then each new one."""
     follower = LogFollower(level)
     follower.setFormatter(SerfLine())
-    lines = history.lines(level)
+    lines = list(map(follower.format, history.records(level)))
     follower.attach()
     try:
         await connection.begin_stream(seq, task_status)

@@ -12,11 +12,12 @@ import trio
 
 from shoal.api.facade import Facade
 from shoal.api.facade.errors import Backpressure, InvalidRequest, StoreError, TooManyQueries
+from shoal.api.facade.log import LogHistory
 from shoal.api.serf import cluster, keys
 from shoal.api.serf.cluster import Rejected
 from shoal.api.serf.connection import Connection, Disconnect
 from shoal.api.serf.framing import Fields, Record
-from shoal.api.serf.monitor import LogHistory, follow_log, parse_level
+from shoal.api.serf.monitor import follow_log, parse_level
 from shoal.api.serf.query import run_query
 from shoal.api.serf.streams import EventStream, PendingQueries, Replays
 from shoal.protocol.error import MalformedMessage

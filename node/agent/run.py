@@ -6,7 +6,7 @@ import shlex
 import signal
 import sys
 from collections.abc import AsyncIterator, Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from importlib import import_module
 
@@ -25,6 +25,7 @@ from shoal.node.process.systemd import Notifier
 from shoal.node.startup import StartFailed, bring_up
 from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
+from shoal.node.storage.http_url import local_url, publish_url
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 
@@ -79,7 +80,9 @@ class _Agent:
     async def run(self) -> None:
         node = self._node
         # The receiver outlives the nursery, because a task that started reading a closed receiver would crash.
-        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals, ExitStack() as stack:
+            if self._config.serves_http:
+                stack.enter_context(self._facade.log_history.attached())
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._handle_signals, nursery, signals)
                 handlers = Handlers(self._facade, nursery)
@@ -89,6 +92,8 @@ class _Agent:
                     urls = await self._start_listeners(nursery)
                 except InvalidRequest as error:
                     raise StartFailed(str(error)) from None
+                url = local_url(self._facade.http, is_tls=bool(self._config.http_tls_cert))
+                stack.enter_context(publish_url(node.config.data_dir, url))
                 self._announce(urls)
                 handlers.is_listening.set()
                 self._start_seeds(nursery)

@@ -1,4 +1,4 @@
-"""Commands for the cluster's keys: keys new, operator, list, add, use, retire."""
+"""Commands for the cluster's keys: keys new, operator, list, rotate, add, use, retire."""
 
 from pathlib import Path
 from typing import Any
@@ -7,11 +7,13 @@ import click
 
 from shoal.node.cli.completion import complete_keys
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.output import print_text
+from shoal.node.cli.output import print_json, print_text
 from shoal.node.cli.parameter import PathParam, operator_option
 from shoal.node.cli.root import Failure
 from shoal.node.cli.session import KEYS_PATH, Session, agent_command
 from shoal.node.client.exchange import segment
+from shoal.node.client.http import ROTATE_TIMEOUT_S
+from shoal.node.client.response import expect
 from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
 
@@ -32,6 +34,8 @@ def keys() -> None:
       shoal keys new cluster.key
       shoal agent --key-file cluster.key ...
     Rotate the key of a running cluster:
+      shoal keys rotate
+    Or do the same step by step:
       shoal keys add
       shoal keys list          (repeat until every member has the new key)
       shoal keys use ID
@@ -95,6 +99,51 @@ def list_keys(session: Session) -> None:
             f"{key.get('shown_count')} of {key.get('member_count')}",
         ),
     )
+
+
+@keys.command(short_help="Replace the cluster key in one step.")
+@operator_option
+@agent_command
+def rotate(session: Session, operator_key: Path | None) -> None:
+    """Create a key, distribute it, switch the cluster to it, and retire all other keys.
+
+    This takes up to a minute if a member is slow to respond. Members that are down receive the key when they return,
+    and revoked nodes never do.
+
+    \b
+    Example:
+      shoal keys rotate
+    """
+    done = rotate_key(session, operator_key)
+    if session.as_json:
+        print_json(done)
+    else:
+        print_rotation(done)
+
+
+def rotate_key(session: Session, operator_key: Path | None) -> dict[str, Any]:
+    """Replace the cluster key, signing the changes if an operator key is given."""
+    from shoal.node.cli.operator_signature import OperatorSignature
+
+    body = None if operator_key is None else {"statements": OperatorSignature.read(session, operator_key).rotation()}
+    done = session.client.send("POST", f"{KEYS_PATH}/rotate", body=body, timeout_s=ROTATE_TIMEOUT_S)
+    return expect(done, dict[str, Any], "the result of a rotation")
+
+
+def print_rotation(done: dict[str, Any]) -> None:
+    """Print the new key's ID, and the members that do not have it yet."""
+    print_text(
+        f"the cluster key is now {escape(str(done.get('key')))}; new nodes need a copy of a member's `cluster.key`"
+    )
+    for field, message in (
+        ("added", "unused keys that members added during the rotation (see `shoal keys list`)"),
+        ("missing", "these members will receive the new key as soon as they respond"),
+        ("away", "these members are down, and will receive the new key when they return"),
+        ("left_out", "these members joined after the revocation; restart them with a copy of the new key"),
+    ):
+        names = done.get(field)
+        if isinstance(names, list) and names:
+            print_text(f"{message}: {escape(', '.join(map(str, names)))}")
 
 
 @keys.command(short_help="Create a key and distribute it to all members.")

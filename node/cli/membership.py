@@ -84,27 +84,28 @@ def force_leave(session: Session, node: str, prune: bool) -> None:
       shoal force-leave n3
       shoal force-leave --prune n3
     """
-    status = _status_before(session, node)
+    status, shown = _look_up(session, node)
     session.client.call("PUT", "/v1/agent/force-leave", {"node": node} | ({"prune": "true"} if prune else {}))
     if session.as_json:
         print_json({"node": node, "status_before": status, "prune": prune})
     elif status in ("alive", "suspect"):
-        print_text(f"{escape(node)} is {status}; if it is still running, it will refute this and stay in the cluster")
+        print_text(f"{escape(shown)} is {status}; if it is still running, it will refute this and stay in the cluster")
     else:
-        print_text(f"{escape(node)} is {'removed from the member list' if prune else 'listed as left'}")
+        print_text(f"{escape(shown)} is {'removed from the member list' if prune else 'listed as left'}")
 
 
-def _status_before(session: Session, node: str) -> str:
-    """Return a member's status, or raise Failure if it is unknown. The route itself accepts any name."""
+def _look_up(session: Session, node: str) -> tuple[str, str]:
+    """Return a member's status and an unambiguous label. Raises Failure if it is unknown, which the route accepts."""
     try:
         rows = read_members(session.client.get(MEMBERS_PATH))
     except RefusedError as error:
         if error.status in (401, 403):
-            return ""
+            return "", node
         raise
     for row in rows:
         if node in (row.name, f"{row.name}.{row.region}") or node.upper() == row.id:
-            return row.status
+            is_shared = sum(one.name.partition("~")[0] == row.name.partition("~")[0] for one in rows) > 1
+            return row.status, f"{row.name} ({row.id} at {row.address})" if is_shared else node
     raise Failure(f"no member is named {node!r}: `shoal members` lists them")
 
 

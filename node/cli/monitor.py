@@ -14,6 +14,8 @@ from shoal.protocol.escape import escape
 
 MEMBER_WIDTH = len("member-conflict")
 CATALOG_WIDTH = len("service-deregister")
+NAMES_MAX = 65_536
+"""Names that are remembered in order to notice when one passes to another member."""
 PAYLOAD_SHOWN_MAX = 200
 """Characters of a payload in the text form. --json has all of it."""
 
@@ -48,11 +50,12 @@ def monitor(session: Session, index: int | None, kinds: tuple[str, ...], count: 
     """
     width = MEMBER_WIDTH if kinds in ((), ("member",)) else CATALOG_WIDTH
     feed = _follow(session, index, kinds) if kinds else _follow_default(session, index)
+    holders: dict[str, str] = {}
     for seen, event in enumerate(feed, start=1):
         if session.as_json:
             print_json_line(_as_line(event))
         else:
-            _print_event(event, width)
+            _print_event(event, width, _identify(event, holders))
         if seen == count:
             return
 
@@ -83,14 +86,30 @@ def _as_line(event: ServerEvent) -> dict[str, Any]:
     return {"event": event.kind, "index": event.index} | data
 
 
-def _print_event(event: ServerEvent, width: int) -> None:
+def _identify(event: ServerEvent, holders: dict[str, str]) -> str:
+    """Return a member's ID if an earlier event used its name for another member, and otherwise an empty string.
+
+    `holders` maps each name to its only ID so far, or to an empty string once there have been two.
+    """
+    if not (event.kind.startswith("member-") and isinstance(event.data, dict)):
+        return ""
+    name, id = str(event.data.get("name")).partition("~")[0], str(event.data.get("id"))
+    if len(holders) >= NAMES_MAX:
+        del holders[next(iter(holders))]
+    if holders.setdefault(name, id) == id:
+        return ""
+    holders[name] = ""
+    return f"id={escape(id)}"
+
+
+def _print_event(event: ServerEvent, width: int, note: str) -> None:
     data, kind = event.data, f"{escape(event.kind):<{width}}"
     if event.kind == "gap" or not isinstance(data, dict):
         click.echo(f"{kind}  some events were lost")
     elif event.kind == "end":
         print_text(f"{kind}  {escape(str(data.get('reason', '')))}")
     else:
-        print_text("  ".join(filter(None, (format_time(data.get("time")), kind, *_columns(event.kind, data)))))
+        print_text("  ".join(filter(None, (format_time(data.get("time")), kind, *_columns(event.kind, data), note))))
 
 
 def _columns(kind: str, data: dict[str, Any]) -> tuple[str, ...]:

@@ -6,18 +6,17 @@ from typing import Any
 import click
 
 from shoal.node.cli.completion import complete_peer_ids, complete_peers, complete_revoked
+from shoal.node.cli.keys import print_rotation, rotate_key
 from shoal.node.cli.lazy_group import CommandGroup
-from shoal.node.cli.output import print_json, print_pairs, print_text
+from shoal.node.cli.output import print_json, print_pairs
 from shoal.node.cli.parameter import AddressParam, operator_option
 from shoal.node.cli.peer_lookup import PEERS_PATH, check_joined_since, confirm_id, find_id, is_id
 from shoal.node.cli.root import Failure
 from shoal.node.cli.session import Session, agent_command
 from shoal.node.client.error import ClientError, RefusedError
 from shoal.node.client.exchange import segment
-from shoal.node.client.http import ROTATE_TIMEOUT_S
 from shoal.node.client.response import expect
 from shoal.node.clock import unix_ms
-from shoal.protocol.escape import escape
 
 REVOCATIONS_PATH = "/v1/cluster/revocations"
 ADD_TIMEOUT_S = 15.0
@@ -173,7 +172,7 @@ def delete(
     done = _rotate(session, id, operator_key) if rotate else {}
     session.report({"deleted": True, **done}, f"{', '.join((id, *without))} {'are' if without else 'is'} revoked")
     if rotate and not session.as_json:
-        _print_rotation(done)
+        print_rotation(done)
 
 
 def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
@@ -189,32 +188,11 @@ def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
 
 def _rotate(session: Session, id: str, operator_key: Path | None) -> dict[str, Any]:
     """Replace the cluster key after a revocation. An error also says that the revocation succeeded."""
-    from shoal.node.cli.operator_signature import OperatorSignature
-
     try:
-        body = (
-            None if operator_key is None else {"statements": OperatorSignature.read(session, operator_key).rotation()}
-        )
-        done = session.client.send("POST", "/v1/cluster/keys/rotate", body=body, timeout_s=ROTATE_TIMEOUT_S)
+        return rotate_key(session, operator_key)
     except ClientError as error:
         text = f"{id} is revoked, but the cluster key was not replaced: {error}; then run this command again"
         raise Failure(text) from None
-    return expect(done, dict[str, Any], "the result of a rotation")
-
-
-def _print_rotation(done: dict[str, Any]) -> None:
-    print_text(
-        f"the cluster key is now {escape(str(done.get('key')))}; new nodes need a copy of a member's `cluster.key`"
-    )
-    for field, message in (
-        ("added", "unused keys that members added during the rotation (see `shoal keys list`)"),
-        ("missing", "these members will receive the new key as soon as they respond"),
-        ("away", "these members are down, and will receive the new key when they return"),
-        ("left_out", "these members joined after the revocation; restart them with a copy of the new key"),
-    ):
-        names = done.get(field)
-        if isinstance(names, list) and names:
-            print_text(f"{message}: {escape(', '.join(map(str, names)))}")
 
 
 @peers.command(short_help="Revoke an ID, even one that is not a member.")

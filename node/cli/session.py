@@ -4,6 +4,7 @@ import functools
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import click
@@ -15,6 +16,7 @@ from shoal.node.cli.root import Failure
 from shoal.node.client.error import ClientError
 from shoal.node.client.exchange import DEFAULT_URL, Params
 from shoal.node.client.http import Client
+from shoal.node.client.local_agent import find_local_agent
 from shoal.node.client.response import expect
 from shoal.node.client.token_file import find_token
 from shoal.node.config.text import unquote
@@ -95,20 +97,23 @@ def connection_options(command: Callable[..., None]) -> Callable[..., None]:
 def connect(ctx: click.Context) -> Client:
     """Create the client from a command's options. Raises a usage error, or ClientError for an unusable token file."""
     given = ctx.params
+    url, data_dir = unquote(given["url"]), given["data_dir"]
+    if ctx.get_parameter_source("url") is ParameterSource.DEFAULT:
+        url, data_dir = find_local_agent(data_dir)
     try:
         client = Client(
-            unquote(given["url"]),
+            url,
             ca_file=given["ca_file"],
             client_cert=given["client_cert"],
             client_key=given["client_key"],
         )
     except ClientError as error:
         raise click.BadParameter(str(error), param_hint="--http") from None
-    client.token, client.token_origin = _choose_token(ctx, client.url)
+    client.token, client.token_origin = _choose_token(ctx, client.url, data_dir)
     return client
 
 
-def _choose_token(ctx: click.Context, url: str) -> tuple[str, str]:
+def _choose_token(ctx: click.Context, url: str, data_dir: Path | None) -> tuple[str, str]:
     """Return the token and its origin. Flags override variables, and a token overrides a token file."""
     token, file = unquote(ctx.params["token"] or ""), ctx.params["token_file"]
     typed = {
@@ -120,12 +125,12 @@ def _choose_token(ctx: click.Context, url: str) -> tuple[str, str]:
         raise click.UsageError("pass either --token or --token-file, not both")
     if token and ("token" in typed or not typed):
         return token, "given with --token" if typed else "in SHOAL_TOKEN"
-    return find_token(url, file, ctx.params["data_dir"], is_directory_typed="data_dir" in typed)
+    return find_token(url, file, data_dir, is_directory_typed="data_dir" in typed)
 
 
 _OPTIONS = (
     click.option("--http", "url", metavar="URL", envvar="SHOAL_HTTP_ADDR", default=DEFAULT_URL, show_default=True,
-                 show_envvar=True, cls=VariableOption, help="HTTP address of the agent."),
+                 show_envvar=True, cls=VariableOption, help="HTTP address of the agent, if it is not the local one."),
     click.option("--token", metavar="TOKEN", envvar="SHOAL_TOKEN", default="", show_envvar=True, cls=VariableOption,
                  help="API token. Defaults to the admin token of the agent on this machine."),
     click.option("--token-file", metavar="FILE", envvar="SHOAL_TOKEN_FILE", type=PathParam(), show_envvar=True,

@@ -12,7 +12,8 @@ from shoal.api.native import answers
 from shoal.node.client.deadline import Deadline
 from shoal.node.client.error import ClientError, StreamBrokenError
 from shoal.node.client.event_feed import EventFeed
-from shoal.node.client.exchange import DEFAULT_URL, HttpClient, Params, segment
+from shoal.node.client.exchange import HttpClient, Params, segment
+from shoal.node.client.local_agent import find_local_agent
 from shoal.node.client.server_event import ServerEvent
 from shoal.node.client.stream import QUERIES_PATH, Query, Stream, payload_fields
 from shoal.node.client.token_file import find_token
@@ -145,8 +146,11 @@ class Client(HttpClient):
             except ValueError as error:
                 raise ClientError(f"{variable}: {error}") from None
 
+        url, data_dir = unquote(environ.get("SHOAL_HTTP_ADDR", "")), path("SHOAL_DATA_DIR")
+        if not url:
+            url, data_dir = find_local_agent(data_dir)
         client = cls(
-            unquote(environ.get("SHOAL_HTTP_ADDR", "")) or DEFAULT_URL,
+            url,
             unquote(environ.get("SHOAL_TOKEN", "")),
             ca_file=path("SHOAL_CA_FILE"),
             client_cert=path("SHOAL_CLIENT_CERT"),
@@ -154,7 +158,7 @@ class Client(HttpClient):
         )
         client.token_origin = "in SHOAL_TOKEN"
         if not client.token:
-            found = find_token(client.url, path("SHOAL_TOKEN_FILE"), path("SHOAL_DATA_DIR"))
+            found = find_token(client.url, path("SHOAL_TOKEN_FILE"), data_dir)
             client.token, client.token_origin = found
         return client
 
@@ -202,6 +206,20 @@ class Client(HttpClient):
         """Return the evidence behind a member's status."""
         return self.request("GET", f"/v1/cluster/explain/{segment(member)}", answer=answers.ExplanationAnswer)
 
+    def rtt(self, member: str, other: str | None = None) -> answers.RoundTripAnswer:
+        """Estimate the round-trip time between two live members. `other` defaults to the agent."""
+        params = {"to": member} if other is None else {"from": member, "to": other}
+        return self.request("GET", "/v1/cluster/rtt", params, answer=answers.RoundTripAnswer)
+
+    def owner(self, key: str, *, tags: Mapping[str, str] | None = None, weight_tag: str = "") -> answers.OwnerAnswer:
+        """Return the live member that owns a key, as `shoal.ring.Ring` does with the same `tags` and `weight_tag`.
+
+        Raises:
+            RefusedError: with status 404 if no live member has the tags.
+        """
+        params = [("key", key), ("weight_tag", weight_tag), *(("tag", "=".join(tag)) for tag in (tags or {}).items())]
+        return self.request("GET", "/v1/cluster/owner", params, answer=answers.OwnerAnswer)
+
     def force_leave(self, member: str, *, prune: bool = False) -> answers.EvictionAnswer:
         """Mark a failed member as left. With `prune`, also remove it from the member list."""
         body = {"node": member, "prune": prune}
@@ -242,6 +260,32 @@ class Client(HttpClient):
     def metrics(self) -> str:
         """Return the agent's metrics in the Prometheus text format."""
         return self.request("GET", "/metrics", answer=bytes).decode()
+
+    def logs(self, *, level: str = "debug", lines: int = 0, follow: bool = True) -> Stream[answers.LogAnswer]:
+        """Iterate over the last `lines` log records (at most 512), and with `follow` over new ones as well.
+
+        Records below `level`, or below the agent's own log level, are skipped. The stream ends when the agent stops.
+
+        Raises:
+            UnreachableError: from the iteration, if the connection breaks.
+        """
+        params = {"level": level, "lines": str(lines), "follow": "true" if follow else "false"}
+        deadline = Deadline(self.timeout_s)
+        events = self.events("/v1/cluster/logs", params, deadline=deadline)
+        next(events, None)  # sends the request
+
+        def records() -> Generator[answers.LogAnswer]:
+            try:
+                yield from (_convert(event.data, answers.LogAnswer) for event in events if event.kind == "log")
+            except StreamBrokenError:
+                if not deadline.is_ended:
+                    raise
+
+        return Stream(records(), deadline.end)
+
+    def debug(self) -> answers.DebugAnswer:
+        """Return a support bundle, which contains no keys, tokens or handler secrets."""
+        return self.request("GET", "/v1/cluster/debug", answer=answers.DebugAnswer)
 
     # --- services ---------------------------------------------------------------------------------
 

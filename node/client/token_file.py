@@ -44,9 +44,14 @@ def find_token_file(url: str, data_dir: Path | None) -> Path | None:
 
 def find_in_data_dir(name: str, data_dir: Path | None) -> Path:
     """Return the path of a local agent's file. Without `data_dir`, try the default directory and then systemd's."""
-    directories = [data_dir] if data_dir else [found for found in (default_data_dir(), SERVICE_DATA_DIR) if found]
-    paths = [inner / name for directory in directories for inner in (directory, directory / INNER_NAME)]
+    paths = [directory / name for directory in candidate_directories(data_dir)]
     return next((path for path in paths if os.access(path, os.F_OK)), paths[0])  # `exists` may raise: no permission
+
+
+def candidate_directories(data_dir: Path | None) -> list[Path]:
+    """Return the directories in which a local agent may keep its files, in order of preference."""
+    directories = [data_dir] if data_dir else [found for found in (default_data_dir(), SERVICE_DATA_DIR) if found]
+    return [inner for directory in directories for inner in (directory, directory / INNER_NAME)]
 
 
 def read_token(path: Path, *, is_named: bool) -> str:

@@ -7,7 +7,6 @@ import logging
 import os
 from collections import deque
 from collections.abc import Mapping
-from ipaddress import ip_address
 
 import trio
 
@@ -21,7 +20,7 @@ from shoal.node.handlers.sink import Stats, Trial
 from shoal.node.messaging.responding import Query
 from shoal.node.services.checks.result import Tail, reason_of
 from shoal.node.services.checks.script import run_program
-from shoal.protocol.address import Address
+from shoal.node.storage.http_url import local_url
 from shoal.protocol.error import InvalidRequest
 
 OUTPUT_SIZE_MAX = 65_536
@@ -49,10 +48,8 @@ async def run_script(spec: HandlerSpec, event: HandlerEvent, origin: Origin, inh
 def agent_environment(config: Config) -> dict[str, str]:
     """Return this process's environment, with defaults that point a script's `shoal` commands at this agent."""
     variables = {**os.environ, "SHOAL_DATA_DIR": str(config.data_dir.absolute())}
-    if (address := config.http) is not None and address.port:
-        if ip_address(address.host).is_unspecified:
-            address = Address("::1" if ":" in address.host else "127.0.0.1", address.port)
-        variables.setdefault("SHOAL_HTTP_ADDR", f"{'https' if config.http_tls_cert else 'http'}://{address}")
+    if url := local_url(config.http, is_tls=bool(config.http_tls_cert)):
+        variables.setdefault("SHOAL_HTTP_ADDR", url)
     return variables
 
 

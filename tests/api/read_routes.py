@@ -25,6 +25,7 @@ REFUSAL = "refuses every request"
 SLOW: dict[str, dict[str, str]] = {
     "http": {
         "/v1/cluster/events": STREAM,
+        "/v1/cluster/logs": STREAM,
         "/v1/cluster/queries": STREAM,
         "/v1/cluster/messages": STREAM,
         "/v1/event/stream": STREAM,
@@ -33,6 +34,7 @@ SLOW: dict[str, dict[str, str]] = {
     },
     "consul": {
         "/v1/cluster/events": STREAM,
+        "/v1/cluster/logs": STREAM,
         "/v1/cluster/queries": STREAM,
         "/v1/cluster/messages": STREAM,
         "/v1/agent/monitor": STREAM,

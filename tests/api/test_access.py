@@ -42,6 +42,10 @@ ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/cluster/identity": {"GET": OPEN},
     "/v1/cluster/members": {"GET": Scope.NODE_READ},
     "/v1/cluster/explain/<path:node>": {"GET": Scope.NODE_READ},
+    "/v1/cluster/rtt": {"GET": Scope.NODE_READ},
+    "/v1/cluster/owner": {"GET": Scope.NODE_READ},
+    "/v1/cluster/logs": {"GET": Scope.AGENT_READ},
+    "/v1/cluster/debug": {"GET": Scope.ADMIN},
     "/v1/cluster/events": {"GET": Scope.NODE_READ},
     "/v1/cluster/history": {"GET": Scope.NODE_READ},
     "/v1/cluster/user-events": {"GET": Scope.EVENT_READ, "POST": Scope.EVENT_WRITE},
@@ -200,6 +204,9 @@ CASES = [(name, rule) for name, (_, routes) in APPS.items() for rule in routes]
 ALWAYS_ENFORCED = {Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_WRITE}
 
 ARGUMENTS = {
+    "/v1/cluster/rtt": "?to=n2",
+    "/v1/cluster/owner": "?key=a",
+    "/v1/cluster/logs": "?lines=512&follow=false",
     "/v1/agent/servers": "?address=127.0.0.1",
     "/v1/agent/force-leave": "?node=n2",
     "/v1/agent/maintenance": "?enable=true",

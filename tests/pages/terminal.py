@@ -76,11 +76,11 @@ def record() -> tuple[list[str], list[str]]:
         frames += [read_until(r"suspect 4/4(?s:.*)force-leave"), read_until(r"failed 4/4(?s:.*)force-leave")]
         asked, answer = start([SHOAL, "explain", "n5"], environ | settings)
         asked.wait(PATIENCE_S)
-        explained = os.read(answer, 65_536).decode().split("\r\n\r\n")
+        explained = os.read(answer, 65_536).decode()
     finally:
         up.send_signal(signal.SIGINT)
         up.wait(PATIENCE_S)
-    lines = [*explained[0].splitlines(), "  ...", *explained[-1].splitlines()]
+    lines = explained.splitlines()
     return [f"$ shoal up\n{frame}" for frame in frames], [f"$ kill -9 {pid}", "$ shoal explain n5", *lines]
 
 

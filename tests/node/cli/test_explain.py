@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from shoal.node.cli.output import fold
 from tests.node.cli.conftest import Run
 from tests.node.cli.fake_agent import ID_3, FakeAgent, moment
 
@@ -30,7 +31,7 @@ def test_explain_prints_each_change_with_its_evidence(agent: FakeAgent, run: Run
     """Each change is printed with its accusers, the paths tried and the agent's health, in order of time."""
     agent.answer("GET /v1/cluster/explain/n3", evidence())
 
-    lines = run("explain", "n3").stdout.splitlines()
+    lines = run("explain", "n3", "--all").stdout.splitlines()
 
     assert lines[0] == f"n3 ({ID_3}) is failed, as seen by this agent"
     assert lines[1] == "4 older events were discarded"
@@ -93,3 +94,22 @@ def test_explain_refuses_another_shape_in_one_sentence(agent: FakeAgent, run: Ru
 
     assert result.exit_code == 1
     assert "not a member's history" in result.stderr
+
+
+@pytest.mark.parametrize("name_length", [2, 64])
+def test_explain_fits_one_screen(agent: FakeAgent, run: Run, name_length: int) -> None:
+    """However long the history is, the summary begins with the verdict and its reason, and fits 24 by 80."""
+    name = "n" * name_length
+    suspected, failed = evidence()["entries"]
+    suspected |= {"by": [name], "paths": [f"through {name}: the relay itself did not answer"] * 9}
+    namesakes = [{"name": f"{name}~ABCD", "address": "127.0.0.1:9", "status": "left"}] * 8
+    entries = [suspected] * 60 + [failed | {"text": "timed out"}]
+    agent.answer("GET /v1/cluster/explain/n3", evidence(name=name, entries=entries, namesakes=namesakes))
+
+    lines = run("explain", "n3").stdout.splitlines()
+
+    assert "failed" in lines[0]
+    assert "timed out" in lines[1]
+    assert "~ABCD" in lines[2]
+    assert sum(len(fold(line, 80)) for line in lines) < 24
+    assert run("explain", "n3", "--all").stdout.count("member-suspect") == 60
