@@ -88,7 +88,7 @@ class DiagnosticRoutes(Handlers):
             "stats": facade.stats(),
             "metrics": self._metrics(),
             "checks": self._checks(),
-            "members": JsonList(map(member_answer, members)),
+            "members": JsonList(member_answer(one, facade.catalog.node_maintenance(one.id)) for one in members),
             "explanations": JsonList(map(log_answer, explanations)),
             "history": JsonList(map(event_answer, facade.events.after(0.0))),
             "log": JsonList(describe_record(redact_record(one)) for one in facade.log_history.records()),

@@ -78,7 +78,8 @@ class LookupRoutes(Handlers):
             wanted = " ".join(sorted(map("=".join, tags)))
             message = f"no live member has {quote_input(wanted)}" if wanted else "no member is alive"
             raise Problem(404, "NO_OWNER", message)
-        answer: OwnerAnswer = {"key": key, "owner": member_answer(best), "member_count": count}
+        owner = member_answer(best, self._facade.catalog.node_maintenance(best.id))
+        answer: OwnerAnswer = {"key": key, "owner": owner, "member_count": count}
         return json_response(request, answer)
 
 

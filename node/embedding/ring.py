@@ -11,16 +11,12 @@ scores.
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from hashlib import blake2b
-from typing import Final, Generic, TypeVar, overload
+from typing import Generic, TypeVar, overload
 
+from shoal.api.facade.rendezvous import read_weight, score
 from shoal.node.embedding import aio, blocking
 from shoal.node.embedding.change import Lost, MemberChange
 from shoal.node.embedding.member import Member
-
-WEIGHT_MAX: Final = 100
-"""Each unit of weight costs one hash per lookup."""
-SCORE_SIZE: Final = 16
 
 Key = str | bytes
 K = TypeVar("K", str, bytes)
@@ -34,21 +30,8 @@ def owners(
 
     `weigh` returns a member's weight, 1 to 100; a member of weight 0 owns nothing.
     """
-    ranked = sorted(((_score(key, member, weigh(member)), member.id, member) for member in members), reverse=True)
-    return [member for score, _, member in ranked[: max(0, count)] if score]
-
-
-def _score(key: Key, member: Member, weight: int) -> bytes:
-    """Return a member's highest score for a key; empty if its weight is 0."""
-    data = key.encode(errors="surrogatepass") if isinstance(key, str) else key
-    prefix = blake2b(member.id.encode(), digest_size=SCORE_SIZE)
-    prefix.update(data)
-    scores = []
-    for ticket in range(weight):
-        hasher = prefix.copy()
-        hasher.update(b"%d" % ticket)
-        scores.append(hasher.digest())
-    return max(scores, default=b"")
+    ranked = sorted(((score(key, member.id, weigh(member)), member.id, member) for member in members), reverse=True)
+    return [member for best, _, member in ranked[: max(0, count)] if best]
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,9 +101,7 @@ class Ring(Generic[C]):
 
     def weigh(self, member: Member) -> int:
         """Return a member's weight."""
-        text = member.tags.get(self._weight_tag, "")
-        weight = int(text) if text.isascii() and text.isdigit() and len(text) <= len(str(WEIGHT_MAX)) else 1
-        return weight if 1 <= weight <= WEIGHT_MAX else 1
+        return read_weight(member.tags.get(self._weight_tag, ""))
 
     @overload
     def watch(self: "Ring[aio.Cluster]") -> AsyncIterator[RingChange]: ...
