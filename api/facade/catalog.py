@@ -21,6 +21,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID, Check, serf_health
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
+from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.vivaldi import ORIGIN, Coordinate
@@ -232,6 +233,12 @@ class CatalogView:
 
     def _addresses(self, ids: Sequence[MemberId]) -> Iterator[str]:
         return (str(member.address) for member in map(self._node.membership.get, ids) if member is not None)
+
+
+def own_service(node: CatalogNode) -> Indexed[Service]:
+    """Return a member's `consul` service."""
+    service = Service(OWN_SERVICE, OWN_SERVICE, port=node.address.port)
+    return Indexed(service, node.create_index, node.create_index)
 
 
 def _topic(watch: TopicWatch) -> Topic:

@@ -11,7 +11,15 @@ from shoal.api.facade.keys import Keys
 from shoal.api.facade.license import Licensing
 from shoal.api.facade.log import LogHistory
 from shoal.api.facade.members import Members
-from shoal.api.facade.metrics import HandlerStats, Metric, measure, measure_certificate, measure_handlers
+from shoal.api.facade.metrics import (
+    DnsStats,
+    HandlerStats,
+    Metric,
+    measure,
+    measure_certificate,
+    measure_dns,
+    measure_handlers,
+)
 from shoal.api.facade.peers import Peers
 from shoal.api.facade.stats import read_stats
 from shoal.api.facade.tokens import Tokens
@@ -72,6 +80,10 @@ class Facade:
         self.started_at = node.started_at
         self.http = node.config.http
         """The address of the main HTTP listener, which updates it once it is bound."""
+        self.dns = node.config.dns
+        """The address of the DNS listener, which updates it once it is bound."""
+        self.dns_stats: DnsStats | None = None
+        """Set by the DNS listener."""
         self.certificate_expires_at: float | None = None
         """Set by the listener that serves TLS."""
         self.log_history = LogHistory()
@@ -111,10 +123,13 @@ class Facade:
     def config(self) -> Config:
         """The running configuration, with the addresses that are actually bound and advertised."""
         node = self._node
-        source = (node.config, node.address, self.http)
+        source = (node.config, node.address, self.http, self.dns)
         if self._config is None or self._config[0] != source:
             bind = node.driver.datagrams.address
-            self._config = (source, replace(node.config, bind=bind, advertise=node.address, http=self.http))
+            self._config = (
+                source,
+                replace(node.config, bind=bind, advertise=node.address, http=self.http, dns=self.dns),
+            )
         return self._config[1]
 
     def stats(self) -> dict[str, dict[str, str]]:
@@ -124,7 +139,7 @@ class Facade:
     def metrics(self) -> tuple[Metric, ...]:
         """Collect the node's metrics."""
         certificate = measure_certificate(self.certificate_expires_at)
-        return (*measure(self._node), *certificate, *measure_handlers(self.handler_stats))
+        return (*measure(self._node), *certificate, *measure_handlers(self.handler_stats), *measure_dns(self.dns_stats))
 
     async def reload(self) -> ReloadReport:
         """Read the configuration again, and apply the settings that can change at run time."""

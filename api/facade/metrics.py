@@ -13,6 +13,8 @@ from shoal.protocol.distribution import Distribution
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import format_ulid
 
+DNS_RCODES = ("NOERROR", "NXDOMAIN", "SERVFAIL", "REFUSED", "FORMERR", "NOTIMP", "BADVERS")
+
 
 @dataclass(frozen=True, slots=True)
 class Sample:
@@ -63,6 +65,17 @@ class HandlerStats:
     last_error: str = ""
 
 
+@dataclass(slots=True)
+class DnsStats:
+    """The DNS listener's counters, which it keeps current."""
+
+    responses: dict[str, int] = field(default_factory=lambda: dict.fromkeys(DNS_RCODES, 0))
+    truncated: int = 0
+    dropped: int = 0
+    cache_misses: int = 0
+    cache_size: int = 0
+
+
 def measure(node: Node) -> tuple[Metric, ...]:
     """Collect all metrics of a node."""
     return (
@@ -77,6 +90,20 @@ def measure_certificate(expires_at: float | None) -> tuple[Metric, ...]:
         return ()
     help = "Time until the HTTPS certificate expires; negative once it has expired."
     return (_gauge("shoal_certificate_expires_seconds", help, expires_at - time.time()),)
+
+
+def measure_dns(stats: DnsStats | None) -> tuple[Metric, ...]:
+    """Return the metrics of the DNS listener, if there is one."""
+    if stats is None:
+        return ()
+    dropped = "DNS packets and connections that got no response, because of overload or because they were not queries."
+    return (
+        _counter_by("shoal_dns_responses_total", "DNS responses.", "rcode", stats.responses),
+        _counter("shoal_dns_truncated_total", "DNS responses that omitted records for lack of space.", stats.truncated),
+        _counter("shoal_dns_dropped_total", dropped, stats.dropped),
+        _counter("shoal_dns_cache_misses_total", "DNS queries that had to read the catalog.", stats.cache_misses),
+        _gauge("shoal_dns_cache_bytes", "Estimated memory use of the cached DNS answers.", stats.cache_size),
+    )
 
 
 def measure_handlers(stats: Mapping[str, HandlerStats]) -> tuple[Metric, ...]:

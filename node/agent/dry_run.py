@@ -35,7 +35,7 @@ from shoal.protocol.wire.statement import PUBLIC_KEY_SIZE, SIGNATURE_SIZE
 
 
 def check_start(config: Config) -> None:
-    """Check the files that the settings name, and whether HTTP and the RPC may listen where they should.
+    """Check the files that the settings name, and whether HTTP, DNS and the RPC may listen where they should.
 
     Raises:
         InvalidRequest: the error that the agent would report.
@@ -49,6 +49,10 @@ def check_start(config: Config) -> None:
         read_key_file(config.key_file)
     if config.rpc is not None:
         read_rpc_secret(config, config.rpc)
+    if config.dns is not None:
+        from shoal.node.agent.dns import check_dns_exposure
+
+        check_dns_exposure(config, config.dns)
     for address in (config.http, config.consul_http):
         if address is not None:
             try:
@@ -103,6 +107,7 @@ def _find_advertised(config: Config) -> Address:
 
 def _check_listeners(config: Config) -> None:
     given = {"--bind": config.bind, "--http": config.http, "--consul-http": config.consul_http, "--rpc": config.rpc}
+    given["--dns"] = config.dns
     listeners = {flag: address for flag, address in given.items() if address is not None}
     for flag, address in listeners.items():
         if not is_own_host(address.host):

@@ -51,6 +51,8 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
         http.open_tls(config)
     if config.rpc is not None:
         import_module("shoal.node.agent.rpc")
+    if config.dns is not None:
+        import_module("shoal.node.agent.dns")
     check_handlers(config)
     failure: BaseException | None = None
     try:
@@ -128,6 +130,10 @@ class _Agent:
             from shoal.node.agent.rpc import start_rpc
 
             urls["rpc"] = str(await start_rpc(nursery, self._facade, self._config, self._config.rpc))
+        if self._config.dns is not None:
+            from shoal.node.agent.dns import start_dns
+
+            urls["dns"] = str(await start_dns(nursery, self._facade, self._config, self._config.dns))
         return urls
 
     def _announce(self, urls: dict[str, str]) -> None:

@@ -244,9 +244,14 @@ class ServiceRegistry:
         yield from self._publisher.flush()
 
     def _put_service(self, service: Service, *, is_logged: bool) -> None:
-        is_new = service.id not in self._inventory.services
+        before = self.service(service.id)
         self.add_service(service)
-        if is_new and is_logged:
+        if (before is None or before.name != service.name) and not service.has_dns_name:
+            _log.warning(
+                "service %s cannot be looked up in DNS, because its name has a dot or is longer than 63 bytes",
+                ascii(service.name),
+            )
+        if before is None and is_logged:
             log_event(_log, logging.INFO, "service-registered", name=service.name, id=service.id)
 
     def _put_check(self, definition: CheckDefinition) -> None:

@@ -60,6 +60,11 @@ class Service:
     tagged_addresses: tuple[tuple[str, str, int], ...] = ()
     """(network, address, port), sorted by network and without duplicates."""
 
+    @property
+    def has_dns_name(self) -> bool:
+        """Whether its name fits in one DNS label."""
+        return "." not in self.name and len(self.name.encode()) <= 63
+
     def encode(self) -> bytes:
         """Return the value of its fact."""
         where = (self.address, self.port)

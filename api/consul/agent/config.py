@@ -34,7 +34,7 @@ def config_answer(config: Config, node_id: str, version: str, http: Address | No
         "DataDir": str(config.data_dir),
         "Datacenter": config.datacenter,
         "DevMode": False,
-        "Domain": "consul.",
+        "Domain": f"{config.dns_domains[0]}.",
         "EnableDebug": False,
         "EnableSyslog": False,
         "KeyFile": str(config.http_tls_key or ""),
@@ -44,7 +44,7 @@ def config_answer(config: Config, node_id: str, version: str, http: Address | No
         "NodeName": config.name,
         "PidFile": "",
         "Ports": {
-            "DNS": OFF,
+            "DNS": OFF if config.dns is None else config.dns.port,
             "HTTP": plain,
             "HTTPS": encrypted,
             "RPC": OFF,

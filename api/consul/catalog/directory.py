@@ -10,7 +10,7 @@ from operator import itemgetter
 from typing import TypeVar
 
 from shoal.api.consul.query_options import NEAR_SELF, Options
-from shoal.api.facade.catalog import CatalogNode, CatalogView, Offer, TopicWatch
+from shoal.api.facade.catalog import CatalogNode, CatalogView, Offer, TopicWatch, own_service
 from shoal.api.facade.service_health import Instance, TagsByService, limit_repeats, read_instances
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
@@ -106,12 +106,6 @@ class Directory:
         near = self._options.near
         measure = self._catalog.distance_from(self._local_name if near == NEAR_SELF else near) if near else None
         return items if measure is None else (yield from sort(items, lambda item: measure(node_of(item))))
-
-
-def own_service(node: CatalogNode) -> Indexed[Service]:
-    """Return a member's `consul` service."""
-    service = Service(OWN_SERVICE, OWN_SERVICE, port=node.address.port)
-    return Indexed(service, node.create_index, node.create_index)
 
 
 def service_watches(name: str) -> tuple[TopicWatch, ...]:

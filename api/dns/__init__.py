@@ -1,0 +1,8 @@
+"""The DNS listener, which answers for Consul's names, such as `web.service.consul`.
+
+Building a response with a DNS library takes longer than Consul needs for a whole query. So the records for a name and
+type are encoded once, and cached until the catalog changes. Each query only shuffles them and packs those that fit.
+
+Reading order: `query` (parsing), `records` (encoding), `names` (what a name means), `hosts` (what an address means),
+`zone` and `reverse` (the records, read from the catalog), `response` (packing), `responder` (the cache) and `server`.
+"""

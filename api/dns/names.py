@@ -1,0 +1,85 @@
+"""What a name in one of the domains means.
+
+    [TAG.]SERVICE.service[.DC]      _SERVICE._TAG[.service][.DC]      NODE.node[.DC]      HEX.addr[.DC]
+
+`.DC.dc` means the same as `.DC`. Tags and node names may contain dots, and a datacenter may be called `service`, so a
+name can have several readings.
+"""
+
+import re
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from shoal.api.dns.records import Labels
+
+_HEX: Final = re.compile(r"[0-9a-f]{8}|[0-9a-f]{32}")
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceName:
+    """The healthy instances of a service; all of them if `tag` is empty."""
+
+    service: str
+    tag: str
+    datacenter: str
+
+
+@dataclass(frozen=True, slots=True)
+class NodeName:
+    """A member or an external node."""
+
+    node: str
+    datacenter: str
+
+
+@dataclass(frozen=True, slots=True)
+class AddressName:
+    """An IP address, spelled in hexadecimal."""
+
+    address: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Branch:
+    """An empty non-terminal: a name without records that has names below it.
+
+    It must not get NXDOMAIN, from which resolvers conclude that nothing below it exists (RFC 8020).
+    """
+
+
+Reading = ServiceName | NodeName | AddressName | Branch
+
+
+def read_name(labels: Labels, own_datacenter: str, datacenters: Collection[str]) -> Iterator[Reading]:
+    """Yield the readings of the labels that precede the domain, the preferred one first. All text is lowercase."""
+    splits = [(labels, own_datacenter)]
+    if labels:
+        splits.append((labels[:-1], labels[-1]))
+    if len(labels) > 1 and labels[-1] == "dc":
+        splits.append((labels[:-2], labels[-2]))
+    for rest, datacenter in splits:
+        match rest:
+            case ("addr",):
+                yield Branch()
+            case (digits, "addr") if _HEX.fullmatch(digits):
+                yield AddressName(bytes.fromhex(digits))
+            case _ if datacenter in datacenters:
+                yield from _read_in_datacenter(rest, datacenter)
+    if labels == ("dc",):
+        yield Branch()
+
+
+def _read_in_datacenter(labels: Labels, datacenter: str) -> Iterator[Reading]:
+    match labels:
+        case (service, tag, "service") | (service, tag) if service.startswith("_") and tag.startswith("_"):
+            yield ServiceName(service[1:], "" if tag == "_tcp" else tag[1:], datacenter)
+        case (tag, "service") | (tag,) if tag.startswith("_"):
+            yield Branch()
+    match labels:
+        case () | ("service",) | ("node",):
+            yield Branch()
+        case (*tags, service, "service"):
+            yield ServiceName(service, ".".join(tags), datacenter)
+        case (*parts, "node"):
+            yield NodeName(".".join(parts), datacenter)

@@ -1,0 +1,117 @@
+"""Turns queries into responses, and caches the answers.
+
+A cached answer is used only while every topic that it was built from has the same index, so it is never stale. Building
+an answer is a job of the scheduler, because the work grows with the cluster.
+"""
+
+from collections import OrderedDict
+from dataclasses import dataclass
+from typing import Final
+
+from dns.rcode import Rcode
+from dns.rdataclass import RdataClass
+from dns.rdatatype import RdataType
+
+from shoal.api.dns.query import OPCODE, Query
+from shoal.api.dns.records import Answer, decode_name
+from shoal.api.dns.response import AA, TCP_SIZE_MAX, pack_response, udp_size
+from shoal.api.dns.zone import Options, Sources, Zone
+from shoal.api.facade import Facade
+from shoal.api.facade.metrics import DnsStats
+from shoal.scheduler import Steps, run_job
+
+CACHE_SIZE_MAX: Final = 8 * 1024 * 1024
+"""Approximate bytes of memory. The least recently used answers are evicted first."""
+ENTRY_OVERHEAD: Final = 1_000
+RECORD_OVERHEAD: Final = 300
+
+_CLASSES: Final = frozenset({RdataClass.IN, RdataClass.ANY})
+_TRANSFERS: Final = frozenset({RdataType.AXFR, RdataType.IXFR})
+_RCODE_NAMES: Final = {rcode: rcode.name for rcode in Rcode}
+
+
+@dataclass(slots=True)
+class _Entry:
+    answer: Answer
+    sources: Sources
+    size: int
+    checked_at: int
+    """The catalog's newest index when the entry was last known to be current."""
+
+
+class Responder:
+    """Responds to the queries of all transports."""
+
+    def __init__(self, facade: Facade, options: Options) -> None:
+        self.stats = facade.dns_stats = DnsStats()
+        self._catalog = facade.catalog
+        self._truncate = options.truncate
+        self._zone = Zone(facade, options)
+        self._cache: OrderedDict[tuple[bytes, int], _Entry] = OrderedDict()
+
+    def respond_now(self, query: Query, *, is_tcp: bool) -> bytes | None:
+        """Return the response if it is an error or is cached; otherwise call `respond`."""
+        if error := _check(query):
+            return self._pack(query, Answer(error), is_tcp, 0)
+        is_readable = self._catalog.sync.is_readable
+        if is_readable and (answer := self._cached(query)) is not None:
+            return self._pack(query, answer, is_tcp, AA)
+        if not self._zone.domain_of(decode_name(query.name)):
+            return self._pack(query, Answer(Rcode.REFUSED), is_tcp, 0)
+        return None if is_readable else self._pack(query, Answer(Rcode.SERVFAIL), is_tcp, 0)
+
+    async def respond(self, query: Query, *, is_tcp: bool) -> bytes:
+        """Return the response, reading the catalog if necessary."""
+        response = self.respond_now(query, is_tcp=is_tcp)
+        return response or self._pack(query, await run_job(self._build, query), is_tcp, AA)
+
+    def _pack(self, query: Query, answer: Answer, is_tcp: bool, flags: int) -> bytes:
+        size_max = TCP_SIZE_MAX if is_tcp else udp_size(query)
+        response, is_cut = pack_response(query, answer, size_max, flags=flags, truncate=self._truncate)
+        self.stats.responses[_RCODE_NAMES[answer.rcode]] += 1
+        self.stats.truncated += is_cut
+        return response
+
+    def _cached(self, query: Query) -> Answer | None:
+        key = (query.name, query.type)
+        if (entry := self._cache.get(key)) is None:
+            return None
+        if entry.checked_at != (newest := self._catalog.newest):
+            if any(self._catalog.index(watch) != index for watch, index in entry.sources.indexes.items()):
+                self.stats.cache_size -= self._cache.pop(key).size
+                return None
+            entry.checked_at = newest
+        self._cache.move_to_end(key)
+        return entry.answer
+
+    def _build(self, query: Query) -> Steps[Answer]:
+        if (answer := self._cached(query)) is not None:  # an earlier job in the queue had the same question
+            return answer
+        self.stats.cache_misses += 1
+        sources, newest = Sources(), self._catalog.newest
+        answer = yield from self._zone.answer(query.name, query.type, sources)
+        if sources.is_cacheable:
+            records = (*answer.aliases, *answer.records, *answer.authority)
+            size = ENTRY_OVERHEAD + sum(RECORD_OVERHEAD + len(record.wire) for record in records)
+            self._store((query.name, query.type), _Entry(answer, sources, size, newest))
+        return answer
+
+    def _store(self, key: tuple[bytes, int], entry: _Entry) -> None:
+        replaced = self._cache.pop(key, None)
+        self._cache[key] = entry
+        self.stats.cache_size += entry.size - (replaced.size if replaced else 0)
+        while self.stats.cache_size > CACHE_SIZE_MAX:
+            self.stats.cache_size -= self._cache.popitem(last=False)[1].size
+
+
+def _check(query: Query) -> Rcode:
+    """Return the error for a query that is not supported, whatever its name."""
+    if query.flags & OPCODE:
+        return Rcode.NOTIMP
+    if not query.question:
+        return Rcode.FORMERR
+    if query.edns is not None and query.edns.version:
+        return Rcode.BADVERS
+    if query.type in _TRANSFERS:
+        return Rcode.NOTIMP
+    return Rcode.NOERROR if query.record_class in _CLASSES else Rcode.REFUSED

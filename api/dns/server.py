@@ -1,0 +1,170 @@
+"""Serves DNS over UDP and TCP.
+
+One task reads datagrams and sends cached responses itself. It stops after `BATCH_S`, so that probes stay on time during
+a flood, and the kernel drops what does not fit in the socket's buffer. A cache miss gets a task of its own, so that
+cached names do not wait for it.
+"""
+
+import errno
+import logging
+import socket
+import sys
+from contextlib import suppress
+from ipaddress import ip_address
+from time import perf_counter
+from typing import Any, Final
+
+import trio
+
+from shoal.api.dns.query import QUERY_SIZE_MAX, Query, parse_query
+from shoal.api.dns.responder import Responder
+from shoal.protocol.address import Address
+from shoal.scheduler import yield_if_busy, yield_now
+from shoal.sockets import bound_address, listen_tcp, socket_address
+
+BATCH_S: Final = 0.002
+PENDING_MAX: Final = 256
+"""UDP queries that wait for their answer to be built. Further cache misses are dropped, and their clients retry."""
+CONNECTIONS_MAX: Final = 128
+"""Further connections are closed as soon as they are accepted."""
+IDLE_S: Final = 8.0
+"""The time that a TCP client has to send a whole query and read its response."""
+BIND_ATTEMPTS: Final = 16
+"""For port 0: the port that the kernel picks for TCP may be in use for UDP."""
+IP_PKTINFO: Final = {"linux": 8, "darwin": 26}.get(sys.platform)
+"""The socket module has this constant only since Python 3.12."""
+CONTROL_SIZE: Final = socket.CMSG_SPACE(20)
+"""Enough for an `in6_pktinfo`."""
+
+Control = list[tuple[int, int, bytes]]
+
+_log: Final = logging.getLogger("shoal.dns")
+
+
+def open_sockets(address: Address) -> tuple[socket.socket, socket.socket]:
+    """Return a UDP socket and a listening TCP socket on the same port. After an OSError, nothing is left open."""
+    attempts = 1 if address.port else BIND_ATTEMPTS
+    while True:
+        listening = listen_tcp(address)
+        try:
+            return _open_udp(bound_address(listening, address), listening.family), listening
+        except OSError as error:
+            listening.close()
+            attempts -= 1
+            if error.errno != errno.EADDRINUSE or not attempts:
+                raise
+
+
+def _open_udp(address: Address, family: int) -> socket.socket:
+    """On a wildcard address, ask for each query's destination: clients ignore a response from any other address."""
+    udp = socket.socket(family, socket.SOCK_DGRAM)
+    try:
+        udp.setblocking(False)
+        is_wildcard = ip_address(address.host).is_unspecified
+        if family == socket.AF_INET6:
+            udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, is_wildcard)
+        elif is_wildcard and IP_PKTINFO is not None:
+            udp.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
+        udp.bind(socket_address(address))
+    except OSError:
+        udp.close()
+        raise
+    return udp
+
+
+class Server:
+    """Owns the two sockets of `open_sockets`."""
+
+    def __init__(self, responder: Responder, udp: socket.socket, listening: socket.socket) -> None:
+        self._responder = responder
+        self._stats = responder.stats
+        self._udp = udp
+        self._listening = listening
+        self._pending = 0
+        self._connections = 0
+
+    async def serve(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Serve until canceled, then close the sockets."""
+        with self._udp, self._listening:
+            listener = trio.SocketListener(trio.socket.from_stdlib_socket(self._listening))
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(trio.serve_listeners, self._serve_connection, [listener])
+                task_status.started()
+                while True:
+                    await trio.lowlevel.wait_readable(self._udp)
+                    await yield_if_busy()
+                    self._read_batch(nursery)
+
+    # --- UDP ------------------------------------------------------------------------------------
+
+    def _read_batch(self, nursery: trio.Nursery) -> None:
+        deadline = perf_counter() + BATCH_S
+        while perf_counter() < deadline:
+            try:
+                packet, control, _, client = self._udp.recvmsg(QUERY_SIZE_MAX + 1, CONTROL_SIZE)
+            except OSError:  # nothing is left to read, or an ICMP error for an earlier response
+                return
+            if (query := parse_query(packet)) is None:
+                self._stats.dropped += 1
+            elif (response := self._responder.respond_now(query, is_tcp=False)) is not None:
+                self._send(response, control, client)
+            elif self._pending < PENDING_MAX:
+                self._pending += 1
+                nursery.start_soon(self._respond_later, query, control, client)
+            else:
+                self._stats.dropped += 1
+
+    async def _respond_later(self, query: Query, control: Control, client: Any) -> None:
+        try:
+            await yield_if_busy()
+            self._send(await self._responder.respond(query, is_tcp=False), control, client)
+        except Exception:  # a bug in one answer must not stop the node
+            _log.exception("cannot respond to a DNS query")
+        finally:
+            self._pending -= 1
+
+    def _send(self, response: bytes, control: Control, client: Any) -> None:
+        if control and control[0][0] == socket.IPPROTO_IP:
+            level, kind, info = control[0]  # an `in_pktinfo`: interface, source to send from, received destination
+            control = [(level, kind, bytes(4) + info[8:12] + bytes(4))]
+        try:
+            self._udp.sendmsg((response,), control, 0, client)
+        except OSError:
+            self._stats.dropped += 1
+
+    # --- TCP ------------------------------------------------------------------------------------
+
+    async def _serve_connection(self, stream: trio.SocketStream) -> None:
+        if self._connections >= CONNECTIONS_MAX:
+            self._stats.dropped += 1
+            return
+        self._connections += 1
+        try:
+            with suppress(trio.BrokenResourceError, EOFError), trio.CancelScope() as timeout:
+                while True:
+                    timeout.deadline = trio.current_time() + IDLE_S
+                    await self._exchange(stream)
+        except Exception:  # as for UDP
+            _log.exception("cannot respond to a DNS query")
+        finally:
+            self._connections -= 1
+
+    async def _exchange(self, stream: trio.SocketStream) -> None:
+        """Respond to one query. Each message is preceded by its size, in two bytes."""
+        packet = await _receive(stream, int.from_bytes(await _receive(stream, 2)))
+        await yield_now()
+        if (query := parse_query(packet)) is None:
+            self._stats.dropped += 1
+            raise EOFError
+        response = await self._responder.respond(query, is_tcp=True)
+        await stream.send_all(len(response).to_bytes(2) + response)
+
+
+async def _receive(stream: trio.SocketStream, size: int) -> bytes:
+    received = bytearray()
+    while len(received) < size:
+        if not (part := await stream.receive_some(size - len(received))):
+            raise EOFError
+        received += part
+    return bytes(received)

@@ -1,0 +1,328 @@
+"""Reads the records for a name and type from the catalog.
+
+A service resolves to the instances that /v1/health/service lists as not critical. The response code depends only on the
+name: one that exists gets NOERROR for every type, with the SOA record if it has no records of that type.
+"""
+
+import time
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from itertools import chain
+from random import choice
+from typing import Final
+
+from dns.rcode import Rcode
+from dns.rdatatype import ANY, CNAME, NS, PTR, SOA, SRV, TXT
+
+from shoal.api.dns import records
+from shoal.api.dns.hosts import Host, node_host, read_host, service_host
+from shoal.api.dns.names import AddressName, Branch, NodeName, Reading, ServiceName, read_name
+from shoal.api.dns.query import HEADER
+from shoal.api.dns.records import Answer, Labels, Record, encode_glue, encode_name, encode_record, pointer
+from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, ReverseIndex
+from shoal.api.facade import Facade
+from shoal.api.facade.catalog import CatalogNode, Offer, TopicWatch, own_service
+from shoal.api.facade.service_health import Instance, read_instances
+from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.registration import OWN_SERVICE
+from shoal.scheduler import Steps
+
+ALIASES_MAX: Final = 4
+"""CNAME records in one answer. This also ends a loop."""
+GLUE_MAX: Final = 8
+"""Additional addresses for an SRV target that is itself the name of a service."""
+
+_ADDRESSES: Final = -1
+"""An internal query type that selects both A and AAAA."""
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The `dns_*` settings. Names are lowercase, and TTLs are in seconds."""
+
+    domains: tuple[Labels, ...]
+    node_ttl: int
+    service_ttls: Mapping[str, int]
+    negative_ttl: int
+    only_passing: bool
+    a_record_limit: int
+    truncate: bool
+
+    def service_ttl(self, service: str) -> int:
+        """Return the TTL for a service's exact name, or else for its longest prefix."""
+        keys = (service, *(f"{service[:length]}*" for length in range(len(service), -1, -1)))
+        return next((self.service_ttls[key] for key in keys if key in self.service_ttls), 0)
+
+
+@dataclass(slots=True)
+class Sources:
+    """The parts of the catalog that an answer was built from."""
+
+    indexes: dict[TopicWatch, int] = field(default_factory=dict)
+    """The index of each topic before it was read."""
+    is_cacheable: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class _Lookup:
+    """One name to resolve: the question's, or the target of a CNAME or SRV record."""
+
+    type: int
+    domain: Labels
+    owner: bytes
+    """The owner name to give the records."""
+    sources: Sources
+
+
+@dataclass(frozen=True, slots=True)
+class _Found:
+    """What a name that exists has for one type: records, an alias or nothing."""
+
+    records: tuple[Record, ...] = ()
+    alias: Labels = ()
+    ttl: int = 0
+    """Of the alias."""
+    limit: int = 0
+
+
+class Zone:
+    """The records of all domains and of the reverse zones."""
+
+    def __init__(self, facade: Facade, options: Options) -> None:
+        self._facade = facade
+        self._catalog = facade.catalog
+        self._options = options
+        self._domains = sorted((*options.domains, *REVERSE_ZONES), key=len, reverse=True)
+        self._reverse = ReverseIndex(facade.catalog, options.domains[0])
+        self._datacenters: tuple[int, set[str]] = (0, set())
+
+    def domain_of(self, name: Labels) -> Labels:
+        """Return the longest domain that contains a name, or nothing."""
+        return next((domain for domain in self._domains if name[-len(domain) :] == domain), ())
+
+    def answer(self, wire_name: bytes, type: int, sources: Sources) -> Steps[Answer]:
+        """Resolve a name in one of the domains, following aliases within them. Adds what it reads to `sources`."""
+        name = records.decode_name(wire_name)
+        lookup = _Lookup(type, self.domain_of(name), pointer(HEADER.size), sources)
+        self._watch(sources, TopicWatch("nodes"))
+        if name == lookup.domain and type in (SOA, NS, ANY):
+            return self._answer_apex(lookup)
+        found = yield from self._find(name, lookup)
+        if found is None:
+            return Answer(Rcode.NXDOMAIN, authority=(self._soa(lookup.domain),))
+        aliases: list[Record] = []
+        end, visited = HEADER.size + len(wire_name) + 4, {name}
+        while found.alias:
+            name, target = found.alias, encode_name(found.alias)
+            aliases.append(Record(encode_record(lookup.owner, CNAME, found.ttl, target)))
+            end += len(aliases[-1].wire)
+            if type in (CNAME, ANY) or len(aliases) == ALIASES_MAX or name in visited or not self.domain_of(name):
+                return Answer(aliases=tuple(aliases))
+            visited.add(name)
+            lookup = replace(lookup, domain=self.domain_of(name), owner=pointer(end - len(target)))
+            found = (yield from self._find(name, lookup)) or _Found()
+        authority = () if found.records else (self._soa(lookup.domain),)
+        return Answer(Rcode.NOERROR, tuple(aliases), found.records, authority, found.limit)
+
+    def _watch(self, sources: Sources, *watches: TopicWatch) -> None:
+        for watch in watches:
+            sources.indexes.setdefault(watch, self._catalog.index(watch))
+
+    def _readings(self, name: Labels) -> Iterator[Reading]:
+        domain = self.domain_of(name)
+        if domain not in self._options.domains:
+            return iter(())
+        index = self._catalog.index(TopicWatch("nodes"))
+        if self._datacenters[0] != index:
+            self._datacenters = (index, set(map(str.lower, self._catalog.datacenters())))
+        return read_name(name[: -len(domain)], self._catalog.datacenter.lower(), self._datacenters[1])
+
+    def _find(self, name: Labels, lookup: _Lookup) -> Steps[_Found | None]:
+        """Return what the first reading with records or an alias has, or None if the name does not exist."""
+        if lookup.domain in REVERSE_ZONES:
+            return (yield from self._find_reverse(name, lookup))
+        result = None
+        for reading in self._readings(name):
+            found: _Found | None
+            match reading:
+                case ServiceName():
+                    found = yield from self._find_service(reading, lookup)
+                case NodeName():
+                    found = yield from self._find_node(reading, lookup)
+                case AddressName(address):
+                    found = _Found(_address_records([address], self._options.node_ttl, lookup))
+                case Branch():
+                    found = _Found()
+            if found is not None and (found.records or found.alias):
+                return found
+            result = result or found
+        return result
+
+    def _find_reverse(self, name: Labels, lookup: _Lookup) -> Steps[_Found | None]:
+        self._watch(lookup.sources, *REVERSE_WATCHES)
+        target = yield from self._reverse.find(name)
+        if target and lookup.type in (PTR, ANY):
+            return _Found((Record(encode_record(lookup.owner, PTR, self._options.node_ttl, target)),))
+        return None if target is None else _Found()
+
+    # --- nodes ----------------------------------------------------------------------------------
+
+    def _node(self, name: str) -> CatalogNode | None:
+        """Find a node by its lowercase name only. The catalog also accepts IDs and `name.region`."""
+        node = self._catalog.node(name)
+        return node if node is not None and node.name.lower() == name else None
+
+    def _find_node(self, name: NodeName, lookup: _Lookup) -> Steps[_Found | None]:
+        node, ttl = self._node(name.node), self._options.node_ttl
+        if node is None or node.datacenter.lower() != name.datacenter:
+            for other in self._catalog.nodes():
+                if other.name.lower().endswith(f".{name.node}") and other.datacenter.lower() == name.datacenter:
+                    return _Found()
+                yield
+            return None
+        host = node_host(node)
+        if host.alias:
+            return _Found(alias=host.alias, ttl=ttl)
+        meta = node.meta.items() if lookup.type in (TXT, ANY) else ()
+        texts = dict.fromkeys(records.txt_record(lookup.owner, ttl, key, value) for key, value in meta)
+        return _Found((*_address_records(list(host.addresses), ttl, lookup), *texts))
+
+    def _node_target(self, node: CatalogNode, host: Host, domain: Labels) -> tuple[bytes, tuple[bytes, ...]]:
+        """Return a name that resolves to a node with an IP address, and the addresses of that name."""
+        target = _qualify((*node.name.split("."), "node"), node.datacenter, domain)
+        owner = node if node.name.islower() else self._node(node.name.lower())  # names may differ only in case
+        if target and owner is not None and owner.member_id == node.member_id:
+            return target, host.addresses
+        return _address_target(host, node.datacenter, domain)
+
+    # --- services -------------------------------------------------------------------------------
+
+    def _find_service(self, name: ServiceName, lookup: _Lookup) -> Steps[_Found | None]:
+        self._watch(lookup.sources, TopicWatch("service", name.service))
+        if name.service == OWN_SERVICE:
+            self._watch(lookup.sources, TopicWatch("checks"))
+        statuses = (CheckStatus.PASSING,) if self._options.only_passing else (CheckStatus.PASSING, CheckStatus.WARNING)
+        located: list[tuple[Instance, Host | None]] = []
+        is_branch = False
+        for instance in (yield from read_instances(self._offers(name), self._catalog.checks_of)):
+            if instance.status in statuses:
+                if _matches(instance, name):
+                    located.append((instance, self._own_host(instance)))
+                else:
+                    is_branch |= any(tag.lower().endswith(f".{name.tag}") for tag in instance.service.value.tags)
+            yield
+        if not located:
+            return _Found() if is_branch else None
+        ttl = self._options.service_ttl(name.service)
+        if lookup.type == SRV:
+            return _Found((yield from self._srv_records(located, ttl, lookup)))
+        addresses: list[bytes] = []
+        aliases: set[Labels] = set()
+        for instance, own in located:
+            host = own or node_host(instance.node)
+            addresses += host.addresses
+            aliases.update([host.alias] if host.alias else [])
+            yield
+        if addresses or not aliases:
+            return _Found(_address_records(addresses, ttl, lookup), limit=self._options.a_record_limit)
+        lookup.sources.is_cacheable &= len(aliases) == 1  # a name can have only one CNAME, so each query picks anew
+        return _Found(alias=choice(list(aliases)), ttl=ttl)
+
+    def _offers(self, name: ServiceName) -> Iterator[Offer]:
+        """Yield the nodes of a service. Those of other datacenters have no instances, but still end a step."""
+        offers = self._catalog.instances(name.service)
+        if name.service == OWN_SERVICE:
+            members = (node for node in self._catalog.nodes() if not node.is_external)
+            offers = chain(((node, [own_service(node)]) for node in members), offers)
+        for node, services in offers:
+            yield node, services if node.datacenter.lower() == name.datacenter else ()
+
+    def _own_host(self, instance: Instance) -> Host | None:
+        """Return an instance's own location, or None if it has no address or names itself, and so uses its node's."""
+        if not instance.service.value.address:
+            return None
+        host = service_host(instance.service.value)
+        readings = self._readings(host.alias) if host.alias else ()
+        return None if any(isinstance(one, ServiceName) and _matches(instance, one) for one in readings) else host
+
+    def _srv_records(
+        self, located: list[tuple[Instance, Host | None]], ttl: int, lookup: _Lookup
+    ) -> Steps[tuple[Record, ...]]:
+        found: dict[Record, None] = {}
+        alias_glue: dict[Labels, tuple[bytes, ...]] = {}
+        for instance, own in located:
+            yield
+            node, service = instance.node, instance.service.value
+            host = own or node_host(node)
+            if host.alias:
+                if host.alias not in alias_glue:
+                    alias_glue[host.alias] = yield from self._alias_glue(host.alias, lookup.sources)
+                target, glue = encode_name(host.alias), alias_glue[host.alias]
+            elif host.addresses:
+                if own is None:
+                    target, addresses = self._node_target(node, host, lookup.domain)
+                else:
+                    target, addresses = _address_target(host, node.datacenter, lookup.domain)
+                glue = encode_glue(addresses, ttl)
+            else:
+                continue
+            weight = service.weights[instance.status is CheckStatus.WARNING]
+            found[records.srv_record(lookup.owner, ttl, weight, service.port, target, glue)] = None
+        return tuple(found)
+
+    def _alias_glue(self, name: Labels, sources: Sources) -> Steps[tuple[bytes, ...]]:
+        """Return the address records of an SRV target, if it is in one of the domains."""
+        domain = self.domain_of(name)
+        found = (yield from self._find(name, _Lookup(_ADDRESSES, domain, b"", sources))) if domain else None
+        return () if found is None else tuple(record.wire for record in found.records[:GLUE_MAX])
+
+    # --- the domain itself ----------------------------------------------------------------------
+
+    def _name_server(self, domain: Labels) -> tuple[bytes, tuple[bytes, ...]]:
+        """Return this node's name and addresses."""
+        domain = self._options.domains[0] if domain in REVERSE_ZONES else domain
+        node = self._catalog.node(self._facade.members.local_id)
+        if node is None:  # it has left the cluster, and is no longer in the catalog
+            config = self._facade.config
+            return _address_target(read_host((config.advertise or config.bind).host, {}), config.datacenter, domain)
+        return self._node_target(node, node_host(node), domain)
+
+    def _soa(self, domain: Labels) -> Record:
+        server, _ = self._name_server(domain)
+        mailbox = encode_name(("hostmaster", *domain))
+        return records.soa_record(encode_name(domain), self._options.negative_ttl, server, mailbox, int(time.time()))
+
+    def _answer_apex(self, lookup: _Lookup) -> Answer:
+        lookup.sources.is_cacheable = False  # the serial number is the current time
+        server, addresses = self._name_server(lookup.domain)
+        ttl = self._options.node_ttl
+        ns = records.ns_record(lookup.owner, ttl, server, encode_glue(addresses, ttl))
+        if lookup.type == SOA:
+            return Answer(records=(self._soa(lookup.domain),), authority=(ns,))
+        return Answer(records=(ns,) if lookup.type == NS else (self._soa(lookup.domain), ns))
+
+
+def _matches(instance: Instance, name: ServiceName) -> bool:
+    service = instance.service.value
+    if (service.name.lower(), instance.node.datacenter.lower()) != (name.service, name.datacenter):
+        return False
+    return not name.tag or name.tag in map(str.lower, service.tags)
+
+
+def _address_records(addresses: list[bytes], ttl: int, lookup: _Lookup) -> tuple[Record, ...]:
+    """Return one record for each distinct address of the requested type."""
+    return tuple(
+        Record(encode_record(lookup.owner, type, ttl, address))
+        for address in dict.fromkeys(addresses)
+        if lookup.type in (type := records.address_type(address), ANY, _ADDRESSES)
+    )
+
+
+def _address_target(host: Host, datacenter: str, domain: Labels) -> tuple[bytes, tuple[bytes, ...]]:
+    """Return the `HEX.addr` name of a host's main address, and the addresses of that name."""
+    return _qualify((host.addresses[0].hex(), "addr"), datacenter, domain), host.addresses[:1]
+
+
+def _qualify(labels: Labels, datacenter: str, domain: Labels) -> bytes:
+    """Encode a name in a datacenter. A datacenter's name can be one character too long for a label; then omit it."""
+    return encode_name((*labels, datacenter, *domain) if encode_name((datacenter,)) else (*labels, *domain))
