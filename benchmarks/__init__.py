@@ -4,6 +4,7 @@
     python -m benchmarks compare   Shoal, Serf and kinship in the same run
     python -m benchmarks scale     CPU, memory, traffic and detection time by cluster size
     python -m benchmarks http      HTTP throughput, and failure detection under HTTP load
+    python -m benchmarks dns       CPU time per DNS query beside Consul, and failure detection during a flood
     python -m benchmarks micro     individual components
     python -m benchmarks check     regressions against baseline.json
 

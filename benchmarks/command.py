@@ -14,6 +14,7 @@ COMMANDS = {
     "compare": ("shoal.benchmarks.compare.command:command", "Compare Shoal with Serf and kinship in real clusters."),
     "scale": ("shoal.benchmarks.scale.command:command", "Measure how cost and detection time grow with cluster size."),
     "http": ("shoal.benchmarks.http.command:command", "Measure HTTP throughput and failure detection under load."),
+    "dns": ("shoal.benchmarks.dns.command:command", "Compare the cost of DNS queries with Consul's."),
     "micro": ("shoal.benchmarks.micro.command:command", "Measure individual components of a node."),
     "check": ("shoal.benchmarks.check.command:command", "Check for performance regressions against a baseline."),
 }

@@ -16,6 +16,7 @@ from shoal.simulations.processes.child import start_child
 Output = Mapping[str, Any]
 Readings = dict[str, Reading]
 PRODUCTS = {"shoal": "Shoal", "serf": "Serf", "kinship": "kinship"}
+TOOLS = PRODUCTS | {"consul": "Consul"}
 NODE_COUNT = 20
 
 
@@ -45,7 +46,7 @@ class Part:
         arguments = f"{self.arguments} {'--tiny' if is_tiny else self.sizes}".split()
         output = _run([sys.executable, "-m", "shoal.benchmarks", *arguments, "--json"])
         versions = output.get("versions", {}).items()  # what follows a tilde is Debian's revision
-        tools = {PRODUCTS[name]: version.partition("~")[0] for name, version in versions if name != "shoal"}
+        tools = {TOOLS[name]: version.partition("~")[0] for name, version in versions if name != "shoal"}
         if "client" in output:
             tools["wrk" if output["client"] == "wrk" else "the built-in HTTP client"] = ""
         command = f"python -m benchmarks {' '.join(arguments)}"
@@ -109,6 +110,10 @@ def _read_alarms(output: Output) -> Readings:
     return {f"{load}: {figure['name']}": _reading(figure) for load, alarm in loads for figure in alarm["figures"]}
 
 
+def _read_dns(output: Output) -> Readings:
+    return {figure["name"]: _reading(figure) for figure in output["figures"]}
+
+
 def _read_micro(output: Output) -> Readings:
     subjects = output["subjects"].items()
     return {f"{subject}: {figure['name']}": _reading(figure) for subject, figures in subjects for figure in figures}
@@ -126,6 +131,7 @@ PARTS = {
     "scale": Part("scale", "--nodes 200 --simulated 1000", _read_scale),
     "routes": Part("http --only routes", "--rounds 1", _read_routes),
     "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
+    "dns": Part("dns", "", _read_dns, is_optional=True),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
-"""Sized so that all of them together take about 18 minutes on two cores."""
+"""Sized so that all of them together take about 19 minutes on two cores."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from textwrap import fill
 
 from shoal.benchmarks.compare.row import ROWS
+from shoal.benchmarks.dns import measure as dns
 from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS
 from shoal.benchmarks.report.results import PartResult, Reading, Results
 from shoal.simulations.report.wording import figure
@@ -76,7 +77,7 @@ LOADS = {"none": "No load", "one": "One node loaded", "all": "All nodes loaded",
 TARGETS = {"shoal: kill_last": 4.0, "200 real: cpu": 0.7, "200 real: bytes": 300.0, "1,000 simulated: last": 11.0}
 """Upper bounds for readings whose benchmark has no absolute target of its own."""
 COMPARED = {row.our_key: row for row in ROWS}
-NOT_MEASURED = "Run `python -m benchmarks report --only messaging` to measure this table.\n"
+NOT_MEASURED = "Run `python -m benchmarks report --only {}` to measure this table.\n"
 
 Rows = Sequence[tuple[str, str, str]]
 
@@ -181,6 +182,21 @@ def _routes(part: PartResult) -> Table:
     return table
 
 
+def _dns(part: PartResult) -> Table:
+    table = Table(part, ["", "Shoal", "Consul", "Target"])
+    rows = [
+        (f"{kind} {count}", f"CPU per {kind} query, {count} instances", "µs", f"{ratio:g} times Consul's")
+        for count, ratio in dns.TARGETS.items()
+        for kind in dns.KINDS
+    ]
+    rows.append(("flood rate", "Queries answered during the flood", "/s", ""))
+    rows.append(("flood suspicions", "False suspicions during the DNS flood", "", "0"))
+    for key, label, unit, target in rows:
+        cells = [table.cell(f"{name}: {key}", label, unit, with_range=True) for name in ("shoal", "consul")]
+        table.rows.append([label, *cells, target])
+    return table
+
+
 def _micro(part: PartResult) -> Table:
     table = Table(part, ["Operation", "Cost"])
     for pattern, template, unit in MICRO:
@@ -230,9 +246,11 @@ def render_blocks(results: Results) -> dict[str, str]:
     }
     if "messaging" in results:
         tables["messaging"] = _messaging(results["messaging"])
+    if "dns" in results:
+        tables["dns"] = _dns(results["dns"])
     misses = [miss for table in tables.values() for miss in table.misses]
     return (
-        {"messaging": NOT_MEASURED}
+        {name: NOT_MEASURED.format(name) for name in ("messaging", "dns")}
         | {name: table.render(name) for name, table in tables.items()}
         | {
             "headlines": _headlines(results),
