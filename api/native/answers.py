@@ -674,6 +674,8 @@ class NodeHealthAnswer(TypedDict):
     services: int
     failing: int
     """The number of checks that are not passing, not counting maintenance."""
+    critical: int
+    """How many of the failing checks are critical."""
 
 
 class NodesAnswer(TypedDict):

@@ -204,13 +204,15 @@ def show_node(catalog: CatalogView, node: CatalogNode) -> Steps[Fields]:
 
 
 def _node_health(node: CatalogNode, service_count: int, checks: Sequence[ListedCheck]) -> NodeHealthAnswer:
+    statuses = Counter(one.check.status for one in checks if not one.check.is_maintenance)
     return {
         "node": node.name,
         "node_id": node.member_id,
         "status": worst_status(checks),
         "maintenance": maintenance_answer(NodeChecks(checks).node_maintenance),
         "services": service_count,
-        "failing": sum(one.check.status is not CheckStatus.PASSING and not one.check.is_maintenance for one in checks),
+        "failing": statuses.total() - statuses[CheckStatus.PASSING],
+        "critical": statuses[CheckStatus.CRITICAL],
     }
 
 

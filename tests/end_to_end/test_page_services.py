@@ -186,3 +186,14 @@ def test_services_are_accessible(page: Page, cluster: Cluster, width: int, is_da
         page.wait(f"!!document.querySelector({ready!r})")
         assert _violations(page) == [], fragment
         assert page.evaluate("document.documentElement.scrollWidth") <= width
+
+
+def test_maintenance_does_not_make_a_member_critical(page: Page, tmp_path: Path) -> None:
+    """A service in maintenance is a critical check in the API, but the member's mark follows its other checks."""
+    with running_cluster(tmp_path, 1, "--consul-http", "127.0.0.1:0") as cluster:
+        register(cluster.seed, "web", 80)
+        consul(cluster.seed).send("PUT", "/v1/agent/service/maintenance/web-n1", {"enable": "true"})
+        page.open(f"{cluster.seed.url}/ui/")
+        page.wait("!!document.querySelector('tr[data-id] .maintenance')")
+        report(cluster.seed, "", "Disk", "warning", "87% full")
+        page.wait("!!document.querySelector('tr[data-id] .warning')")

@@ -24,7 +24,8 @@ const COLUMNS = [
 /** Return the worst state of a member's checks, given its entry in the list of unhealthy nodes. */
 function worstCheck(checks) {
   if (!checks) return "passing";
-  return checks.maintenance || !checks.failing ? "maintenance" : checks.status;
+  if (checks.maintenance || !checks.failing) return "maintenance";
+  return checks.critical ? "critical" : "warning";
 }
 
 function statusCell({ status, checks, health }) {
