@@ -52,6 +52,7 @@ nav:
       - Running a cluster: machines.md
       - Packages and containers: deploy.md
       - Services and health checks: services.md
+      - DNS: dns.md
       - Events, queries and messages: events.md
       - Event handlers: handlers.md
       - Webhooks: webhooks.md
