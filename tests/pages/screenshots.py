@@ -11,7 +11,7 @@ from tests.end_to_end.sample_services import cluster_with_services, report
 from tests.pages.svg import PICTURES
 
 WIDTH = 1280
-PAUSE_S = 6.0
+PAUSE_S = 8.0
 """Between incidents, so that they are apart on the timeline."""
 
 
@@ -48,7 +48,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as root, cluster_with_services(Path(root), 8) as cluster, open_browser() as page:
         url = f"{cluster.seed.url}/ui/"
         stage_incidents(cluster)
-        capture(page, f"{url}#timeline?range=1m", "#timeline svg", "timeline", 720)
+        capture(page, f"{url}#timeline?range=1m", "#timeline svg", "timeline", 1030)
         capture(page, f"{url}#members/n4", "#details .story", "members", 700)
         capture(page, f"{url}#services", "[data-service]", "services", 420)
         capture(page, f"{url}#services/web", ".instance", "service", 760)
