@@ -139,6 +139,7 @@ release: test test-long docs
 pictures: setup
 	$(BIN)/python -m tests.pages.diagram
 	$(BIN)/python -m tests.pages.terminal
+	$(BIN)/python -m tests.pages.screenshots
 
 # Three of the clients install the same top-level module, `consul`, so each gets its own folder. Their dependencies are
 # in the development lock.

@@ -53,6 +53,7 @@ nav:
       - Packages and containers: deploy.md
       - Services and health checks: services.md
       - DNS: dns.md
+      - Dashboard: dashboard.md
       - Events, queries and messages: events.md
       - Event handlers: handlers.md
       - Webhooks: webhooks.md
