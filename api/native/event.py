@@ -231,7 +231,9 @@ def event_answer(event: Event) -> AnyEventAnswer:
         }
     if isinstance(change, CheckChange):
         answer: CheckEventAnswer = {
-            **header,
+            "index": header["index"],
+            "time": header["time"],
+            "at": header["at"],
             "event": change.kind.value,
             "node": change.node,
             "service": "" if change.service is None else change.service.name,

@@ -324,7 +324,7 @@ class Client(HttpClient):
         """Return the services that are registered on this agent."""
         return self.request("GET", "/v1/cluster/registrations", answer=answers.RegistrationsAnswer)
 
-    def register(self, name: str, port: int = 0, **fields: object) -> answers.RegistrationAnswer:
+    def register(self, /, name: str, port: int = 0, **fields: object) -> answers.RegistrationAnswer:
         """Register a service on the agent, replacing any service with the same ID and its checks.
 
             client.register("web", 8080, tags=["v1"], checks=[{"tcp": "127.0.0.1:8080", "interval": "5s"}])

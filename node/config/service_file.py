@@ -6,8 +6,9 @@ from typing import Any
 from shoal.node.config.definition_rules import DefinitionRules, find_blocks
 from shoal.node.config.definitions import CONSUL_SUFFIXES, KEYS, DefinitionReader, read_consul_file
 from shoal.node.config.duplicate_keys import occurrences
-from shoal.node.config.files import read_config_text, read_toml
+from shoal.node.config.files import read_config_text
 from shoal.node.config.parse import ConfigError
+from shoal.node.config.toml import read_toml
 
 
 def read_service_file(file: Path) -> tuple[list[dict[str, Any]], tuple[str, ...]]:
