@@ -16,7 +16,7 @@ from shoal.node.cli.root import shoal
 from shoal.node.cli.up_screen import ClusterLines
 from shoal.node.storage.file_access import explain_exposure
 from shoal.node.up.child import ChildAgent
-from shoal.node.up.cluster import LocalCluster
+from shoal.node.up.cluster import LocalCluster, _write_environment
 from shoal.simulations.cli.root import simulations
 
 AWKWARD = "it's my --dir $HOME (1)"
@@ -67,7 +67,8 @@ def test_hints_of_up_run_elsewhere(
     rows = [SimpleNamespace(responds=False, awareness=0)] * 3
     ClusterLines().show([], list(LocalCluster(SimpleNamespace(children=children), None, None)._hints(rows)))
     output = capsys.readouterr().out
-    (export,) = re.findall(r"export SHOAL_DATA_DIR.*", output)
+    (export,) = re.findall(r"^  \. .*", output, re.MULTILINE)
+    _write_environment(children[0])
     assert paste(f'{export}; echo "$SHOAL_DATA_DIR"', tmp_path) == f"{base / 'n1'}\n"
     restarts = re.findall(r"to restart it:\n((?:.*\\\n)*.*)", output)
     for child, command in zip(children[1:], restarts, strict=True):

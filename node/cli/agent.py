@@ -77,6 +77,9 @@ def up(node_count: int, profile: str, base_dir: Path | None, keep: bool, once: b
     the others detect the failure; the command to restart it appears below the table. Ctrl-C stops all nodes and deletes
     their data, unless you pass --base-dir or --keep. If the output is not a terminal, each change is printed as a line.
 
+    Every node also serves the Consul API and DNS. The first node uses ports 8500 and 8600 if they are free. The
+    commands below the table show the actual ports, and a file to source that points `shoal` at the cluster.
+
     \b
     Examples:
       shoal up

@@ -1,17 +1,19 @@
 """Runs a local cluster of agent processes, and cleans up after it.
 
 Each node listens on loopback, on ports that the system picks, and has a data directory under one base directory. The
-first node is the seed. The nodes never outlive this process: they leave when it stops, and die if it is killed.
+first node is the seed, and serves the Consul API and DNS on their usual ports if those are free. The nodes never
+outlive this process: they leave when it stops, and die if it is killed.
 """
 
 import contextlib
 import shlex
 import shutil
 import signal
+import socket
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -36,6 +38,9 @@ LEAVE_TIMEOUT_S = 8.0
 REFRESH_S = 0.5
 POLL_S = 0.05
 """The interval for checking whether a node has started or exited."""
+
+USUAL_PORTS = {"--consul-http": 8500, "--dns": 8600}
+"""The optional listeners that every node enables, with the ports that the first node prefers."""
 
 COMMAND_WIDTH = 70
 """With its indent and backslash, a line of this width fits into 80 columns."""
@@ -90,7 +95,7 @@ def run_up(plan: ClusterPlan, open_screen: Callable[[], ClusterScreen]) -> int:
     ):
         cluster = LocalCluster(watch, signals, screen)
         try:
-            cluster.start()
+            cluster.start({} if plan.once else USUAL_PORTS)
             return cluster.watch_once() if plan.once else cluster.watch()
         except KeyboardInterrupt:
             return EXIT_INTERRUPTED
@@ -120,10 +125,25 @@ class LocalCluster:
         self._screen = screen
         self._shown_at = float("-inf")
 
-    def start(self) -> None:
-        """Start the seed, then all other nodes in parallel, and wait until they listen."""
-        self._start_together(self.children[:1])
+    def start(self, ports: Mapping[str, int]) -> None:
+        """Start the seed, then all other nodes in parallel, and wait until they listen.
+
+        The seed uses those of `ports` that are free. They are keyed by flag, like `USUAL_PORTS`.
+        """
+        seed, options = self.children[0], self.children[0].options
+        free = {flag: port for flag, port in ports.items() if _is_free(port)}
+        for child in self.children:
+            child.options += _listener_flags(free if child is seed else {})
+        try:
+            self._start_together([seed])
+        except UpError:
+            if not free or not seed.ended:
+                raise
+            seed.options = options + _listener_flags({})  # another program may have taken a port since the check
+            self._start_together([seed])
         self._start_together(self.children[1:])
+        for child in self.children:
+            _write_environment(child)
 
     def watch(self) -> int:
         """Display the cluster until a signal arrives, and return the exit code."""
@@ -226,8 +246,12 @@ class LocalCluster:
         if living:
             shoal, first, victim = shoal_command(), living[0], (gone or living)[-1]
             yield "Press Ctrl-C to stop. Try these in another terminal:"
-            yield f"  export SHOAL_HTTP_ADDR={first.url}"
-            yield f"  export SHOAL_DATA_DIR={quote_path(first.data_dir)}"
+            yield f"  . {quote_path(_environment_path(first))}"
+            yield f"  {shoal} services register web --port 8080"
+            if dns := first.listening.get("dns"):
+                yield f"  dig @127.0.0.1 -p {dns.rpartition(':')[2]} +short web.service.consul"
+            if consul := first.listening.get("consul_http"):
+                yield f"  curl {consul}/v1/health/service/web"
             if not gone:
                 yield f"  kill -9 {victim.pid}"
             yield f"  {shoal} members"
@@ -244,6 +268,36 @@ class LocalCluster:
             )
             # one hint, because a pipe prints each hint only once and two commands can have lines in common
             yield "\n    ".join(["  to restart it:", *_wrap_command(shoal_command(), arguments)])
+
+
+def _is_free(port: int) -> bool:
+    """Return whether a loopback port can be bound for both TCP and UDP."""
+    try:
+        with socket.create_server(("127.0.0.1", port)), socket.socket(type=socket.SOCK_DGRAM) as datagrams:
+            datagrams.bind(("127.0.0.1", port))
+    except OSError:
+        return False
+    return True
+
+
+def _listener_flags(ports: Mapping[str, int]) -> tuple[str, ...]:
+    """Return the flags that enable the optional listeners. The system picks any port that is not given."""
+    return tuple(word for flag in USUAL_PORTS for word in (flag, f"127.0.0.1:{ports.get(flag, 0)}"))
+
+
+def _environment_path(child: ChildAgent) -> Path:
+    return child.directory / f"{child.name}.env"
+
+
+def _write_environment(child: ChildAgent) -> None:
+    """Write a shell script that points the `shoal` command at a node, and puts the command on the PATH."""
+    lines = [f"export SHOAL_HTTP_ADDR={child.url}", f"export SHOAL_DATA_DIR={quote_path(child.data_dir)}"]
+    if (Path(sys.executable).parent / "shoal").exists():
+        lines.append(f'export PATH={quote_path(Path(sys.executable).parent)}:"$PATH"')
+    try:
+        _environment_path(child).write_text("\n".join([*lines, ""]), errors="surrogateescape")
+    except OSError as error:
+        raise UpError(f"{_environment_path(child)} cannot be written: {error.strerror}") from None
 
 
 def _wrap_command(program: str, arguments: Sequence[str]) -> list[str]:

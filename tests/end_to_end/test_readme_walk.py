@@ -4,6 +4,7 @@ import fcntl
 import os
 import pty
 import re
+import shutil
 import signal
 import struct
 import subprocess
@@ -17,15 +18,19 @@ from time import monotonic
 
 import pytest
 
+from shoal.client import Client
 from shoal.simulations.processes.port_block import free_port
 from tests.deploy.source import copy_source
 
 ROOT = Path(__file__).parents[2]
 
 
-def _read_examples(page: str) -> list[tuple[str, str]]:
-    """Return each command on a page, and the lines that are shown below it."""
+def _read_examples(page: str, section: str = "") -> list[tuple[str, str]]:
+    """Return each command on a page or in one of its sections, and the lines that are shown below it."""
     text = (ROOT / page).read_text()
+    if section:
+        text = text.partition(f"# {section}\n")[2].partition("\n#")[0]
+        assert text, section
     return re.findall(r"^    \$ ((?:.+\\\n)*.+)\n((?:    [^$\n].*\n)*)", text, re.MULTILINE)
 
 
@@ -141,12 +146,53 @@ def test_readme_prints_what_the_page_shows(tmp_path: Path) -> None:
     running = [up]
     try:
         printed = up.wait_for("(?s)(alive 5/5.*){5}force-leave n5")
-        environ |= dict(re.findall(r"export (SHOAL_\w+)=(\S+)", printed))
+        source = re.findall(r"\. /\S+\.env", printed)[-1]
         os.kill(int(re.findall(r"kill -9 (\d+)", printed)[-1]), signal.SIGKILL)
         up.wait_for("failed 4/4")
-        for command, expected in _read_examples("README.md"):
-            running.append(Terminal(command, tmp_path, environ))
+        for command, expected in _read_examples("README.md", "Watch a node fail"):
+            running.append(Terminal(f"{source}; {command}", tmp_path, environ))
             running[-1].show(expected)
+    finally:
+        for terminal in reversed(running):
+            terminal.end()
+
+
+@pytest.mark.end_to_end
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("dig"), reason="dig is not installed")
+def test_readme_leads_to_a_service_that_dns_follows(tmp_path: Path) -> None:
+    """Five commands give a service that dig resolves and the dashboard lists, until its check fails."""
+    up = Terminal("shoal up", tmp_path, _environ() | {"TMPDIR": str(tmp_path)})
+    running = [up]
+    try:
+        printed = up.wait_for("(?s)(alive 5/5.*){5}force-leave n5")
+        places = {"8080": str(free_port()), "8600": re.findall(r"dig \S+ -p (\d+)", printed)[-1]}
+        _, *examples = _read_examples("README.md", "Find a service")
+        server, register, dig, ui = [
+            (re.sub("|".join(places), lambda found: places[found[0]], command), shown) for command, shown in examples
+        ]
+        source = re.findall(r"\. /\S+\.env", printed)[-1]
+        environ = _environ() | {"PATH": os.environ["PATH"], "BROWSER": "true"}
+
+        def run(command: str) -> str:
+            typed = ["bash", "-c", f"{source}; {command}"]
+            return subprocess.run(typed, cwd=ROOT, env=environ, capture_output=True, text=True, check=True).stdout
+
+        def resolves_to(expected: str) -> None:
+            deadline = monotonic() + PATIENCE_S
+            while (found := run(dig[0]).strip()) != expected:
+                assert monotonic() < deadline, found
+                select([], [], [], 0.1)
+
+        running.append(Terminal(f"{source}; exec {server[0].removesuffix(' &')}", ROOT, environ))
+        assert run(register[0]).strip() == register[1].strip()
+        resolves_to(dig[1].strip())
+        dashboard = Client(re.findall(r"http://[\d.:]+", run(ui[0]))[0])
+        assert [(one["name"], one["passing"]) for one in dashboard.services()["services"]] == [("web", 1)]
+        assert Client(re.findall(r"curl (http://[\d.:]+)", printed)[-1]).get("/v1/health/service/web")
+        running.pop().end(signal.SIGTERM)
+        resolves_to("")
+        assert "critical" in run("shoal services web")
     finally:
         for terminal in reversed(running):
             terminal.end()
