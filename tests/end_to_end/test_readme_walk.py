@@ -146,7 +146,7 @@ def test_readme_prints_what_the_page_shows(tmp_path: Path) -> None:
     running = [up]
     try:
         printed = up.wait_for("(?s)(alive 5/5.*){5}force-leave n5")
-        source = re.findall(r"\. /\S+\.env", printed)[-1]
+        source = _find_source_command(printed)
         os.kill(int(re.findall(r"kill -9 (\d+)", printed)[-1]), signal.SIGKILL)
         up.wait_for("failed 4/4")
         for command, expected in _read_examples("README.md", "Watch a node fail"):
@@ -171,7 +171,7 @@ def test_readme_leads_to_a_service_that_dns_follows(tmp_path: Path) -> None:
         server, register, dig, ui = [
             (re.sub("|".join(places), lambda found: places[found[0]], command), shown) for command, shown in examples
         ]
-        source = re.findall(r"\. /\S+\.env", printed)[-1]
+        source = _find_source_command(printed)
         environ = _environ() | {"PATH": os.environ["PATH"], "BROWSER": "true"}
 
         def run(command: str) -> str:
@@ -227,6 +227,11 @@ def test_readme_installs_and_joins_two_machines(tmp_path: Path) -> None:
         for terminal in reversed(running):
             terminal.end()
     assert len(running) == len(commands) - 1
+
+
+def _find_source_command(printed: str) -> str:
+    """Return the command that sources the cluster's environment. A long path is wrapped over several lines."""
+    return ". " + "".join(re.findall(r"\.\s+(/[^.]+\.\s*e\s*n\s*v)", printed)[-1].split())
 
 
 def _environ() -> dict[str, str]:
