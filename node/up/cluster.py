@@ -208,7 +208,8 @@ class LocalCluster:
     def _start_together(self, children: Sequence[ChildAgent]) -> None:
         for child in children:
             try:
-                child.log_path.unlink(missing_ok=True)
+                if child.process is None:  # a second attempt appends to the log
+                    child.log_path.unlink(missing_ok=True)
                 child.spawn(join=self._seeds(child))
             except OSError as error:
                 raise UpError(f"{child.name} cannot be started: {error}") from None

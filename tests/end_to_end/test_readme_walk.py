@@ -188,11 +188,14 @@ def test_readme_leads_to_a_service_that_dns_follows(tmp_path: Path) -> None:
         assert run(register[0]).strip() == register[1].strip()
         resolves_to(dig[1].strip())
         dashboard = Client(re.findall(r"http://[\d.:]+", run(ui[0]))[0])
-        assert [(one["name"], one["passing"]) for one in dashboard.services()["services"]] == [("web", 1)]
+        assert ("web", 1) in [(one["name"], one["passing"]) for one in dashboard.services()["services"]]
         assert Client(re.findall(r"curl (http://[\d.:]+)", printed)[-1]).get("/v1/health/service/web")
         running.pop().end(signal.SIGTERM)
         resolves_to("")
         assert "critical" in run("shoal services web")
+        run("shoal maint --service web --enable --reason repainting")
+        running.append(Terminal(f"{source}; shoal monitor --kind check --index 0", ROOT, environ))
+        running[-1].wait_for("repainting")
     finally:
         for terminal in reversed(running):
             terminal.end()

@@ -15,6 +15,7 @@ import subprocess
 import sys
 import termios
 from html import escape
+from pathlib import Path
 from select import select
 from time import monotonic
 
@@ -70,7 +71,8 @@ def record() -> tuple[list[str], list[str]]:
 
     try:
         frames = [read_until(r"(?s)(alive 5/5.*){5}kill -9 \d+.*force-leave")]
-        settings = dict(re.findall(r"export (\w+)=([^\x1b\s]+)", frames[0]))
+        script = Path(re.findall(r"/\S+\.env", frames[0])[0]).read_text()
+        settings = dict(re.findall(r"export (SHOAL_\w+)=(\S+)", script))
         pid = int(re.findall(r"kill -9 (\d+)", frames[0])[0])
         os.kill(pid, signal.SIGKILL)
         frames += [read_until(r"suspect 4/4(?s:.*)force-leave"), read_until(r"failed 4/4(?s:.*)force-leave")]

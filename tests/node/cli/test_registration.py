@@ -93,11 +93,9 @@ async def test_maintenance_shows_with_its_reason(flag, scope):
     async with agent() as (client, run):
         await client.register("web", 80)
         name = next(one["name"] for one in (await client.members())["members"] if one["is_local"])
-        index = (await client.members())["index"]
         await run(f"maint {flag} --enable --reason repainting")
         for command in ("maint", "services", "services web", *(["members"] if scope == "node" else [])):
             assert "repainting" in await run(command), command
-        assert "repainting" in await run(f"monitor --kind check --index {index} --count 1")
         (instance,) = (await client.node(name))["instances"]
         assert instance["maintenance"] == {"scope": scope, "reason": "repainting"}
         (summary,) = await run("services --json")
