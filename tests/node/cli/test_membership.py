@@ -159,3 +159,12 @@ def test_tags_refuses_what_is_not_a_tag(agent: FakeAgent, run: Run, tag: str) ->
     """An invalid tag is a usage error, and no request is made."""
     assert run("tags", "--set", tag).exit_code == 2
     assert agent.asked == []
+
+
+def test_force_leave_identifies_a_member_whose_name_is_shared(agent: FakeAgent, run: Run) -> None:
+    members = three_members()
+    members["members"][2]["name"] = "n2~ABCD"
+    agent.answer(MEMBERS, members)
+    agent.routes["PUT /v1/agent/force-leave"] = Reply()
+
+    assert members["members"][1]["id"] in run("force-leave", "n2").stdout

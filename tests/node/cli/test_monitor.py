@@ -184,3 +184,12 @@ def test_monitor_shows_a_user_event_on_one_safe_line(agent: FakeAgent, run: Run,
 
     assert line.isprintable()
     assert all(word in line for word in ("deploy", "n3", "\\x1b"))
+
+
+def test_monitor_adds_the_id_once_a_name_has_changed_hands(agent: FakeAgent, run: Run) -> None:
+    other = ID_3[:-4] + "ZZZZ"
+    agent.routes[EVENTS] = stream(OPENING, event(41), event(42).replace(ID_3.encode(), other.encode()), event(43))
+
+    first, second, third = run("monitor", "--count", "3").stdout.splitlines()
+
+    assert (ID_3 in first, other in second, ID_3 in third) == (False, True, True)
