@@ -59,7 +59,7 @@ SETUP = (
 """Requests that give the agent something to show, and two that fail. `{gossip}` and `{id}` are the second agent's."""
 NOT_READ = re.compile(
     r"/events$|/queries$|/messages$|/stream$|/monitor$|/join/|/force-leave/|/deregister/|/check/(pass|warn|fail)/"
-    r"|^/ui/<|/host$|/openapi|^/docs"
+    r"|/logs$|/debug$|^/ui/<|/host$|/openapi|^/docs"
 )
 """GET routes that stream, change something, describe the machine or serve files. Only their existence is recorded."""
 COMMANDS = (
