@@ -3,14 +3,12 @@
 import time
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import TYPE_CHECKING, TypedDict
+from typing import TypedDict
 
-from shoal.api.native.answers import InstancesAnswer, MembersAnswer
 from shoal.node.client.error import ClientError, RefusedError, UnreachableError, WaitTimeoutError
-from shoal.node.client.exchange import segment
-
-if TYPE_CHECKING:
-    from shoal.node.client.http import Client
+from shoal.node.client.exchange import HttpClient, segment
+from shoal.node.client.members import MEMBERS_PATH, read_members
+from shoal.node.client.response import expect
 
 POLL_S = 0.25
 REQUEST_TIMEOUT_MIN_S = 1.0
@@ -32,15 +30,14 @@ class _NotReadyError(Exception):
 
 
 def wait_until_ready(
-    connect: Callable[[], "Client"], members: int | None, service: str | None, timeout_s: float
+    connect: Callable[[], HttpClient], members: int | None, service: str | None, timeout_s: float
 ) -> WaitResult:
     """Implement `Client.wait`. Each attempt calls `connect`, because a starting agent may not have a token file yet."""
-    path = None if service is None else f"/v1/cluster/services/{segment(service)}"
     started, was_rejected = time.monotonic(), False
     deadline = started + timeout_s
     while True:
         try:
-            alive, passing = _check(connect, members, path, deadline)
+            alive, passing = _check(connect, members, service, deadline)
         except (_NotReadyError, UnreachableError) as error:
             reason = str(error)
         except RefusedError as error:
@@ -58,7 +55,7 @@ def wait_until_ready(
 
 
 def _check(
-    connect: Callable[[], "Client"], members: int | None, service_path: str | None, deadline: float
+    connect: Callable[[], HttpClient], members: int | None, service: str | None, deadline: float
 ) -> tuple[int | None, int | None]:
     """Return the numbers of alive members and passing instances, or raise if they are not sufficient."""
     try:
@@ -67,17 +64,15 @@ def _check(
         raise _NotReadyError(error) from None
     timeout_s = max(REQUEST_TIMEOUT_MIN_S, min(client.timeout_s, deadline - time.monotonic()))
     alive = passing = None
-    if members is None and service_path is None:
+    if members is None and service is None:
         client.call("GET", "/readyz", timeout_s=timeout_s)
     if members is not None:
-        params = {"status": "alive"}
-        listed = client.request("GET", "/v1/cluster/members", params, answer=MembersAnswer, timeout_s=timeout_s)
-        alive = len(listed["members"])
+        alive = len(read_members(client.call("GET", MEMBERS_PATH, {"status": "alive"}, timeout_s=timeout_s).json()))
         if alive < members:
             raise _NotReadyError(f"{alive} of {members} members {'is' if alive == 1 else 'are'} alive")
-    if service_path is not None:
-        found = client.request("GET", service_path, {"passing": "true"}, answer=InstancesAnswer, timeout_s=timeout_s)
-        passing = len(found["instances"])
+    if service is not None:
+        found = client.call("GET", f"/v1/cluster/services/{segment(service)}", {"passing": "true"}, timeout_s=timeout_s)
+        passing = len(expect(found.json(), list[object], "a list of instances", "instances"))
         if not passing:
-            raise _NotReadyError(f"the service {found['service']!r} has no passing instance")
+            raise _NotReadyError(f"the service {service!r} has no passing instance")
     return alive, passing
