@@ -22,7 +22,14 @@ from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.consul_cluster import CONSUL, consul_port
 
 TIMEOUT_S = 15.0
-STREAMS = ("/v1/cluster/events", "/v1/cluster/queries", "/v1/cluster/messages", "/v1/agent/monitor", "/v1/event/stream")
+STREAMS = (
+    "/v1/cluster/events",
+    "/v1/cluster/queries",
+    "/v1/cluster/messages",
+    "/v1/cluster/logs",
+    "/v1/agent/monitor",
+    "/v1/event/stream",
+)
 """Responses without an end: only their heads are compared."""
 ENDS = {"/v1/cluster/leave", "/v1/agent/leave", "/v1/peers/self", "/v1/cluster/keys/rotate"}
 """Requests made only without a token, because with one they would end the agents or replace their keys."""

@@ -13,7 +13,7 @@ from tests.api.test_access import CONSUL_ROUTES, concrete
 from tests.effort import examples
 
 SENTENCE_LENGTH_MAX = 500
-ENDLESS = {"/v1/cluster/events", "/v1/cluster/queries", "/v1/cluster/messages", "/v1/agent/monitor"}
+ENDLESS = {"/v1/cluster/events", "/v1/cluster/queries", "/v1/cluster/messages", "/v1/cluster/logs", "/v1/agent/monitor"}
 
 _segments = st.one_of(
     st.sampled_from(
