@@ -27,6 +27,8 @@ def report(agent: AgentProcess, service: str, name: str, status: str, output: st
     """Set the result of a TTL check. With an empty `service` it is a node check."""
     id = f"{service or 'node'}:{name.lower().replace(' ', '-')}"
     body = {"ID": id, "Name": name, "TTL": "1h", "ServiceID": service and f"{service}-{agent.name}"}
+    # Start in another status, because a change to the output alone reaches other members only after a delay.
+    body["Status"] = "critical" if status == "passing" else "passing"
     consul(agent).send("PUT", "/v1/agent/check/register", body=body)
     consul(agent).send("PUT", f"/v1/agent/check/update/{id}", body={"Status": status, "Output": output})
 
