@@ -186,7 +186,7 @@ FILTERED = {
 }
 """Lists of Consul's dialect that are answered as empty without the right."""
 
-STREAMS = ("/v1/cluster/events", "/v1/cluster/queries", "/v1/cluster/messages")
+STREAMS = ("/v1/cluster/events", "/v1/cluster/queries", "/v1/cluster/messages", "/v1/cluster/logs")
 """Native routes whose GET does not end."""
 
 BEHIND = {"/v1/peers/self": {"GET", "PUT"}}

@@ -68,7 +68,7 @@ def _check(answer: HttpResponse) -> None:
 
 @settings(max_examples=examples(150), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(
-    rule=st.sampled_from(sorted(set(ROUTES) - {*STREAMS, "/v1/event/stream", "/v1/cluster/logs", "/v1/agent/monitor"})),
+    rule=st.sampled_from(sorted(set(ROUTES) - {*STREAMS, "/v1/event/stream", "/v1/agent/monitor"})),
     segment=_segments,
     method=_methods,
     query=_queries,
