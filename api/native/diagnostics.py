@@ -57,12 +57,13 @@ class DiagnosticRoutes(Handlers):
         self._access.require(Scope.AGENT_READ, request)
         query = request.query()
         level, count = _read_level(query.first("level") or "debug"), _read_count(query.first("lines") or "0")
+        follows = query.first("follow") is None or query.flag("follow")
         if request.method == "HEAD":
             return Response(b"", 200, EVENTS_TYPE)
         formatter = EventFormatter()
         earlier = self._facade.log_history.records(level)[-count:] if count else []
         first = OPENED + "".join(f"{formatter.format(record)}\n" for record in earlier).encode()
-        if "follow" in query.names and not query.flag("follow"):
+        if not follows:
             return Response(first, 200, EVENTS_TYPE)
         follower = LogFollower(level)
         follower.setFormatter(formatter)
