@@ -10,7 +10,7 @@ import msgspec
 
 from shoal.node.client.error import ClientError, RefusedError
 
-ERROR_TEXT_LENGTH_MAX = 300
+ERROR_TEXT_LENGTH_MAX = 400
 """An agent's messages are shorter. This truncates the HTML error pages of other servers."""
 
 T = TypeVar("T")
