@@ -714,7 +714,7 @@ class RegistrationAnswer(TypedDict):
     checks: Sequence[InstanceCheckAnswer]
     """The service's own checks."""
     warnings: NotRequired[Sequence[str]]
-    """After a registration, the keys of its checks that had no effect."""
+    """After a registration, the keys of its checks that had no effect, and a name that DNS cannot resolve."""
 
 
 class RegistrationsAnswer(TypedDict):

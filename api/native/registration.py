@@ -73,6 +73,9 @@ class RegistrationRoutes(Handlers):
         with trio.CancelScope(shield=True):
             await self._facade.services.register_service(service, checks, replace_checks=True, token_id=token_id)
         answer = _answer(service, self._checks())
+        if not service.has_dns_name:
+            name = quote_input(service.name)
+            warnings.append(f"{name} cannot be looked up in DNS, because it has a dot or is longer than 63 bytes")
         if warnings:
             answer["warnings"] = warnings
         return json_response(request, answer)

@@ -1,5 +1,6 @@
 """The subcommands of `services`, which change the agent's own services."""
 
+from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Any
 
@@ -57,6 +58,8 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
     registered = []
     for definition in definitions:
         registered.append(one := session.client.register(**definition))
+        for warning in one.get("warnings", ()):
+            print_text(f"shoal: {escape(warning)}", err=True)
         if not session.as_json:
             is_waiting = any(check["status"] is CheckStatus.CRITICAL and not check["output"] for check in one["checks"])
             note = "; it is critical until its checks pass" if is_waiting and not one["maintenance"] else ""
@@ -75,6 +78,12 @@ def _read_flags(**flags: Any) -> dict[str, Any]:
     for url in flags["check_http"]:
         if not url.lower().startswith(("http://", "https://")):
             raise click.BadParameter(f"{url!r} does not start with http:// or https://", param_hint="--check-http")
+    if ":" in (address := flags["address"]):
+        try:
+            IPv6Address(address)
+        except ValueError:
+            message = f"{address!r} is not a host name or an IP address: leave out the scheme, brackets and port"
+            raise click.BadParameter(message, param_hint="--address") from None
     interval = f"{flags['check_interval']:f}s"
     checks = [{kind: target, "interval": interval} for kind in ("http", "tcp") for target in flags[f"check_{kind}"]]
     if flags["check_ttl"]:

@@ -83,6 +83,23 @@ async def test_bad_input_registers_nothing(tmp_path):
         assert await client.registrations() == {"registrations": []}
 
 
+async def test_address_with_a_port_or_brackets_is_rejected():
+    async with agent() as (client, run):
+        for address in ("10.0.0.1:80", "db:80", "[::1]", "http://db"):
+            await run(f"services register web --port 80 --address {address}", 2)
+        assert await client.registrations() == {"registrations": []}
+        for address in ("10.0.0.1", "db.example.com", "::1"):
+            (found,) = await run(f"services register web --port 80 --address {address} --json")
+            assert found["address"] == address
+
+
+async def test_name_that_dns_cannot_resolve_gets_a_warning():
+    async with agent() as (client, run):
+        assert "warnings" not in await client.register("my-app", 80)
+        (warning,) = (await client.register("my.app", 80))["warnings"]
+        assert warning in await run("services register my.app --port 80")
+
+
 async def test_script_check_needs_the_admin_token_without_acl():
     body = json.dumps({"name": "web", "checks": [{"args": ["true"], "interval": "1s"}]}).encode()
     assert (await fetch(MemoryNode(), "PUT", "/v1/cluster/registrations", body=body)).status == 401
