@@ -44,6 +44,7 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
       shoal services register worker --port 0 --check-ttl 30s
       shoal services register --file web.json
     """
+    warnings: tuple[str, ...] = ()
     if file is None:
         definitions = [_read_flags(**flags)]
     else:
@@ -59,7 +60,8 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
     for definition in definitions:
         registered.append(one := session.client.register(**definition))
         for warning in one.get("warnings", ()):
-            print_text(f"shoal: {escape(warning)}", err=True)
+            if not any(shown.endswith(warning) for shown in warnings):  # the agent repeats those about the file
+                print_text(f"shoal: {escape(warning)}", err=True)
         if not session.as_json:
             is_waiting = any(check["status"] is CheckStatus.CRITICAL and not check["output"] for check in one["checks"])
             note = "; it is critical until its checks pass" if is_waiting and not one["maintenance"] else ""

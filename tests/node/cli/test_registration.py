@@ -100,6 +100,12 @@ async def test_name_that_dns_cannot_resolve_gets_a_warning():
         assert warning in await run("services register my.app --port 80")
 
 
+async def test_ignored_key_is_reported_once(tmp_path):
+    (tmp_path / "a.json").write_text('{"name": "web", "check": {"ttl": "1m", "tls_skip_verify": true}}')
+    async with agent() as (_, run):
+        assert (await run(f"services register --file {tmp_path / 'a.json'}")).count("tls_skip_verify") == 1
+
+
 async def test_script_check_needs_the_admin_token_without_acl():
     body = json.dumps({"name": "web", "checks": [{"args": ["true"], "interval": "1s"}]}).encode()
     assert (await fetch(MemoryNode(), "PUT", "/v1/cluster/registrations", body=body)).status == 401
