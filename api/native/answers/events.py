@@ -1,0 +1,109 @@
+"""The events of the event stream and the history."""
+
+from collections.abc import Mapping, Sequence
+from typing import Literal, NotRequired, TypedDict
+
+from shoal.api.native.answers.members import InMaintenanceAnswer
+from shoal.api.native.answers.times import Moment, UnixTime
+from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.status import Status
+
+
+class EventHeader(TypedDict):
+    """The fields that all events have."""
+
+    index: int
+    time: Moment
+    at: UnixTime
+    """`time`, in unix seconds."""
+
+
+class EventAnswer(EventHeader):
+    """One membership change."""
+
+    event: str
+    """`member-join`, `-suspect`, `-failed`, `-alive`, `-leave`, `-restart`, `-update`, `-conflict` or `-reap`."""
+    id: str
+    name: str
+    address: str
+    incarnation: int
+    status: Status | None
+    """Null if the member was removed from the list."""
+
+
+class ServiceEventAnswer(EventHeader):
+    """One change to a service instance, anywhere in the cluster."""
+
+    event: str
+    """`service-register`, `service-update` or `service-deregister`."""
+    node: str
+    service: str
+    service_id: str
+    address: str
+    """Empty if the instance uses the address of its node."""
+    port: int
+    tags: Sequence[str]
+    meta: Mapping[str, str]
+
+
+class CheckEventAnswer(EventHeader):
+    """One change to the status of a check, anywhere in the cluster."""
+
+    event: str
+    """`check-status`."""
+    node: str
+    service: str
+    """Empty for a node check, as is `service_id`."""
+    service_id: str
+    check: str
+    check_id: str
+    previous: CheckStatus | None
+    """Null if the check is new."""
+    status: CheckStatus | None
+    """Null if the check was removed."""
+    output: str
+    maintenance: NotRequired[InMaintenanceAnswer | None]
+    """Present if the check marks maintenance, which has ended if `status` is null."""
+
+
+class FiredAnswer(TypedDict):
+    """A user event that has been fired."""
+
+    id: str
+    """A UUID, which is the same on every member."""
+    name: str
+    ltime: int
+    """The Lamport time, which is above that of every event that the sender had seen."""
+    sender: str
+    """The name of the member that fired the event."""
+    sender_id: str
+
+
+class UserEventAnswer(EventHeader, FiredAnswer):
+    """A user event. `time` is when this node delivered it."""
+
+    event: Literal["user-event"]
+    payload: bytes
+    coalesce: bool
+
+
+class EventsLostAnswer(EventHeader):
+    """A report of user events that this node can no longer get."""
+
+    event: Literal["user-lost"]
+    sender: str
+    sender_id: str
+    count: int
+
+
+AnyEventAnswer = EventAnswer | ServiceEventAnswer | CheckEventAnswer | UserEventAnswer | EventsLostAnswer
+
+
+class HistoryAnswer(TypedDict):
+    """The changes since a time, the oldest first."""
+
+    whole_since: Moment
+    """The history is complete from this time on. Earlier changes predate the node's start or were discarded."""
+    index: int
+    """Start an event stream at this index to receive every later change."""
+    events: Sequence[EventAnswer]

@@ -1,0 +1,227 @@
+"""Responses about members and the agent itself."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal, NotRequired, TypedDict
+
+from shoal.api.native.answers.times import Moment, UnixMilliseconds, UnixTime
+from shoal.protocol.status import Status
+
+
+class HealthAnswer(TypedDict):
+    """The result of a health probe."""
+
+    ok: bool
+    error: NotRequired[str]
+    """The reason, if the node is unhealthy."""
+    code: NotRequired[str]
+    warnings: NotRequired[Sequence[str]]
+    """Problems that need attention but do not make the node unhealthy."""
+
+
+class ProtocolAnswer(TypedDict):
+    """Versions of the protocol between members."""
+
+    min: int
+    max: int
+    current: int
+
+
+class CoordinateAnswer(TypedDict):
+    """A network coordinate, for estimating round-trip times. All values except the error are in seconds."""
+
+    vec: Sequence[float]
+    error: float
+    adjustment: float
+    height: float
+
+
+class InMaintenanceAnswer(TypedDict):
+    """Why a node or an instance is in maintenance."""
+
+    scope: Literal["node", "service"]
+    """Whether maintenance was enabled for the whole node or for this service."""
+    reason: str
+    """Empty if none was given."""
+
+
+class MemberAnswer(TypedDict):
+    """One member, as this node sees it now."""
+
+    id: str
+    """Permanent ID, 26 characters long."""
+    name: str
+    """If two live members share a name, the newer one is shown as `name~` followed by the end of its ID."""
+    region: str
+    datacenter: str
+    address: str
+    """Gossip address."""
+    status: Status
+    tags: Mapping[str, str]
+    incarnation: int
+    """Version of the member's record. It increases whenever the member changes the record."""
+    public_key: bytes
+    protocol: ProtocolAnswer
+    version: str
+    license_id: str
+    display_name: str
+    is_local: bool
+    changed_at: Moment
+    """When this node observed the last status change."""
+    first_seen_at: Moment
+    created_at: Moment
+    rtt_s: float | None
+    """Round-trip time of a recent probe in seconds, or null if none was measured."""
+    coordinate: CoordinateAnswer | None
+    """Network coordinate, or null if the member has not published one, as is usual when latencies are low."""
+    maintenance: NotRequired[InMaintenanceAnswer | None]
+    """Null unless the node is in maintenance. Older agents omit it."""
+    since: UnixTime
+    """`changed_at`, in unix seconds."""
+    first_seen: UnixTime
+    """`first_seen_at`, in unix seconds."""
+    created_at_ms: UnixMilliseconds
+    """`created_at`, in unix milliseconds."""
+
+
+class MembersAnswer(TypedDict):
+    """The list of members."""
+
+    cluster_id: str
+    local_id: str
+    """The ID of the responding node."""
+    index: int
+    """Start an event stream at this index to receive every later change."""
+    generation: int
+    """Increases whenever the list changes."""
+    is_leaving: bool
+    awareness: int
+    """This node's awareness score. It is 0 when healthy, and rises when the node misses responses."""
+    agreeing: int
+    """Number of live members whose state matches this node's, including this node."""
+    members: Sequence[MemberAnswer]
+
+
+class IdentityAnswer(TypedDict):
+    """The node's public identity, which another node needs in order to invite it."""
+
+    peer_id: str
+    public_key: bytes
+    license_id: str
+    cluster_id: str
+    version: str
+    address: str
+
+
+class TagsAnswer(TypedDict):
+    """All tags of this node."""
+
+    tags: Mapping[str, str]
+
+
+class LeaveAnswer(TypedDict):
+    """A leave that was announced."""
+
+    left: bool
+    stay: bool
+    """Whether the agent keeps running."""
+
+
+class ReloadAnswer(TypedDict):
+    """What a reload of the configuration did."""
+
+    changes: Sequence[str]
+    """One line for each change, as in the log: `tags.role: web -> api`, `service web: removed`."""
+    restart: Sequence[str]
+    """Changed settings that take effect only after a restart."""
+
+
+class EvictionAnswer(TypedDict):
+    """A member that was removed."""
+
+    evicted: str
+    """Its name."""
+
+
+class MaintenanceAnswer(TypedDict):
+    """Whether this node is in maintenance mode, which makes all its services critical."""
+
+    enabled: bool
+    reason: str
+
+
+class EvidenceAnswer(TypedDict):
+    """The evidence for one event in a member's history."""
+
+    time: Moment
+    at: UnixTime
+    """`time`, in unix seconds."""
+    change: str
+    """`member-suspect` and the like, or `accusation`, `confirmation`, `refutation`."""
+    status: Status
+    """The member's status after the event."""
+    incarnation: int
+    by: Sequence[str]
+    """Who accused it, or evicted it."""
+    paths: Sequence[str]
+    """Each path that was probed, and its result."""
+    rtt_s: float | None
+    awareness: int
+    """This node's awareness score at the time; 0 is healthy."""
+    stall_s: float
+    """How long this node had stalled at the time, in seconds."""
+    text: str
+    """A human-readable summary."""
+
+
+class MemberRefAnswer(TypedDict):
+    """The fields that identify a member."""
+
+    id: str
+    name: str
+    address: str
+    status: Status
+
+
+class ExplanationAnswer(TypedDict):
+    """All evidence that is kept about a member."""
+
+    id: str
+    name: str
+    status: Status
+    forgotten: int
+    """How many older entries were dropped."""
+    entries: Sequence[EvidenceAnswer]
+    namesakes: NotRequired[Sequence[MemberRefAnswer]]
+    """Up to eight other listed members with the same name, if there are any."""
+
+
+class RoundTripAnswer(TypedDict):
+    """The round-trip time between two members."""
+
+    source: MemberRefAnswer
+    target: MemberRefAnswer
+    rtt_s: float | None
+    """Null until there is a measurement to base it on."""
+    method: Literal["measured", "coordinates", "via_agent"] | None
+    """`via_agent` is the sum of this node's round trips to both members, an approximate upper bound."""
+
+
+class OwnerAnswer(TypedDict):
+    """The member that owns a key."""
+
+    key: str
+    owner: MemberAnswer
+    member_count: int
+    """How many live members have the requested tags."""
+
+
+class LogAnswer(TypedDict):
+    """One log record."""
+
+    time: Moment
+    level: str
+    """`debug`, `info`, `warn` or `error`."""
+    logger: str
+    message: str
+    """A message, or the name of an event such as `member-join`."""
+    fields: Mapping[str, Any]

@@ -1,0 +1,139 @@
+"""Responses about services, checks and the health of nodes."""
+
+from collections.abc import Mapping, Sequence
+from typing import NotRequired, TypedDict
+
+from shoal.api.native.answers.members import InMaintenanceAnswer
+from shoal.protocol.catalog.check import CheckStatus
+
+
+class ServiceAnswer(TypedDict):
+    """One service of the cluster; instances are counted by the worst of their checks and their node's."""
+
+    name: str
+    tags: Sequence[str]
+    instances: int
+    passing: int
+    warning: int
+    critical: int
+    maintenance: NotRequired[int]
+    """How many of the critical instances are in maintenance. Older agents omit it."""
+    maintenance_reasons: NotRequired[Sequence[str]]
+    """Up to eight different reasons for their maintenance."""
+
+
+class ServicesAnswer(TypedDict):
+    """The services by name."""
+
+    index: int
+    services: Sequence[ServiceAnswer]
+    partial: NotRequired[bool]
+    """Present and true while the node serves its local view, because no other member has answered."""
+
+
+class InstanceCheckAnswer(TypedDict):
+    """A check that applies to an instance."""
+
+    id: str
+    name: str
+    status: CheckStatus
+    notes: str
+    output: str
+    service_id: str
+    """Empty for a node check."""
+    kind: str
+
+
+class InstanceAnswer(TypedDict):
+    """One instance of a service."""
+
+    node: str
+    node_id: str
+    address: str
+    port: int
+    id: str
+    tags: Sequence[str]
+    meta: Mapping[str, str]
+    status: CheckStatus
+    checks: Sequence[InstanceCheckAnswer]
+    service: NotRequired[str]
+    """The name of the service. Older agents omit it, as they do `maintenance`."""
+    maintenance: NotRequired[InMaintenanceAnswer | None]
+    """Null unless the instance or its node is in maintenance, in which case `status` is critical."""
+
+
+class NodeHealthAnswer(TypedDict):
+    """A summary of one node's services and checks."""
+
+    node: str
+    node_id: str
+    status: CheckStatus
+    """The worst status of all its checks, including those of its services."""
+    maintenance: InMaintenanceAnswer | None
+    services: int
+    failing: int
+    """The number of checks that are not passing, not counting maintenance."""
+    critical: int
+    """How many of the failing checks are critical."""
+
+
+class NodesAnswer(TypedDict):
+    """The nodes of the catalog by name: members that have not left, and external nodes."""
+
+    index: int
+    nodes: Sequence[NodeHealthAnswer]
+    partial: NotRequired[bool]
+    """Present and true while the node serves its local view, because no other member has answered."""
+
+
+class NodeAnswer(NodeHealthAnswer):
+    """One node with its services and checks."""
+
+    index: int
+    checks: Sequence[InstanceCheckAnswer]
+    """The checks of the node itself."""
+    instances: Sequence[InstanceAnswer]
+    """Each instance lists only its own checks, but its status also reflects the node's."""
+    partial: NotRequired[bool]
+    """Present and true while the node serves its local view, because no other member has answered."""
+
+
+class RegistrationAnswer(TypedDict):
+    """A service that is registered on this node."""
+
+    id: str
+    service: str
+    address: str
+    """Empty if the service uses the address of its node."""
+    port: int
+    tags: Sequence[str]
+    meta: Mapping[str, str]
+    status: CheckStatus
+    maintenance: InMaintenanceAnswer | None
+    checks: Sequence[InstanceCheckAnswer]
+    """The service's own checks."""
+    warnings: NotRequired[Sequence[str]]
+    """After a registration, the keys of its checks that had no effect, and a name that DNS cannot resolve."""
+
+
+class RegistrationsAnswer(TypedDict):
+    """The services that are registered on this node, by ID."""
+
+    registrations: Sequence[RegistrationAnswer]
+
+
+class DeregistrationAnswer(TypedDict):
+    """A service that was removed."""
+
+    deregistered: str
+    """Its ID."""
+
+
+class InstancesAnswer(TypedDict):
+    """The instances of one service, by node and id."""
+
+    index: int
+    service: str
+    instances: Sequence[InstanceAnswer]
+    partial: NotRequired[bool]
+    """Present and true while the node serves its local view, because no other member has answered."""
