@@ -75,9 +75,9 @@ def test_command_line_shows_brackets(host, port, expected):
 
 @pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
 def test_dashboard_shows_brackets():
-    source = (Path(__file__).parents[2] / "api/ui/files/services.js").read_text()
-    function = re.search(r"^function address\(.*?^}", source, re.M | re.S)[0]
-    program = f"{function} for (const [a, port] of {json.dumps(JOINED)}) console.log(address({{ address: a, port }}))"
+    source = (Path(__file__).parents[2] / "api/ui/files/checks.js").read_text()
+    function = re.search(r"function endpoint\(.*?^}", source, re.M | re.S)[0]
+    program = f"{function} for (const [a, port] of {json.dumps(JOINED)}) console.log(endpoint({{ address: a, port }}))"
     shown = subprocess.run(["node", "-e", program], capture_output=True, text=True, check=True).stdout
     assert shown.split() == [expected for _, _, expected in JOINED]
 
