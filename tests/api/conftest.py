@@ -8,7 +8,7 @@ import pytest
 from tests.api import http_client
 
 DIALECTS = {"consul", "native", "nomad", "peers"}
-QUICK_SHARE = 16
+QUICK_SHARE = 32
 """One test in this many runs on the servers in `make test`. `make test-long` runs them all."""
 
 

@@ -138,6 +138,7 @@ async def _longest_steps(folder: Path, size: int, targets: list[tuple[str, str]]
     return longest
 
 
+@pytest.mark.long
 async def test_no_step_of_any_read_grows_with_the_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Built at once, the same lists do."""
 

@@ -16,6 +16,9 @@ from tests.api.http_client import RawClient, make_app, serving
 from tests.api.memory_node import MemoryNode
 
 both_servers = pytest.mark.parametrize("http_server", ["h11", "hypercorn"], indirect=True)
+both_servers_slowly = pytest.mark.parametrize(
+    "http_server", ["h11", pytest.param("hypercorn", marks=pytest.mark.long)], indirect=True
+)
 
 
 def large_app():
@@ -108,7 +111,7 @@ async def test_serve_ends_streams_and_idle_connections() -> None:
     assert rest.endswith(b"0\r\n\r\n")
 
 
-@both_servers
+@both_servers_slowly
 async def test_serve_survives_garbage() -> None:
     """Bytes that are not HTTP end their own connection and no other."""
     async with serving(make_app(MemoryNode())) as address:
@@ -228,7 +231,7 @@ async def test_serve_reserves_connections_for_supervisors() -> None:
             await stream.aclose()
 
 
-@both_servers
+@both_servers_slowly
 async def test_serve_pipelining_reader_that_never_reads_delays_nobody() -> None:
     """Twice as many clients as slots request long lists and read nothing: others are served at once."""
     async with serving(large_app(), connections_max=200) as address:
