@@ -54,8 +54,9 @@ from shoal.api.native.answers import (
 )
 from shoal.node.client.async_client import AsyncClient, AsyncQuery, AsyncStream
 from shoal.node.client.error import ClientError, RefusedError, UnreachableError, WaitTimeoutError
-from shoal.node.client.http import Client, ClusterEvent, ClusterEvents, MemberEvent, MemberEvents
+from shoal.node.client.http import Client
 from shoal.node.client.stream import Query, Stream
+from shoal.node.client.typed import ClusterEvent, ClusterEvents, MemberEvent, MemberEvents
 from shoal.node.client.waiting import WaitResult
 
 __all__ = [

@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Concatenate, ParamSpec, Self, TypedDict, TypeVar, Unpack
 
 from shoal.node.client.exchange import DEFAULT_URL, Params
-from shoal.node.client.http import Client, ClusterEvent, ClusterEvents, E, MemberEvent
+from shoal.node.client.http import Client
 from shoal.node.client.stream import Query, ReceivedQuery, Stream, payload_fields
+from shoal.node.client.typed import ClusterEvent, ClusterEvents, E, MemberEvent
 
 P = ParamSpec("P")
 T = TypeVar("T")

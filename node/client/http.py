@@ -1,12 +1,9 @@
 """`Client`, with a typed method for each route of the native API."""
 
 import os
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Generator, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self, TypeVar, cast, overload
-
-import msgspec
 
 from shoal.api.native import answers
 from shoal.node.client.deadline import Deadline
@@ -14,9 +11,17 @@ from shoal.node.client.error import ClientError, StreamBrokenError
 from shoal.node.client.event_feed import EventFeed
 from shoal.node.client.exchange import HttpClient, Params, segment
 from shoal.node.client.local_agent import find_local_agent
-from shoal.node.client.server_event import ServerEvent
 from shoal.node.client.stream import QUERIES_PATH, Query, Stream, payload_fields
 from shoal.node.client.token_file import find_token
+from shoal.node.client.typed import (
+    ClusterEvent,
+    ClusterEvents,
+    Delivery,
+    MemberEvents,
+    convert,
+    decode_json,
+    typed_events,
+)
 from shoal.node.client.waiting import WaitResult, wait_until_ready
 from shoal.node.config.text import read_path, unquote, unquote_path
 
@@ -29,76 +34,7 @@ WAIT_S = 60.0
 SEND_TIMEOUT_S = 10.0
 """How long a direct message waits for its acknowledgment by default."""
 
-_EVENT_TYPES: dict[str, Any] = {"service": answers.ServiceEventAnswer, "check": answers.CheckEventAnswer}
-"""By the first word of the event's name."""
-_MESSAGING_TYPES: dict[str, Any] = {
-    "user-event": answers.UserEventAnswer,
-    "user-lost": answers.EventsLostAnswer,
-    "gap": answers.GapAnswer,
-    "ack": answers.QueryAckAnswer,
-    "response": answers.QueryResponseAnswer,
-    "done": answers.QueryDoneAnswer,
-    "query": answers.QueryAnswer,
-    "message": answers.MessageAnswer,
-}
-
-Delivery = answers.UserEventAnswer | answers.EventsLostAnswer | answers.GapAnswer
-"""What `subscribe` yields. The `event` field tells them apart."""
-
 T = TypeVar("T")
-
-
-@dataclass(frozen=True, slots=True)
-class ClusterEvent:
-    """One item of an agent's event stream."""
-
-    index: int
-    """Pass this to `watch` or `member_events` to resume after this event."""
-    change: answers.AnyEventAnswer | None
-    """None marks a gap: the agent no longer had the events up to `index`, so read the current state again."""
-
-
-@dataclass(frozen=True, slots=True)
-class MemberEvent(ClusterEvent):
-    """One change to the member list."""
-
-    change: answers.EventAnswer | None
-
-
-E = TypeVar("E", bound=ClusterEvent)
-
-
-class ClusterEvents(Iterator[E]):
-    """Iterates over an agent's events until `close` is called, reconnecting when the connection breaks.
-
-    Raises:
-        ClientError: if the first connection fails, or the agent rejects a later one.
-    """
-
-    def __init__(self, feed: EventFeed, item: type[E]) -> None:
-        self._feed = feed
-        self._item = item
-
-    def __next__(self) -> E:
-        for event in self._feed:
-            if event.kind == "gap":
-                return self._item(_convert(event.data, dict[str, int])["until"] - 1, None)
-            if event.kind != "end":  # the agent repeats the reason when it rejects the next connection
-                kind = _MESSAGING_TYPES.get(event.kind) or _EVENT_TYPES.get(event.kind.partition("-")[0])
-                change: Any = _convert(event.data, kind or answers.EventAnswer)
-                return self._item(change["index"], change)
-        raise StopIteration
-
-    def close(self) -> None:
-        """End the iteration, even if another thread is waiting for the next event."""
-        self._feed.close()
-
-
-class MemberEvents(ClusterEvents[MemberEvent]):
-    """Iterates over changes to the member list."""
-
-    def __init__(self, feed: EventFeed) -> None:
-        super().__init__(feed, MemberEvent)
 
 
 class Client(HttpClient):
@@ -178,7 +114,7 @@ class Client(HttpClient):
         get the body unchanged.
         """
         received = self.call(method, path, params, body, timeout_s).body
-        return cast(T, received) if answer is bytes else _decode(received, answer)
+        return cast(T, received) if answer is bytes else decode_json(received, answer)
 
     # --- members ----------------------------------------------------------------------------------
 
@@ -255,7 +191,7 @@ class Client(HttpClient):
         answer = self.exchange("GET", "/readyz")
         if answer.status not in (200, 503):
             self.refuse(answer)
-        return _decode(answer.body, answers.HealthAnswer)
+        return decode_json(answer.body, answers.HealthAnswer)
 
     def metrics(self) -> str:
         """Return the agent's metrics in the Prometheus text format."""
@@ -276,7 +212,7 @@ class Client(HttpClient):
 
         def records() -> Generator[answers.LogAnswer]:
             try:
-                yield from (_convert(event.data, answers.LogAnswer) for event in events if event.kind == "log")
+                yield from (convert(event.data, answers.LogAnswer) for event in events if event.kind == "log")
             except StreamBrokenError:
                 if not deadline.is_ended:
                     raise
@@ -408,7 +344,7 @@ class Client(HttpClient):
         """
         params = _name_filter(name) | ({"replay": "true"} if replay else {})
         feed = EventFeed(self, kinds="user", params=params).open()
-        return Stream(_typed(feed), feed.close)
+        return Stream(typed_events(feed), feed.close)
 
     def query(
         self,
@@ -433,7 +369,7 @@ class Client(HttpClient):
 
         def progress() -> Generator[answers.QueryProgressAnswer]:
             try:
-                for item in _typed(events):
+                for item in typed_events(events):
                     yield item
                     if item["event"] == "done":
                         return
@@ -454,7 +390,7 @@ class Client(HttpClient):
         Closing the stream declines the queries that are still open.
         """
         feed = EventFeed(self, path=QUERIES_PATH, params=_name_filter(name)).open()
-        fields = ({key: value for key, value in item.items() if key != "event"} for item in _typed(feed))
+        fields = ({key: value for key, value in item.items() if key != "event"} for item in typed_events(feed))
         return Stream((Query(**one, _client=self) for one in fields), feed.close)
 
     def send_message(self, member: str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:
@@ -496,7 +432,7 @@ class Client(HttpClient):
         stream are lost if it is closed or breaks.
         """
         feed = EventFeed(self, path="/v1/cluster/messages").open()
-        return Stream(_typed(feed), feed.close)
+        return Stream(typed_events(feed), feed.close)
 
     # --- keys, revocations and tokens -------------------------------------------------------------
 
@@ -557,28 +493,3 @@ def _addressed(name: str, payload: bytes, nodes: Sequence[str], tags: Mapping[st
 
 def _name_filter(name: str | None) -> dict[str, str]:
     return {"name": name} if name else {}
-
-
-def _typed(events: Iterable[ServerEvent]) -> Generator[Any]:
-    """Validate the events of the messaging streams, and skip those of other kinds."""
-    for event in events:
-        if event.data is not None and event.kind in _MESSAGING_TYPES:
-            yield _convert({"event": event.kind} | _convert(event.data, dict), _MESSAGING_TYPES[event.kind])
-
-
-def _decode(body: bytes, kind: type[T]) -> T:
-    try:
-        return msgspec.json.decode(body, type=kind)
-    except msgspec.DecodeError as error:
-        raise _unexpected(error) from None
-
-
-def _convert(value: object, kind: type[T]) -> T:
-    try:
-        return msgspec.convert(value, kind)
-    except msgspec.ValidationError as error:
-        raise _unexpected(error) from None
-
-
-def _unexpected(error: Exception) -> ClientError:
-    return ClientError(f"the response is not from an agent of this version: {error}")
