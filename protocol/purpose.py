@@ -4,10 +4,12 @@ from enum import IntEnum
 
 
 class Purpose(IntEnum):
-    """Why a stream was opened. A name conflict can reject a join, but never a sync or a ping."""
+    """Why a stream was opened. A name conflict can reject a join, but never a sync, a ping or a watch."""
 
     JOIN = 1
     SYNC = 2
     PING = 3
     INVITE = 4
     """An operator asked a member to bring a peer in. A peer that left or was reinstated rejoins when invited."""
+    WATCH = 5
+    """An idle connection whose close tells the initiator that the peer may have exited."""

@@ -64,7 +64,8 @@ class StreamConnection:
     ) -> None:
         """`lock` is shared by all streams and held while a message is handled.
 
-        `admit` is called once an incoming peer has authenticated, and returns whether there is a slot for it.
+        `admit` is called once an incoming peer has authenticated, and returns whether there is a slot for it. A watch
+        connection needs no slot.
         """
         self._driver = driver
         self._stream = stream
@@ -100,6 +101,12 @@ class StreamConnection:
         """Whether the peer opened the stream to invite this node."""
         return self._machine.peer is not None and self._machine.peer.purpose is Purpose.INVITE
 
+    @property
+    def is_watch(self) -> bool:
+        """Whether this is a watch connection. For an incoming stream, that is known once the peer has authenticated."""
+        peer = self._machine.peer
+        return self._purpose is Purpose.WATCH or (peer is not None and peer.purpose is Purpose.WATCH)
+
     # --- from the engine ------------------------------------------------------------------------
 
     def decide(self, refusal: Refusal | None) -> None:
@@ -124,11 +131,13 @@ class StreamConnection:
         """Send what is queued, then end the stream."""
         self._finishing = True
         self._wake.set()
+        if self.is_watch:
+            self.scope.cancel()
 
     # --- running -----------------------------------------------------------------------------------
 
-    async def run(self, *, dialled: bool) -> None:
-        """Perform the handshake, then exchange messages until either side is done.
+    async def open(self, *, dialled: bool) -> None:
+        """Perform the handshake, and tell the engine that the stream is open.
 
         Raises:
             ConnectionEnded: it broke, was refused, took too long, or the peer does not speak this protocol.
@@ -136,7 +145,7 @@ class StreamConnection:
         timeout_s = self._driver.engine.context.settings.stream_timeout_s
         try:
             with trio.fail_after(timeout_s):
-                peer, channel = await self._handshake(dialled=dialled)
+                peer = await self._handshake(dialled=dialled)
         except trio.TooSlowError:
             raise ConnectionEnded(f"the peer did not finish the handshake within {timeout_s:g} s") from None
         except (trio.BrokenResourceError, trio.ClosedResourceError):
@@ -144,9 +153,28 @@ class StreamConnection:
         self.established = True
         driver = self._driver
         driver.perform(driver.engine.handle_stream_opened(driver.now, self._number, peer.id, peer.purpose))
-        await self._exchange_messages(channel, peer, max(timeout_s, QUIET_MIN_S))
 
-    async def _handshake(self, *, dialled: bool) -> tuple[PeerHello, Channel]:
+    async def run(self) -> None:
+        """Exchange messages on an open stream until either side is done, or hold a watch connection until it closes.
+
+        Raises:
+            ConnectionEnded: the stream broke or timed out, or the peer ended it prematurely.
+        """
+        channel, peer = self._machine.channel, self._machine.peer
+        if self.is_watch:
+            await self._wait_for_close()
+        elif channel is not None and peer is not None:
+            timeout_s = self._driver.engine.context.settings.stream_timeout_s
+            await self._exchange_messages(channel, peer, max(timeout_s, QUIET_MIN_S))
+
+    async def _wait_for_close(self) -> None:
+        try:
+            data = await self._stream.receive_some(1)
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            raise ConnectionEnded("the connection was reset or timed out") from None
+        raise ConnectionEnded("the peer sent unexpected data" if data else "the peer closed the connection")
+
+    async def _handshake(self, *, dialled: bool) -> PeerHello:
         machine, data = self._machine, b""
         try:
             if isinstance(machine, Initiator):
@@ -176,7 +204,7 @@ class StreamConnection:
             raise ConnectionEnded(f"the peer does not speak Shoal's protocol{why}") from None
         if machine.peer is None:
             raise ConnectionEnded("the peer did not say who it is")
-        return machine.peer, machine.channel
+        return machine.peer
 
     async def _propose(self, *, dialled: bool) -> None:
         """Propose a peer that has proved its identity to the engine, and send the engine's decision."""
@@ -184,7 +212,7 @@ class StreamConnection:
         peer = machine.peer
         if peer is None:
             raise ConnectionEnded("the peer did not say who it is")
-        if not self._admit(self._number, peer.id):
+        if not self.is_watch and not self._admit(self._number, peer.id):
             await self._send_last(machine.refuse(Refusal.BUSY))
             raise ConnectionEnded(Refusal.BUSY.own_sentence, Refusal.BUSY)
         candidate = Candidate(

@@ -1,14 +1,17 @@
 """Dials and accepts TCP streams on behalf of the engine.
 
 The number of streams, the duration of each step and the bytes received are all limited, so a slow, silent or foreign
-peer costs one task for a bounded time.
+peer costs one task for a bounded time. Watch connections stay open, and the engine limits their number.
 """
 
 import errno
 import logging
+import math
 import os
+import socket
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 
 import trio
 
@@ -28,13 +31,15 @@ from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.ulid import MemberId, format_ulid
 
-DIALED_MAX = {Purpose.PING: 64, Purpose.SYNC: 32, Purpose.JOIN: 32, Purpose.INVITE: 32}
+DIALED_MAX = {Purpose.PING: 64, Purpose.SYNC: 32, Purpose.JOIN: 32, Purpose.INVITE: 32, Purpose.WATCH: 8}
 """Concurrent outgoing streams, by purpose. HTTP clients can trigger joins and invitations, and duplicate identities
 trigger pings. Neither may starve syncs, of which the engine runs at most 28."""
 SYNC_BUCKETS = (1_000, 10_000, 100_000, 1_000_000, 10_000_000)
 """Bytes."""
 STREAM_LONGEST_S = 120.0
-"""The maximum lifetime of a stream. A first sync of 16,000 members takes a few seconds."""
+"""The maximum lifetime of a stream, except a watch connection. A first sync of 16,000 members takes a few seconds."""
+KEEPALIVE_S = 120
+"""The idle time before a TCP keepalive on a watch connection. Cloud NATs drop idle flows after four minutes or more."""
 
 PEER_DOWN_ERRORS = (errno.ECONNREFUSED, errno.ECONNRESET, errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.EHOSTDOWN)
 """Expected when a member has failed, which the failure detector reports. Other errors point to this machine."""
@@ -150,6 +155,8 @@ class StreamServer:
             else:
                 self._report_closed(effect.stream, None, reason)
             return
+        if effect.purpose is Purpose.WATCH:
+            _enable_keepalive(stream)
         hello = self.compose_hello(effect.purpose)
         machine = Initiator(self._identity, self._driver.keyring, hello, self._entropy, effect.to)
         connection = StreamConnection(self._driver, stream, effect.stream, machine, effect.purpose, self._lock)
@@ -187,10 +194,15 @@ class StreamServer:
             connection.scope.deadline = trio.current_time() + STREAM_LONGEST_S
             with connection.scope as scope:
                 try:
-                    await connection.run(dialled=dialled is not None)
+                    await connection.open(dialled=dialled is not None)
                     self.handshakes["ok"] += 1
+                    if connection.is_watch:
+                        self._slots.close(number)
+                        scope.deadline = math.inf
+                    await connection.run()
                 except ConnectionEnded as ended:
-                    self._count(ended.refusal, connection)
+                    if not connection.established:
+                        self.handshakes["failed" if ended.refusal is None else ended.refusal.value] += 1
                     if not self._record_refusal(dialled, ended):
                         self._log_if_revoked(ended, connection)
                     self._report_closed(number, ended.refusal, str(ended), ended.is_self)
@@ -207,12 +219,6 @@ class StreamServer:
         self.bytes_out += connection.sent
         if dialled is not None and dialled.purpose is Purpose.SYNC and connection.established:
             self.sync_sizes.add(connection.received + connection.sent)
-
-    def _count(self, refusal: Refusal | None, connection: StreamConnection) -> None:
-        if refusal is not None:
-            self.handshakes[refusal.value] += 1
-        else:
-            self.handshakes["ok" if connection.established else "failed"] += 1
 
     def _record_refusal(self, dialled: Dial | None, ended: ConnectionEnded) -> bool:
         """Record a former member's rejection if this node is alone. Returns whether it did."""
@@ -259,6 +265,14 @@ async def connect(address: Address, timeout_s: float) -> trio.SocketStream:
         connection.close()
         raise
     return trio.SocketStream(connection)
+
+
+def _enable_keepalive(stream: trio.SocketStream) -> None:
+    with suppress(OSError):  # the connection may already have been reset
+        stream.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for name in ("TCP_KEEPIDLE", "TCP_KEEPALIVE"):  # the same option on Linux and macOS
+            if hasattr(socket, name):
+                stream.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), KEEPALIVE_S)
 
 
 def _reason(error: OSError) -> str:

@@ -16,6 +16,7 @@ from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.relayed_ack import RelayedAckCheck
 from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
+from shoal.protocol.swim.detector.watch import Watches
 from shoal.protocol.swim.dispatch import Dispatcher
 from shoal.protocol.swim.duplicate_identity import DuplicateCheck
 from shoal.protocol.swim.facts.coordinate_tracker import CoordinateTracker
@@ -77,6 +78,7 @@ class Components:
         self.relayed_acks = relayed_acks = RelayedAckCheck(context, gossip, pinger, suspicions.accuse)
         self.prober = prober = Prober(context, gossip, relayed_acks, suspicions.accuse, measure)
         self.corroborator = corroborator = Corroborator(context, gossip, pinger, suspicions)
+        self.watches = Watches(context, corroborator)
         self.datagram_check = check = DatagramCheck(context, pinger)
         self.reaper = reaper = Reaper(context, gossip, facts, keys, suspicions)
         self.revocation_handler = RevocationHandler(context, gossip, keys, reaper)
@@ -86,7 +88,7 @@ class Components:
         self.streams = streams = Streams(context, gossip, local, pinger, prober, corroborator, check, updates, keys)
         facts.push = streams.push.record_fact
         self.reconnector = Reconnector(context, gossip, pinger, streams)
-        self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions)
+        self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions, self.watches)
         self.duplicates = DuplicateCheck(context, pinger)
         self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.duplicates, updates, keys)
         self.seat_conflict = SeatConflict(context, gossip, local, streams, self.leave_sequence)

@@ -58,6 +58,8 @@ class Counters:
     retries: int = 0
     datagrams_blocked: int = 0
     """Checks that found a member reachable over TCP but not over UDP."""
+    watches_closed: int = 0
+    """Open watch connections that were closed by the watched member or the network."""
     segments_sent: int = 0
     segments_received: int = 0
     segments_duplicate: int = 0

@@ -101,7 +101,7 @@ class Dispatcher:
                 self._pinger.relay_record_req(now, sender, message)
             case Nack():
                 self._prober.handle_nack(sender, message.number)
-                self._corroborator.handle_nack(sender, message.number)
+                self._corroborator.handle_nack(now, sender, message.number)
             case Forgotten():
                 self._updates.handle_forgotten(now, message.subject, message.incarnation, 0)
             case ShowKeys():

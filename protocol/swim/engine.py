@@ -77,17 +77,19 @@ class Engine(Components):
             MemberEvent.ALIVE: (
                 self.reconnector.handle_alive,
                 self.prober.watch,
+                self.watches.handle_alive,
                 self.streams.handle_alive,
                 self.seat_conflict.handle_alive,
             ),
             MemberEvent.SUSPECTED: (self.corroborator.begin,),
-            MemberEvent.FAILED: (self.reaper.handle_failed,),
+            MemberEvent.FAILED: (self.watches.forget, self.reaper.handle_failed),
             MemberEvent.UNREACHABLE: (self.reconnector.handle_failed,),
-            MemberEvent.LEFT: (self.reconnector.forget,),
-            MemberEvent.REVOKED: (self.streams.close_with, self.reconnector.forget),
+            MemberEvent.LEFT: (self.reconnector.forget, self.watches.forget),
+            MemberEvent.REVOKED: (self.streams.close_with, self.reconnector.forget, self.watches.forget),
             MemberEvent.REMOVED: (
                 self.reaper.forget_peer_state,
                 self.events.handle_removed,
+                self.watches.forget,
             ),
             MemberEvent.LONG_LIVED: (self.reconnector.handle_long_lived,),
             MemberEvent.SEATS_CHANGED: (self.seat_conflict.settle,),
@@ -101,6 +103,7 @@ class Engine(Components):
             Timer.PING: self.pinger.handle_timer,
             Timer.SUSPICION: self.suspicions.handle_timer,
             Timer.CORROBORATION: self.corroborator.handle_timer,
+            Timer.WATCH: self.watches.handle_timer,
             Timer.RELAYED_ACK: self.relayed_acks.handle_timer,
             Timer.REAP: self.reaper.handle_timer,
             Timer.PROBE: self.prober.handle_timer,
@@ -413,7 +416,7 @@ class Engine(Components):
         self.check_stall(now)
         if self.duplicates.handle_stream_opened(stream):
             self.context.emit(StreamClose(stream))
-        else:
+        elif not self.watches.handle_opened(now, stream, peer, purpose):
             self.streams.handle_opened(now, stream, peer, purpose)
         return self.context.drain()
 
@@ -444,6 +447,7 @@ class Engine(Components):
         """Handle a stream that failed to open or was closed. `own_echo` means that it led back to this node."""
         self.check_stall(now)
         self.duplicates.handle_stream_failed(now, stream, refused=False)
+        self.watches.handle_closed(now, stream, reason)
         self.streams.handle_closed(now, stream, refusal, reason, own_echo=own_echo)
         lifecycle.finish_join(self, now)
         return self.context.drain()
@@ -456,6 +460,7 @@ class Engine(Components):
         """
         self.check_stall(now)
         self.duplicates.handle_stream_failed(now, stream, refused=True)
+        self.watches.handle_closed(now, stream, reason)
         self.streams.handle_port_refused(now, stream, reason)
         lifecycle.finish_join(self, now)
         return self.context.drain()

@@ -8,6 +8,7 @@ from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Answered, Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
+from shoal.protocol.swim.detector.watch import Watches
 from shoal.protocol.swim.effects import Expelled, LeaveEnded, OthersDropped, PersistPresence
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.member_events import MemberEvent
@@ -38,6 +39,7 @@ class LeaveSequence:
         pinger: Pinger,
         prober: Prober,
         suspicion_table: SuspicionTable,
+        watches: Watches,
     ) -> None:
         self._context = context
         self._gossip = gossip
@@ -45,6 +47,7 @@ class LeaveSequence:
         self._pinger = pinger
         self._prober = prober
         self._suspicion_table = suspicion_table
+        self._watches = watches
         self._ends_at: float | None = None
         self._unanswered: set[MemberId] = set()
         self._answer_count = 0
@@ -66,6 +69,7 @@ class LeaveSequence:
         self._fall_silent(now)
         without = frozenset((context.own_id,))
         self._unanswered = set(context.membership.sample_live(context.rng, LEAVE_FANOUT, without))
+        self._unanswered.update(filter(context.membership.is_live, self._watches.watchers))  # or they would accuse it
         self._answer_count, self._rounds, self._wanted = 0, 0, min(LEAVE_ANSWERS_MIN, len(self._unanswered))
         self._ends_at = now + LEAVE_LONGEST_S
         self.handle_timer(now)
@@ -85,7 +89,7 @@ class LeaveSequence:
         context = self._context
         context.persist_first(PersistPresence(left=True))
         self._prober.stop()
-        for timer in (Timer.SYNC, Timer.RETRY):
+        for timer in (Timer.SYNC, Timer.RETRY, Timer.WATCH):
             context.timers.disarm(timer)
         for member in list(context.membership):
             self._suspicion_table.clear(member.id)

@@ -24,6 +24,7 @@ from shoal.protocol.wire.field import INCARNATION_MAX, pack
 from shoal.protocol.wire.key_change import KeyStep, encode_key_change
 from shoal.protocol.wire.message import Claim, Forgotten, Packet, Ping
 from shoal.protocol.wire.statement import (
+    CAN_WATCH,
     CAPABILITIES,
     OTHER_STATEMENTS,
     RECORD_SIZE_MAX,
@@ -215,7 +216,8 @@ class OwnRecord:
                 )
             # The capabilities take 3 of the reserved bytes, so that they do not reduce the space for tags. They only
             # fail to fit in a full record that has a twin and whose incarnation has risen by more than 32 bits.
-            if SIGNATURE_SIZE + len(announcing := encode(capabilities=profile.capabilities)) <= RECORD_SIZE_MAX:
+            capabilities = profile.capabilities if self._context.settings.watch else profile.capabilities & ~CAN_WATCH
+            if SIGNATURE_SIZE + len(announcing := encode(capabilities=capabilities)) <= RECORD_SIZE_MAX:
                 body = announcing
             record = decode_statement(self._sign(body) + body)
         except MalformedMessage as error:

@@ -58,9 +58,15 @@ class Settings:
     responds. The probe is timed to end with the suspicion, so it does not delay the verdict. It costs up to three
     datagrams per node and failure. This is Shoal's extension, and is off in the Lifeguard paper's configurations."""
     corroborate: bool = True
-    """A node that receives an accusation probes the suspect itself. If it and a relay both find the port closed, the
-    suspicion shrinks to 0.55 * alpha intervals. An indirect ack alone is not trusted either. This is Shoal's extension;
-    see `swim.detector.corroboration` and `swim.detector.relayed_ack`."""
+    """A node that receives an accusation probes the suspect itself. If the port is closed and a relay gets no ack, the
+    suspicion lasts for `restart_grace_s`. An indirect ack alone is not trusted either. This is Shoal's extension; see
+    `swim.detector.corroboration` and `swim.detector.relayed_ack`."""
+    watch: bool = True
+    """Keep idle connections to two members, and probe one as soon as its connection closes. If off, this node neither
+    watches nor is watched. This is Shoal's extension; see `swim.detector.watch`."""
+    restart_grace_s: float | None = None
+    """How long a process that has provably exited may take to return before it is declared failed. None selects
+    max(2, alpha / 2) probe intervals: 2 s in the lan and local profiles, and 15 s in wan."""
 
     piggyback_probe: bool = True
     """Start this interval's probe when answering a ping, so that an idle process wakes up once for both. This is

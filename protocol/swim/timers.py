@@ -61,6 +61,8 @@ class Timer(IntEnum):
     """Check the members that a query is waiting for, or end it. Keyed by its ID."""
     QUERY_EXPIRY = auto()
     """Forget the received queries whose deadline has passed."""
+    WATCH = auto()
+    """Choose the members to watch, and dial those that are not connected."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]

@@ -81,7 +81,9 @@ CAN_EVENTS = 1
 """The capability bit for user events."""
 CAN_TRANSFERS = 2
 """The capability bit for queries and direct messages."""
-CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS
+CAN_WATCH = 4
+"""The capability bit for accepting watch connections."""
+CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS | CAN_WATCH
 """The capabilities of this release."""
 _RECORD_FIELD_COUNT = 15
 """The fields that every record has. The capabilities follow them."""

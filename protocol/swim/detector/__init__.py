@@ -8,6 +8,7 @@ Read in this order:
     awareness        local health, which scales every timeout; stall detects pauses of this process
     ping             pings outside the probe cycle, including those relayed for other members
     corroboration    checking another member's accusation directly
+    watch            idle connections that close when a process exits
     relayed_ack      checking a member that answers only through relays
     datagram_check   detecting blocked UDP
     evidence         the reasons that `shoal explain` shows

@@ -3,13 +3,13 @@
 Accusations from others can shorten a suspicion only to its minimum, because an insider can create any number of
 identities. Going below the minimum takes first-hand evidence, so the member runs a full probe:
 
-0            probe timeout                              interval
-|-- ping ----|-- ping again, ping-req to k relays, -----|
-                 and a stream
+|-- ping --|-- ping again, and dial --|-- ping again, and ping-req to k relays --|
+ short wait        probe timeout                  rest of the interval
 
 Any response ends the corroboration. The ping carries the accusation, so the ack carries the refutation. If nothing
 responds, a relay sends a nack and the TCP connection is refused, then the host is up and the process has exited
-(`evidence.is_gone`). This member then waits only a fraction of the minimum suspicion timeout.
+(`evidence.is_gone`). This member then waits only for the restart grace period. A refused connection cuts the second
+step short and gives the relays only the short wait, so that the result is known before that period ends.
 
 A dead host, a paused process and a partition refuse no connections, so they get the normal timeout. A firewall that
 rejects packets instead of dropping them does look like an exited process, and so does an on-path attacker who drops the
@@ -21,16 +21,21 @@ whose own relays were silent does the same.
 In a large cluster about 64 members corroborate immediately. The rest wait for a random delay and go ahead only if there
 has been no refutation. A live suspect therefore sees little traffic, and every member still confirms an exit.
 
-This is an extension to SWIM and Lifeguard, controlled by `Settings.corroborate`. A failure costs each member about ten
-datagrams and one connection. A false accusation costs 64 members one ping and ack each.
+A closed watch connection starts the same probe at its second step (`check`). If that one fails, it ends in an
+accusation.
+
+This is an extension to SWIM and Lifeguard, controlled by `Settings.corroborate`. A failure costs each member about
+fifteen datagrams and one connection. A false accusation costs 64 members one ping and ack each.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import PathResult
+from shoal.protocol.swim.detector.evidence import PathResult, is_gone
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
+from shoal.protocol.swim.detector.suspicion import gone_timeout_s, grace_margin_s
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import StreamClose
 from shoal.protocol.swim.gossip.gossiper import Gossiper
@@ -40,11 +45,15 @@ from shoal.protocol.ulid import MemberId
 CORROBORATORS = 64
 """Average number of members that corroborate immediately, whatever the cluster size. A thousand simultaneous
 connections would overwhelm a suspect that is only slow."""
-LATE_FIRST, LATE_LAST = 1.5, 5.0
-"""Range of the other members' delay, in probe intervals. A refutation spreads within one interval."""
+LATE_MIN, LATE_MAX = 0.8, 5.0
+"""The other members corroborate in the second half of the timeout for an exited process, which is clamped to this
+range of probe intervals. A refutation spreads within one interval."""
 ROUNDS_MAX = 4
 """Sets of relays to try while all are silent. If a third of 60 members fail together, some observers pick only dead
 relays, and with a single round they would need 45 s instead of 9 s."""
+DIALS_MAX = 3
+"""Dials per check of a watched member. An exiting process may close its listener after its connections, and a dial
+that arrives in between is reset instead of refused."""
 CORROBORATIONS_MAX = 32
 """Concurrent corroborations. Further suspects get the normal suspicion timeout."""
 
@@ -53,9 +62,15 @@ CORROBORATIONS_MAX = 32
 class Corroboration(ProbeAttempt):
     """The state of one corroboration."""
 
-    answered: bool = False
+    short_s: float = 0.0
+    """The short wait."""
+    accuses: bool = False
+    """Whether a closed watch connection started it, rather than an accusation."""
+    dial_count: int = 0
     round_count: int = 0
     """Number of relay sets tried so far."""
+    awaits_nack: bool = False
+    """Whether the port is closed and the short wait is over, so that a nack completes the evidence."""
 
     @property
     def has_no_witness(self) -> bool:
@@ -65,6 +80,9 @@ class Corroboration(ProbeAttempt):
             and bool(self.relays)
             and all(result is PathResult.SILENCE for result in self.relays.values())
         )
+
+
+Step = Callable[[float, Corroboration], None]
 
 
 class Corroborator:
@@ -83,73 +101,127 @@ class Corroborator:
     def __len__(self) -> int:
         return len(self._in_flight)
 
+    # --- starting -------------------------------------------------------------------------------
+
     def begin(self, now: float, id: MemberId) -> None:
         """Corroborate an accusation, immediately or after a random delay."""
         context, settings = self._context, self._context.settings
         live_count = context.membership.live_count
         if settings.corroborate and live_count > CORROBORATORS and context.rng.random() * live_count >= CORROBORATORS:
-            span = min(LATE_LAST - LATE_FIRST, live_count / CORROBORATORS - 1.0)  # about CORROBORATORS per interval
-            wait_s = (LATE_FIRST + span * context.rng.random()) * settings.probe_interval_s
+            first = min(LATE_MAX, max(LATE_MIN, gone_timeout_s(settings) / settings.probe_interval_s)) / 2
+            span = min(first, live_count / CORROBORATORS - 1.0)  # about CORROBORATORS per interval, if they fit
+            wait_s = (first + span * context.rng.random()) * settings.probe_interval_s
             context.timers.arm(now + wait_s, Timer.CORROBORATION, id)
         else:
-            self._probe(now, id)
+            self.handle_timer(now, id)
 
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Corroborate an accusation that nobody has refuted yet."""
-        if self._suspicion_table.suspicion(id) is not None:
-            self._probe(now, id)
+        context = self._context
+        if not context.settings.corroborate or self._suspicion_table.suspicion(id) is None:
+            return
+        short_s = max(grace_margin_s(context.settings), self._pinger.shortest_wait_s(id))
+        if attempt := self._register(id, short_s, accuses=False):
+            self._ping(now, attempt, short_s, self._probe_directly)
 
-    def _probe(self, now: float, id: MemberId) -> None:
+    def check(self, now: float, id: MemberId) -> None:
+        """Probe a member whose watch connection has closed, and accuse it if it does not respond."""
+        if attempt := self._register(id, self._pinger.shortest_wait_s(id), accuses=True):
+            self._probe_directly(now, attempt)
+
+    def _register(self, id: MemberId, short_s: float, *, accuses: bool) -> Corroboration | None:
         context = self._context
         member = context.membership.get(id)
-        if member is None or not context.settings.corroborate or context.silent or self._pinger.is_busy:
-            return
-        if len(self._in_flight) >= CORROBORATIONS_MAX:
-            return
+        if member is None or context.silent or self._pinger.is_busy or len(self._in_flight) >= CORROBORATIONS_MAX:
+            return None
         number = context.number()  # for the relays; direct pings use their own numbers
-        attempt = Corroboration(number, member.id, member.record.incarnation, relay_number=number)
         if number in self._in_flight:
-            return
-        self._in_flight[attempt.number] = attempt
+            return None
+        attempt = self._in_flight[number] = Corroboration(
+            number, member.id, member.record.incarnation, relay_number=number, short_s=short_s, accuses=accuses
+        )
+        return attempt
+
+    # --- steps ----------------------------------------------------------------------------------
+
+    def _ping(self, now: float, attempt: Corroboration, wait_s: float, next_step: Step) -> None:
+        """Ping the subject. If there is no ack and the attempt has not moved on in the meantime, run `next_step`."""
+        round_count = attempt.round_count
 
         def done(at: float, answered: bool) -> None:
             if answered or not self._is_wanted(attempt):
-                del self._in_flight[attempt.number]
-            else:
-                self._probe_indirectly(at, attempt)
+                self._end(attempt)
+            elif attempt.round_count == round_count:
+                next_step(at, attempt)
 
-        wait_s = context.awareness.scale(context.settings.probe_timeout_s)
-        accusations_against = self._gossip.accusations_against(now, attempt.subject)
-        self._pinger.ask(now, attempt.subject, wait_s, done, claims=accusations_against, introduce=True, is_brief=True)
+        if self._pinger.is_busy:  # an unsent ping must not count as lost
+            self._end(attempt)
+            return
+        wait_s, claims = self._context.awareness.scale(wait_s), self._gossip.accusations_against(now, attempt.subject)
+        self._pinger.ask(now, attempt.subject, wait_s, done, claims=claims, introduce=True, is_brief=True)
 
     def _is_wanted(self, attempt: Corroboration) -> bool:
+        if self._in_flight.get(attempt.number) is not attempt or self._context.silent:
+            return False
+        if attempt.accuses:
+            member = self._context.membership.get(attempt.subject)
+            return member is not None and member.is_live and member.record.incarnation == attempt.incarnation
         suspicion = self._suspicion_table.suspicion(attempt.subject)
-        return not self._context.silent and suspicion is not None and suspicion.incarnation == attempt.incarnation
+        return suspicion is not None and suspicion.incarnation == attempt.incarnation
 
-    def _probe_indirectly(self, now: float, attempt: Corroboration) -> None:
-        context = self._context
-        settings = context.settings
+    def _probe_directly(self, now: float, attempt: Corroboration) -> None:
+        self._dial(attempt)
+        self._ping(now, attempt, self._context.settings.probe_timeout_s, self._probe_indirectly)
 
-        attempt.round_count += 1
-
-        def done(at: float, answered: bool) -> None:
-            is_open = not answered and not attempt.answered and self._is_wanted(attempt)
-            if is_open and attempt.has_no_witness and attempt.round_count < ROUNDS_MAX:
-                attempt.relays.clear()
-                self._probe_indirectly(at, attempt)
-                return
-            del self._in_flight[attempt.number]
-            if attempt.stream in self._streams:  # don't let a pending dial block other streams
-                context.emit(StreamClose(attempt.stream))
-            if is_open:
-                self._suspicion_table.handle_corroborated(at, attempt.subject, attempt.paths())
-
-        wait_s = context.awareness.scale(settings.probe_interval_s - settings.probe_timeout_s)
-        attempt.ask_relays(now, context, self._gossip, wait_s)
-        stream = attempt.dial(context)
+    def _dial(self, attempt: Corroboration) -> None:
+        attempt.dial_count += 1
+        stream = attempt.dial(self._context)
         if stream is not None:
             self._streams[stream] = attempt.number
-        self._pinger.ask(now, attempt.subject, wait_s, done, introduce=True, is_brief=True)
+
+    @property
+    def _round_s(self) -> float:
+        settings = self._context.settings
+        return settings.probe_interval_s - settings.probe_timeout_s
+
+    def _probe_indirectly(self, now: float, attempt: Corroboration) -> None:
+        self._ask_relays(now, attempt, self._round_s, self._end_round)
+
+    def _ask_relays(self, now: float, attempt: Corroboration, wait_s: float, next_step: Step) -> None:
+        attempt.round_count += 1
+        attempt.awaits_nack = False
+        attempt.relays.clear()
+        attempt.ask_relays(now, self._context, self._gossip, self._context.awareness.scale(wait_s))
+        self._ping(now, attempt, wait_s, next_step)
+
+    def _end_short_round(self, now: float, attempt: Corroboration) -> None:
+        """Report a closed port. A corroboration waits for a late nack; an accuser corroborates afterward instead."""
+        if attempt.accuses or is_gone(attempt.paths()):
+            self._report(now, attempt)
+        else:
+            attempt.awaits_nack = True
+            self._ping(now, attempt, self._round_s, self._end_round)
+
+    def _end_round(self, now: float, attempt: Corroboration) -> None:
+        if attempt.has_no_witness and not attempt.accuses and attempt.round_count < ROUNDS_MAX:
+            self._probe_indirectly(now, attempt)
+        else:
+            self._report(now, attempt)
+
+    def _report(self, now: float, attempt: Corroboration) -> None:
+        self._end(attempt)
+        member = self._context.membership.get(attempt.subject)
+        if attempt.accuses and member is not None:
+            self._suspicion_table.accuse(now, member, attempt.paths())
+        else:
+            self._suspicion_table.handle_corroborated(now, attempt.subject, attempt.paths())
+
+    def _end(self, attempt: Corroboration) -> None:
+        if self._in_flight.get(attempt.number) is not attempt:
+            return
+        del self._in_flight[attempt.number]
+        if attempt.stream in self._streams:  # don't let a pending dial block other streams
+            self._context.emit(StreamClose(attempt.stream))
 
     # --- responses ------------------------------------------------------------------------------
 
@@ -158,27 +230,32 @@ class Corroborator:
         attempt = self._in_flight.get(number)
         if attempt is None or sender not in attempt.relays:
             return False
-        attempt.relays[sender] = PathResult.ACK
-        attempt.answered = True
+        self._end(attempt)
         return True
 
-    def handle_nack(self, sender: MemberId, number: int) -> None:
+    def handle_nack(self, now: float, sender: MemberId, number: int) -> None:
         """Handle a relay's nack: it could not reach the suspect either."""
         attempt = self._in_flight.get(number)
-        if attempt is not None:
-            attempt.handle_nack(sender)
+        if attempt is None:
+            return
+        attempt.handle_nack(sender)
+        if attempt.awaits_nack and is_gone(attempt.paths()) and self._is_wanted(attempt):
+            self._report(now, attempt)
 
     def handle_stream_opened(self, stream: int) -> bool:
         """Return whether a corroboration dialed this stream. If so, the suspect is alive."""
         number = self._streams.pop(stream, None)
-        if number is None:
-            return False
         if number in self._in_flight:
-            self._in_flight[number].answered = True
-        return True
+            self._end(self._in_flight[number])
+        return number is not None
 
-    def handle_stream_failed(self, stream: int, reason: str, *, refused: bool) -> None:
+    def handle_stream_failed(self, now: float, stream: int, reason: str, *, refused: bool) -> None:
         """Record a failed dial. `refused` means that the host reported the port as closed."""
         attempt = self._in_flight.get(self._streams.pop(stream, -1))
-        if attempt is not None:
-            attempt.handle_stream_failed(reason, refused=refused)
+        if attempt is None or not self._is_wanted(attempt):
+            return
+        attempt.handle_stream_failed(reason, refused=refused)
+        if refused and not attempt.round_count:
+            self._ask_relays(now, attempt, attempt.short_s, self._end_short_round)
+        elif not refused and attempt.accuses and attempt.dial_count < DIALS_MAX:
+            self._dial(attempt)

@@ -43,12 +43,12 @@ def is_gone(paths: tuple[PathTried, ...]) -> bool:
     """Return whether a probe's results show that the member's process has exited.
 
     A refused connection shows that the host is up and reachable, and a nack shows that a healthy relay got no response
-    either. Silence alone is never enough, however many paths were tried.
+    either. A cluster of two has no relay to ask. Silence alone is never enough, however many paths were tried.
     """
     results = {(path.kind, path.result) for path in paths}
     return (
         (PathKind.STREAM, PathResult.REFUSED) in results
-        and (PathKind.RELAY, PathResult.NACK) in results
+        and ((PathKind.RELAY, PathResult.NACK) in results or all(path.kind is not PathKind.RELAY for path in paths))
         and not any(path.result is PathResult.ACK for path in paths)
     )
 
@@ -60,8 +60,9 @@ class Evidence:
     at: float
     """Seconds of the engine's clock."""
     event: str
-    """The change's kind, or `accused`, `confirmed`, `probe-failed`, `hearsay`, `corroborated`, `evicted`.
+    """The change's kind, or one of the steps that lead to a change.
 
+    The steps are `watch-closed`, `probe-failed`, `accused`, `confirmed`, `hearsay`, `corroborated` and `evicted`.
     `hearsay` means that the member responded only through a relay, and did not provide a fresh record.
     """
     incarnation: int

@@ -30,6 +30,9 @@ NACK_SHARE = 0.8
 """A relay waits this fraction of the requester's budget, capped at one probe timeout, so that its nack arrives in time.
 A nack sent after the full timeout, as in memberlist, comes too late, and healthy probers raise their awareness
 score."""
+SHORTEST_SHARE = 0.04
+"""The shortest wait for an ack from a member whose port may be closed, as a fraction of the probe timeout: 20 ms in the
+lan profile. Two round trips are added to it."""
 
 Answered = Callable[[float, bool], None]
 """Called with (now, whether an ack arrived) when a ping is answered or times out."""
@@ -66,6 +69,11 @@ class Pinger:
     def is_busy(self) -> bool:
         """Whether a new ping would fail without being sent."""
         return len(self._outstanding) >= PINGS_MAX
+
+    def shortest_wait_s(self, target: MemberId) -> float:
+        """Return the shortest time in which an ack can be expected from a member, before scaling by awareness."""
+        timeout_s = self._context.settings.probe_timeout_s
+        return min(timeout_s, SHORTEST_SHARE * timeout_s + 2 * (self._context.times.rtt_s(target) or 0.0))
 
     def ask(
         self,

@@ -5,8 +5,12 @@ expected = alpha - 2: the further accusers that are waited for; 0 if the cluster
 timeout  = max(shortest, longest - (longest - shortest) * ln(C + 1) / ln(expected + 1))
 
 C is the number of confirmations. They never push the timeout below `shortest`, because an insider can create any number
-of identities. A member that has seen for itself that the process exited (`evidence.is_gone`) waits 0.55 * alpha probe
-intervals, regardless of cluster size and confirmations.
+of identities. A member that has seen for itself that the process exited (`evidence.is_gone`) uses another timeout,
+regardless of cluster size and confirmations, because no refutation has to spread:
+
+gone     = grace + margin                                  margin = min(grace / 10, probe timeout)
+
+The margin is the wait for the final probe's last ping, which is sent once the restart grace period is over.
 """
 
 from dataclasses import dataclass, field
@@ -15,10 +19,26 @@ from math import log, log10
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 
-GONE_SHARE = 0.55
-"""Timeout for an exited process, as a fraction of the shortest timeout in a small cluster: 2.2 s in the lan profile.
-With the preceding 1 s probe, that covers the 2 s restart delay of the shipped systemd unit. It does not grow with the
-cluster, because no refutation has to spread."""
+GRACE_INTERVALS_MIN = 2
+"""The default restart grace period is alpha / 2 probe intervals, and at least this many."""
+MARGIN_SHARE = 0.1
+
+
+def restart_grace_s(settings: Settings) -> float:
+    """Return how long an exited process may take to return: the setting, or else the profile's default."""
+    if settings.restart_grace_s is not None:
+        return settings.restart_grace_s
+    return max(GRACE_INTERVALS_MIN, settings.suspicion_alpha / 2) * settings.probe_interval_s
+
+
+def grace_margin_s(settings: Settings) -> float:
+    """Return how long to wait for an ack from a process that may have exited."""
+    return min(MARGIN_SHARE * restart_grace_s(settings), settings.probe_timeout_s)
+
+
+def gone_timeout_s(settings: Settings) -> float:
+    """Return the suspicion timeout for a process that has exited."""
+    return restart_grace_s(settings) + grace_margin_s(settings)
 
 
 def suspicion_shortest_s(alpha: int, live_count: int, probe_interval_s: float) -> float:
@@ -59,7 +79,7 @@ class Suspicion:
     def begin(cls, now: float, incarnation: int, live_count: int, settings: Settings) -> "Suspicion":
         """Start the clock; without Lifeguard's suspicion the wait is always the shortest."""
         shortest = suspicion_shortest_s(settings.suspicion_alpha, live_count, settings.probe_interval_s)
-        gone = GONE_SHARE * settings.suspicion_alpha * settings.probe_interval_s
+        gone = gone_timeout_s(settings)
         if not settings.lha_suspicion:
             return cls(incarnation, now, shortest, shortest, 0, gone)
         expected = confirmations_expected(settings.suspicion_alpha, live_count)

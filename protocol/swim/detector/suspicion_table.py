@@ -11,7 +11,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.detector.evidence import GONE, LISTED_ACCUSED, PathResult, PathTried, is_gone
 from shoal.protocol.swim.detector.ping import Pinger
-from shoal.protocol.swim.detector.suspicion import Suspicion
+from shoal.protocol.swim.detector.suspicion import Suspicion, grace_margin_s
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.member_events import MemberEvent
@@ -150,11 +150,16 @@ class SuspicionTable:
         """Arm the suspicion timer, early enough for the final probe to finish by the deadline."""
         at = suspicion.deadline
         if self._context.settings.final_probe:
-            at -= self._final_probe_s()
+            at -= self._final_probe_s(id, suspicion)
         self._context.timers.arm(max(now, at), Timer.SUSPICION, id)  # a past deadline would look like a stall
 
-    def _final_probe_s(self) -> float:
-        return self._context.awareness.scale(self._context.settings.probe_timeout_s)
+    def _final_probe_s(self, id: MemberId, suspicion: Suspicion) -> float:
+        """Return the length of the final probe. For an exited process, the last ping follows the grace period."""
+        settings = self._context.settings
+        length_s = settings.probe_timeout_s
+        if suspicion.seen_gone:
+            length_s = min(length_s, max(FINAL_PINGS * grace_margin_s(settings), self._pinger.shortest_wait_s(id)))
+        return self._context.awareness.scale(length_s)
 
     def _probe_finally(self, now: float, id: MemberId, suspicion: Suspicion) -> None:
         """Ping a suspect with the accusations against it, so that its ack carries the refutation.
@@ -175,7 +180,7 @@ class SuspicionTable:
                 self._declare_failed(at, id)
 
         left_s = suspicion.deadline - now
-        wait_s = left_s if left_s >= context.settings.probe_timeout_s else self._final_probe_s()
+        wait_s = left_s if left_s >= context.settings.probe_timeout_s else self._final_probe_s(id, suspicion)
         if self._pinger.is_busy or self._final_probe_count >= FINAL_PROBES_MAX:
             context.timers.arm(now + wait_s, Timer.SUSPICION, id)
         else:

@@ -300,14 +300,14 @@ class Streams:
     def handle_port_refused(self, now: float, stream: int, reason: str) -> None:
         """Handle a dial that failed because the port is closed."""
         self._prober.handle_stream_failed(stream, reason, refused=True)
-        self._corroborator.handle_stream_failed(stream, reason, refused=True)
+        self._corroborator.handle_stream_failed(now, stream, reason, refused=True)
         self.handle_closed(now, stream, None, reason, own_echo=False)
 
     def handle_closed(self, now: float, stream: int, refusal: Refusal | None, reason: str, *, own_echo: bool) -> None:
         """Handle a stream that failed to open or ended early."""
         why = reason or (refusal.sentence if refusal else "")
         self._prober.handle_stream_failed(stream, why, refused=False)
-        self._corroborator.handle_stream_failed(stream, why, refused=False)
+        self._corroborator.handle_stream_failed(now, stream, why, refused=False)
         self._datagram_check.handle_stream_failed(stream)
         state = self._streams.pop(stream, None)
         if state is None:
