@@ -6,7 +6,8 @@ raise the exceptions in `errors`. Where a component of the node needs no transla
 Times are Unix seconds and IDs are ULID strings unless stated otherwise.
 
 Reading order: `facade`, then one module per subject: `members` (with `explain`), `cluster`, `keys`, `peers`, `catalog`
-(with `service_health`), `external`, `tokens`, `license`, `events`, `messaging`, `stats`, `metrics` and `log`.
+(with `service_health`), `external`, `tokens`, `license`, `events` (with `event_fields`), `messaging`,
+`stats`, `metrics` and `log`.
 """
 
 from shoal.api.facade.facade import Facade

@@ -22,6 +22,7 @@ import trio
 from msgspec import Raw
 
 from shoal.api.facade import Facade
+from shoal.api.facade.event_fields import check_fields, service_fields
 from shoal.api.facade.events import (
     MEMBERS,
     RING_MAX,
@@ -200,7 +201,7 @@ def _event_text(event: Event) -> bytes:
 
 def event_answer(event: Event) -> AnyEventAnswer:
     """Serialize an event."""
-    change = event.change
+    change, kind = event.change, event.change.kind.value
     header: EventHeader = {"index": event.index, "time": format_moment(event.at), "at": event.at}
     if isinstance(change, UserEvent):
         return {
@@ -218,38 +219,16 @@ def event_answer(event: Event) -> AnyEventAnswer:
         sender, sender_id = change.sender, change.sender_id
         return {**header, "event": "user-lost", "sender": sender, "sender_id": sender_id, "count": change.count}
     if isinstance(change, ServiceChange):
-        return {
-            **header,
-            "event": change.kind.value,
-            "node": change.node,
-            "service": change.service.name,
-            "service_id": change.service.id,
-            "address": change.service.address,
-            "port": change.service.port,
-            "tags": change.service.tags,
-            "meta": dict(change.service.meta),
-        }
+        return {**header, "event": kind, **service_fields(change)}
     if isinstance(change, CheckChange):
-        answer: CheckEventAnswer = {
-            "index": header["index"],
-            "time": header["time"],
-            "at": header["at"],
-            "event": change.kind.value,
-            "node": change.node,
-            "service": "" if change.service is None else change.service.name,
-            "service_id": change.check.service_id,
-            "check": change.check.name,
-            "check_id": change.check.id,
-            "previous": change.previous,
-            "status": change.status,
-            "output": change.check.output,
-        }
+        # mypy wants the optional "maintenance" key in one of the unpacked parts
+        answer: CheckEventAnswer = {**header, "event": kind, **check_fields(change)}  # type: ignore[typeddict-item]
         if change.check.is_maintenance:
             answer["maintenance"] = maintenance_answer(change.check)
         return answer
     return {
         **header,
-        "event": change.kind.value,
+        "event": kind,
         "id": format_ulid(change.id),
         "name": change.name,
         "address": str(change.address),

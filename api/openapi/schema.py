@@ -84,7 +84,8 @@ def _field_docs(module: str, name: str) -> dict[str, str]:
     known = _classes_of(module)
     found = known.get(name)
     if found is None:
-        return {}
+        home = getattr(getattr(sys.modules[module], name, None), "__module__", module)
+        return _field_docs(home, name) if home != module and home.startswith("shoal.") else {}
     inherited = [base.id for base in found.bases if isinstance(base, ast.Name)]
     fields: dict[str, str] = {}
     for base in inherited:

@@ -1,10 +1,12 @@
 """The JSON body of a webhook request, and its delivery ID."""
 
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from hashlib import blake2b
 
 import msgspec
 
+from shoal.api.facade.event_fields import check_fields, service_fields
 from shoal.api.facade.members import MemberView
 from shoal.node.events.event import CheckChange, ServiceChange
 from shoal.node.handlers.event import HandlerEvent, Origin
@@ -31,29 +33,11 @@ def encode_event(event: HandlerEvent, origin: Origin) -> bytes:
     )
 
 
-def _describe(event: HandlerEvent) -> dict[str, object]:
-    match event.change:
-        case ServiceChange(node=node, service=service):
-            return {
-                "node": node,
-                "service": service.name,
-                "service_id": service.id,
-                "address": service.address,
-                "port": service.port,
-                "tags": service.tags,
-                "meta": dict(service.meta),
-            }
-        case CheckChange() as change:
-            return {
-                "node": change.node,
-                "service": "" if change.service is None else change.service.name,
-                "service_id": change.check.service_id,
-                "check": change.check.name,
-                "check_id": change.check.id,
-                "previous": change.previous,
-                "status": change.status,
-                "output": change.check.output,
-            }
+def _describe(event: HandlerEvent) -> Mapping[str, object]:
+    if isinstance(event.change, ServiceChange):
+        return service_fields(event.change)
+    if isinstance(event.change, CheckChange):
+        return check_fields(event.change)
     if event.members:
         return {"members": [_describe_member(member) for member in event.members]}
     return {

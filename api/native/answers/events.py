@@ -1,11 +1,11 @@
 """The events of the event stream and the history."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Literal, NotRequired, TypedDict
 
+from shoal.api.facade.event_fields import CheckFields, ServiceFields
 from shoal.api.native.answers.members import InMaintenanceAnswer
 from shoal.api.native.answers.times import Moment, UnixTime
-from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.status import Status
 
 
@@ -31,37 +31,18 @@ class EventAnswer(EventHeader):
     """Null if the member was removed from the list."""
 
 
-class ServiceEventAnswer(EventHeader):
+class ServiceEventAnswer(EventHeader, ServiceFields):
     """One change to a service instance, anywhere in the cluster."""
 
     event: str
     """`service-register`, `service-update` or `service-deregister`."""
-    node: str
-    service: str
-    service_id: str
-    address: str
-    """Empty if the instance uses the address of its node."""
-    port: int
-    tags: Sequence[str]
-    meta: Mapping[str, str]
 
 
-class CheckEventAnswer(EventHeader):
+class CheckEventAnswer(EventHeader, CheckFields):
     """One change to the status of a check, anywhere in the cluster."""
 
     event: str
     """`check-status`."""
-    node: str
-    service: str
-    """Empty for a node check, as is `service_id`."""
-    service_id: str
-    check: str
-    check_id: str
-    previous: CheckStatus | None
-    """Null if the check is new."""
-    status: CheckStatus | None
-    """Null if the check was removed."""
-    output: str
     maintenance: NotRequired[InMaintenanceAnswer | None]
     """Present if the check marks maintenance, which has ended if `status` is null."""
 
