@@ -137,7 +137,7 @@ class Cluster(BaseCluster):
         name: str,
         payload: bytes = b"",
         *,
-        nodes: Sequence[str] = (),
+        nodes: Sequence[str] | None = None,
         tags: Mapping[str, str] | None = None,
         service: str | None = None,
         coalesce: bool = False,
@@ -173,7 +173,7 @@ class Cluster(BaseCluster):
         name: str,
         payload: bytes = b"",
         *,
-        nodes: Sequence[str] = (),
+        nodes: Sequence[str] | None = None,
         tags: Mapping[str, str] | None = None,
         timeout: float | None = None,
     ) -> "Stream[QueryResult]":

@@ -68,7 +68,7 @@ def open_query(
     engine: EngineThread,
     name: str,
     payload: bytes,
-    nodes: Sequence[str],
+    nodes: Sequence[str] | None,
     tags: Mapping[str, str] | None,
     timeout_s: float | None,
 ) -> Feed[QueryResult]:

@@ -19,14 +19,16 @@ TAG_PATTERNS_MAX = 32
 
 
 def build_filter(
-    nodes: Iterable[str],
+    nodes: Iterable[str] | None,
     tags: Mapping[str, str] | None,
     node: str | None = None,
     service: str | None = None,
     service_tag: str | None = None,
 ) -> EventFilter:
     """Build a filter from a caller's arguments. Raise InvalidRequest if their types are wrong."""
-    names = (nodes,) if isinstance(nodes, str) else tuple(nodes)
+    if not isinstance(nodes, Iterable | None):
+        raise InvalidRequest("nodes must be a list of member names or IDs")
+    names = (nodes,) if isinstance(nodes, str) else tuple(nodes or ())
     if not isinstance(tags, Mapping | None):
         raise InvalidRequest("tags must map each key to a regular expression")
     pairs, patterns = tuple((tags or {}).items()), (node or "", service or "", service_tag or "")

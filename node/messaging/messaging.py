@@ -47,7 +47,7 @@ class Messaging:
         name: str,
         payload: bytes = b"",
         *,
-        nodes: Iterable[str] = (),
+        nodes: Iterable[str] | None = None,
         tags: Mapping[str, str] | None = None,
         service: str | None = None,
         service_tag: str | None = None,
@@ -125,7 +125,7 @@ class Messaging:
         name: str,
         payload: bytes = b"",
         *,
-        nodes: Iterable[str] = (),
+        nodes: Iterable[str] | None = None,
         tags: Mapping[str, str] | None = None,
         timeout: float | None = None,
     ) -> RunningQuery:

@@ -40,7 +40,7 @@ def test_subscribers_get_their_events_in_order(pair):
     named, everything = b.subscribe("deploy", timeout=SOON_S), b.subscribe(timeout=SOON_S)
     first = a.fire("deploy", b"\xff")
     a.fire("deploy", b"not for b", tags={"is": "a"})
-    other, last = a.fire("other"), a.fire("deploy", bytes(8_192), nodes=["b"])
+    other, last = a.fire("other", nodes=None), a.fire("deploy", bytes(8_192), nodes=["b"])
     assert (first.sender, first.sender_id) == ("a", a.local.id)
     assert list(islice(named, 2)) == [first, last]
     assert list(islice(everything, 3)) == [first, other, last]
@@ -107,6 +107,7 @@ def test_invalid_calls_raise_in_the_caller(pair):
     for call in (
         lambda: a.fire("big", bytes(8_193)),
         lambda: a.fire("text", "not bytes"),
+        lambda: a.fire("number", nodes=5),
         lambda: a.query("q", tags={"role": "("}),
         lambda: a.query("q", timeout=-1),
         lambda: a.watch(kinds="user"),
