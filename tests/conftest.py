@@ -13,6 +13,7 @@ from hypothesis import HealthCheck, settings
 
 from shoal.node.process.repeat_limit import REPEATS
 from tests.effort import examples
+from tests.end_to_end.strange_server import closed_port
 
 settings.register_profile(
     "suite",
@@ -92,6 +93,13 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     # Under nohup, child processes would ignore SIGHUP too. Unlike SIG_IGN, a handler is not inherited across exec.
     signal.signal(signal.SIGHUP, lambda *_: None)
+
+
+@pytest.fixture
+def closed_address() -> Iterator[str]:
+    """Yield a loopback host:port that refuses connections. It stays bound, so no other program can take it."""
+    with closed_port() as address:
+        yield address
 
 
 @pytest.fixture(autouse=True)

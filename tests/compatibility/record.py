@@ -16,6 +16,7 @@ import json
 import os
 import re
 import signal
+import socket
 import sys
 import tempfile
 import time
@@ -62,6 +63,8 @@ NOT_READ = re.compile(
     r"|/logs$|/debug$|^/ui/<|/host$|/openapi|^/docs"
 )
 """GET routes that stream, change something, describe the machine or serve files. Only their existence is recorded."""
+NO_AGENT = "http://127.0.0.1:1"
+"""How the recordings spell a URL without an agent. The command gets a closed port of this process instead."""
 COMMANDS = (
     "version --json",
     "members --json",
@@ -85,8 +88,8 @@ COMMANDS = (
     "restore n1.backup --data-dir restored",
     "explain nobody",
     "force-leave nobody",
-    "members --http http://127.0.0.1:1",
-    "health --http http://127.0.0.1:1",
+    f"members --http {NO_AGENT}",
+    f"health --http {NO_AGENT}",
     "token list --token wrong",
     "keys new cluster.key",
     "license verify cluster.key",
@@ -487,7 +490,9 @@ def record_agents(commands: Section) -> dict[str, Section]:
     """Return what two agents and the commands that talk to them show."""
     succeed("license issue test.license --id test --max-nodes 5 --expires 365d --new-issuer issuer.key")
     flags = "--license test.license" + " --metrics-per-member" * ("shoal agent --metrics-per-member" in commands)
-    with running("n1", flags) as agent, running("n2", flags) as other:
+    with running("n1", flags) as agent, running("n2", flags) as other, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        closed_url = f"http://127.0.0.1:{closed.getsockname()[1]}"
         os.environ.update(SHOAL_HTTP_ADDR=agent.listening["http"], SHOAL_DATA_DIR="n1")
         found = {
             "responses": record_responses(agent, other),
@@ -499,7 +504,7 @@ def record_agents(commands: Section) -> dict[str, Section]:
         }
         for line in COMMANDS:
             if f"shoal {line.split()[0]}" in commands or line == "no-such-command":
-                code, output = shoal(line.replace("{gossip}", other.listening["gossip"]))
+                code, output = shoal(line.replace("{gossip}", other.listening["gossip"]).replace(NO_AGENT, closed_url))
                 found["exit codes"][f"shoal {line}"] = code
                 found["json output"] |= json_fields(output, f"shoal {line}")
         os.kill(other.pid, signal.SIGTERM)

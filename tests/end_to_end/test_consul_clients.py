@@ -264,7 +264,7 @@ def test_watch_loop_sees_every_change(client: ClientProcess, reader: ClientProce
     assert int(unchanged) == indexes[-1]
 
 
-def test_join_and_force_leave(client: ClientProcess, cluster: Cluster, name: str) -> None:
+def test_join_and_force_leave(client: ClientProcess, cluster: Cluster, name: str, closed_address: str) -> None:
     """A join by any HTTP method adds a node, or raises with the reason; force_leave changes a failed member to left."""
     newcomer: AgentProcess = cluster.other(f"{name}-joins")
     newcomer.start()
@@ -272,7 +272,7 @@ def test_join_and_force_leave(client: ClientProcess, cluster: Cluster, name: str
         assert client.call("agent.join", newcomer.gossip) is True
         wait_until("n1 sees it", lambda: cluster.seed.sees(newcomer.name, "alive"))
         with pytest.raises(ClientError, match="Failed to join"):
-            client.call("agent.join", "127.0.0.1:1")
+            client.call("agent.join", closed_address)
         assert client.call("agent.force_leave", "nobody") is True
     finally:
         newcomer.kill()

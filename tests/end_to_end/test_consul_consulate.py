@@ -38,7 +38,7 @@ def read(client: ClientProcess, path: str, *args: Any, **kwargs: Any) -> Any:
     return json.loads(client.call(path, *args, **kwargs))
 
 
-def test_every_call(cluster: Cluster, client: ClientProcess) -> None:
+def test_every_call(cluster: Cluster, client: ClientProcess, closed_address: str) -> None:
     """Every call of agent, catalog, health and status works: a change takes effect, and a read returns it."""
     assert {member["Name"] for member in read(client, "agent.members")} == {"n1", "n2"}
     assert read(client, "status.leader") in client.call("status.peers")[0]
@@ -62,7 +62,7 @@ def test_every_call(cluster: Cluster, client: ClientProcess) -> None:
     assert read(client, "catalog.service", "web")[0]["ServiceID"] == "web-1"
     assert set(read(client, "catalog.node", "n1")["Services"]) == {"consul", "web-1"}
     assert client.call("agent.join", cluster.agent("n2").gossip) is True
-    assert client.call("agent.join", "127.0.0.1:1") is False
+    assert client.call("agent.join", closed_address) is False
     assert client.call("agent.force_leave", "nobody") is True
     assert client.call("agent.check.deregister", "disk-1") is True
     assert client.call("agent.service.deregister", "web-1") is True

@@ -40,7 +40,9 @@ def reader(cluster: Cluster) -> Iterator[ClientProcess]:
         yield process
 
 
-def test_agent_catalog_health_and_status(client: ClientProcess, reader: ClientProcess, cluster: Cluster) -> None:
+def test_agent_catalog_health_and_status(
+    client: ClientProcess, reader: ClientProcess, cluster: Cluster, closed_address: str
+) -> None:
     """Every read and every change works, under the names that this client has for them."""
     own = client.call("agent.self")
     assert own["Config"]["NodeName"] == "n1"
@@ -84,7 +86,7 @@ def test_agent_catalog_health_and_status(client: ClientProcess, reader: ClientPr
     assert client.call("agent.checks") == {}
     client.call("agent.join", cluster.agent("n2").gossip)
     with pytest.raises(ClientError, match="internal server error"):
-        client.call("agent.join", "127.0.0.1:1")
+        client.call("agent.join", closed_address)
     client.call("agent.forceLeave", "nobody")
 
 

@@ -105,7 +105,7 @@ def test_handshakes_at_wrong_addresses_fail_in_time_and_delay_no_request(cluster
         for what, (behaviour, reason) in BEHAVIOURS.items():
             expected[what] = (servers.enter_context(strange.strange_server(behaviour)), reason)
         expected["nobody"] = (servers.enter_context(strange.closed_port()), "connection refused: nobody listens there")
-        expected["unknown name"] = ("no-such-host.invalid:7946", "no-such-host.invalid")
+        expected["unknown name"] = ("empty..label:7946", "empty..label")  # fails without a DNS query
         posts = {what: _post(cluster, address) for what, (address, _) in expected.items()}
         slowest = 0.0
         while any(post.thread.is_alive() for post in posts.values()):

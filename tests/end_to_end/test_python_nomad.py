@@ -94,16 +94,16 @@ def test_status_regions_and_metrics(cluster: Cluster, client: Any) -> None:
     assert "Gauges" in client.metrics.get_metrics()
 
 
-def test_joins_and_server_lists(cluster: Cluster, client: Any, tmp_path: Path) -> None:
+def test_joins_and_server_lists(cluster: Cluster, client: Any, tmp_path: Path, closed_address: str) -> None:
     """join_agent returns how many addresses answered, update_servers replaces the seeds.
 
     Both accept one address or a list.
     """
-    refused = client.agent.join_agent("nope")
+    refused = client.agent.join_agent("nope:nope")
     assert refused["num_joined"] == 0
     assert refused["error"]
     second = cluster.agent("n2").gossip
-    assert client.agent.join_agent([second, "127.0.0.1:1"])["num_joined"] == 1
+    assert client.agent.join_agent([second, closed_address])["num_joined"] == 1
     assert client.agent.update_servers([second]) == 200
     assert client.agent.get_servers() == [second]
 

@@ -110,7 +110,7 @@ def secrets_of(agent: AgentProcess) -> dict[str, bytes]:
     }
 
 
-def test_keys_and_identities_are_in_no_answer_and_no_log(tmp_path: Path) -> None:
+def test_keys_and_identities_are_in_no_answer_and_no_log(tmp_path: Path, closed_address: str) -> None:
     """At the level debug no request with an admin token makes a listener or a log reveal a key or an identity."""
     options = ("--profile", "local", "--log-level", "debug", *CONSUL)
     n1 = AgentProcess("n1", tmp_path, options)
@@ -127,7 +127,7 @@ def test_keys_and_identities_are_in_no_answer_and_no_log(tmp_path: Path) -> None
             for body in ({"key": b64encode(given).decode()}, {"key": b64encode(given).decode()[:-3]}, {}):
                 reader.ask("POST", "/v1/cluster/keys", body)
         for reader, routes in zip(readers, (ROUTES, CONSUL_ROUTES), strict=True):
-            _use_all(reader, routes, n1, n2)
+            _use_all(reader, routes, n1, n2, closed_address)
         assert n1.shoal("keys", "list", "--json").returncode == 0
         time.sleep(0.2)  # so that the streams have the events of the last request
         for reader, stream in followed:
@@ -162,13 +162,17 @@ def test_spellings_are_found() -> None:
         assert not any(spelling in b64encode(os.urandom(200)) for spelling in spellings(secret))
 
 
-def _use_all(reader: Reader, routes: Mapping[str, Mapping[str, object]], n1: AgentProcess, n2: AgentProcess) -> None:
+def _use_all(
+    reader: Reader, routes: Mapping[str, Mapping[str, object]], n1: AgentProcess, n2: AgentProcess, closed: str
+) -> None:
     """Request every route with every method, but those that end a node, with valid and invalid arguments."""
+    arguments = ARGUMENTS | {"/v1/agent/servers": f"?address={closed}"}
     for method, rule in [(method, rule) for rule, methods in routes.items() for method in methods]:
         is_stream = method == "GET" and any(rule == stream.partition("?")[0] for stream in STREAMS)
         if is_stream or (method, rule) in ENDINGS:
             continue
-        for segment in ("nobody", "n1", n1.id, n2.id) if "<" in rule else ("",):
-            target = concrete(rule, segment) + ARGUMENTS.get(rule, "")
+        segments = (closed, n2.gossip) if rule.startswith("/v1/agent/join/") else ("nobody", "n1", n1.id, n2.id)
+        for segment in segments if "<" in rule else ("",):
+            target = concrete(rule, segment) + arguments.get(rule, "")
             for body in (None, {}, {"Name": "web", "key": 5}, b"\xff") if method != "GET" else (None,):
                 reader.ask(method, target, body)

@@ -25,7 +25,6 @@ from shoal.protocol.ulid import MemberId
 pytestmark = pytest.mark.end_to_end
 
 SOMEBODY = MemberId(bytes(range(16)))
-ANYWHERE = "127.0.0.1:1"
 DONE_WITHIN_S = 15.0
 SOON_S = 0.3
 
@@ -48,7 +47,10 @@ async def shakes_hands_and_stays_away(_: Address) -> Attempt:
 
 @pytest.mark.parametrize("second", [never, shakes_hands_and_stays_away])
 async def test_revoked_peer_stays_revoked_after_a_failed_invitation(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, second: Callable[[Address], Awaitable[Attempt]]
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    second: Callable[[Address], Awaitable[Attempt]],
+    closed_address: str,
 ) -> None:
     """A revoked peer whose handshake is too slow, or that never appears on the list, is revoked again."""
     monkeypatch.setattr(invitation_module, "INVITE_LONGEST_S", 2 * SOON_S)
@@ -63,13 +65,13 @@ async def test_revoked_peer_stays_revoked_after_a_failed_invitation(
     async with open_node(config(tmp_path)) as me:
         await me.revoker.revoke(SOMEBODY, revoked=True)
         with trio.fail_after(DONE_WITHIN_S):
-            invitation = await me.inviter.invite(ANYWHERE)
+            invitation = await me.inviter.invite(closed_address)
         assert invitation.peer is None
         assert me.membership.revocations.is_revoked(SOMEBODY)
 
 
 async def test_revoked_peer_stays_revoked_when_the_disk_fills_up(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, closed_address: str
 ) -> None:
     """If the disk fills up during the invitation of a revoked peer, it is no member afterwards."""
     save, is_full = Store.save_revocations, False
@@ -91,7 +93,7 @@ async def test_revoked_peer_stays_revoked_when_the_disk_fills_up(
     async with open_node(config(tmp_path)) as me:
         await me.revoker.revoke(SOMEBODY, revoked=True)
         with trio.fail_after(DONE_WITHIN_S), suppress(StoreError):
-            await me.inviter.invite(ANYWHERE)
+            await me.inviter.invite(closed_address)
         assert me.membership.revocations.is_revoked(SOMEBODY)
 
 

@@ -61,9 +61,9 @@ def test_join_that_was_refused_names_the_side_it_means(reason: str, shown: str) 
     assert name_peer(Address("10.0.0.4", 7946), reason).startswith(shown)
 
 
-async def test_leave_and_return_of_a_lone_node_wake_waiting_requests(node: Node) -> None:
+async def test_leave_and_return_of_a_lone_node_wake_waiting_requests(node: Node, closed_address: str) -> None:
     """A leave and a return of a lone node wake requests that wait for a change of the catalog."""
-    for act in (lambda: node.leave(stay=True), lambda: node.join(["127.0.0.1:1"])):
+    for act in (lambda: node.leave(stay=True), lambda: node.join([closed_address])):
         index = node.catalog.topics.index(NODES)
         with trio.fail_after(5):
             async with trio.open_nursery() as nursery:
@@ -73,12 +73,12 @@ async def test_leave_and_return_of_a_lone_node_wake_waiting_requests(node: Node)
         assert node.catalog.shown_ids() == [member.id for member in node.catalog.members()]
 
 
-async def test_join_that_resolves_nothing_leaves_the_seeds_at_rest(node: Node) -> None:
+async def test_join_that_resolves_nothing_leaves_the_seeds_at_rest(node: Node, closed_address: str) -> None:
     """After a leave a join that resolves no address does not restart the seeds."""
     await node.leave(stay=True)
-    await node.join(["nobody.invalid:1"])
+    await node.join(["empty..label:1"])  # fails without a DNS query
     assert (node.is_leaving, node.seeds.is_paused) == (True, True)
-    await node.join(["127.0.0.1:1"])
+    await node.join([closed_address])
     assert (node.is_leaving, node.seeds.is_paused) == (False, False)
 
 

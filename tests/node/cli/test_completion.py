@@ -66,11 +66,11 @@ def test_completion_offers_what_the_agent_knows(complete: Complete, line: str) -
     assert complete(line) == NAMES[line]
 
 
-def test_completion_uses_the_options_typed_before(complete: Complete, agent: FakeAgent) -> None:
+def test_completion_uses_the_options_typed_before(complete: Complete, agent: FakeAgent, closed_address: str) -> None:
     """--http and --token of the unfinished line count."""
     complete(f"explain --http {agent.url} --token t n")
     assert agent.last().headers["Authorization"] == "Bearer t"
-    assert complete("explain --http 127.0.0.1:1 n") == []
+    assert complete(f"explain --http {closed_address} n") == []
 
 
 @pytest.mark.parametrize(

@@ -3,10 +3,12 @@
 import errno
 import os
 import shutil
+import socket
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner, Result
@@ -312,8 +314,12 @@ def test_agent_refuses_an_invalid_address(start: Run, tmp_path: Path, flag: str,
 
 @pytest.mark.parametrize("text", NO_ADDRESS)
 @pytest.mark.parametrize("arguments", ["join", "peers add", "members --http"])
-def test_command_refuses_an_invalid_address(run: Run, agent: FakeAgent, arguments: str, text: str) -> None:
+def test_command_refuses_an_invalid_address(
+    run: Run, agent: FakeAgent, arguments: str, text: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """An invalid address is refused before a request is made."""
+    if arguments == "members --http":  # some of the addresses are valid URLs, whose ports are not this test's
+        monkeypatch.setattr(socket, "getaddrinfo", Mock(side_effect=ConnectionRefusedError()))
     result = run(*arguments.split(), text)
     if text == "127.0.0.1:" and arguments != "peers add":
         return  # the usual port

@@ -326,9 +326,9 @@ def test_watch_finds_the_agent_again(agent: FakeAgent, run: Run, monkeypatch: py
     assert result.exit_code == 130
 
 
-def test_watch_ends_where_nothing_listens(run: Run) -> None:
+def test_watch_ends_where_nothing_listens(run: Run, closed_address: str) -> None:
     """If the first request fails, the command ends instead of retrying."""
-    result = run("services", "--watch", "--http", "127.0.0.1:1")
+    result = run("services", "--watch", "--http", closed_address)
 
     assert result.exit_code == 1
     assert "nothing is listening" in result.stderr

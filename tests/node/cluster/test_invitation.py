@@ -101,17 +101,17 @@ async def test_invitation_that_waits_ends_in_time_with_a_reason(node: Node, monk
     assert len(node.inviter._queues) == 0
 
 
-async def test_line_at_an_address_is_bounded(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_line_at_an_address_is_bounded(node: Node, monkeypatch: pytest.MonkeyPatch, closed_address: str) -> None:
     """An invitation beyond the queue's length is refused at once, and the others go on."""
     doors = Doors(node, monkeypatch)
     monkeypatch.setattr(invitation_module, "HTTP_HEAD_START_S", 0.0)
     monkeypatch.setattr(invitation_module, "QUEUE_LENGTH_MAX", 3)
     with trio.fail_after(10):
         async with trio.open_nursery() as nursery:
-            found = await invite_all(node, nursery, *["127.0.0.1:9"] * 4)
+            found = await invite_all(node, nursery, *[closed_address] * 4)
             await trio.testing.wait_all_tasks_blocked(0.05)
             assert [invitation.reason for invitation in found] == [
-                "127.0.0.1:9: 3 invitations to this address are under way already"
+                f"{closed_address}: 3 invitations to this address are under way already"
             ]
             doors.opened.set()
     assert [invitation.reason for invitation in found[1:]] == [NOT_THERE.reason] * 3

@@ -126,12 +126,12 @@ def test_workers_need_no_directory(seed: blocking.Cluster, make_config: Callable
     assert not config.data_dir.exists()
 
 
-def test_joined_says_what_is_missing(make_config: Callable[..., shoal.Config]) -> None:
+def test_joined_says_what_is_missing(make_config: Callable[..., shoal.Config], closed_address: str) -> None:
     """A node whose seed does not answer says so after its time; one without seeds is the first, and does not wait."""
     with blocking.Cluster(make_config("first")) as first:
         first.joined(timeout=0.0)
-    alone = blocking.Cluster(make_config("a", "127.0.0.1:9"))
-    with alone, pytest.raises(TimeoutError, match=r"127\.0\.0\.1:9"):
+    alone = blocking.Cluster(make_config("a", closed_address))
+    with alone, pytest.raises(TimeoutError, match=closed_address):
         alone.joined(timeout=0.5)
 
 
@@ -312,10 +312,10 @@ def test_node_is_not_asked_in_its_own_thread(seed: blocking.Cluster) -> None:
         seed.read(lambda node: seed.services("web"))
 
 
-def test_join_that_nobody_answers_raises(seed: blocking.Cluster) -> None:
+def test_join_that_nobody_answers_raises(seed: blocking.Cluster, closed_address: str) -> None:
     """A join through dead addresses alone is an error with the reasons."""
-    with pytest.raises(ConnectionError, match=r"127\.0\.0\.1:9"):
-        seed.join(["127.0.0.1:9"])
+    with pytest.raises(ConnectionError, match=closed_address):
+        seed.join([closed_address])
 
 
 def test_slow_reader_loses_the_oldest_and_how_many() -> None:

@@ -165,11 +165,11 @@ async def test_grpc_extras_in_the_response_are_ignored(server: Server) -> None:
         assert (await check_grpc(definition(grpc=f"127.0.0.1:{port}"))).status is CheckStatus.PASSING
 
 
-async def test_grpc_of_no_server() -> None:
+async def test_grpc_of_no_server(closed_address: str) -> None:
     """A port where nothing listens, and a malformed address, are critical."""
     words = 'rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing {}"'
     for target, reason in (
-        ("127.0.0.1:1", "dial tcp 127.0.0.1:1: connect: connection refused"),
+        (closed_address, f"dial tcp {closed_address}: connect: connection refused"),
         ("127.0.0.1", "dial tcp: address 127.0.0.1: expected host:port, or [host]:port for IPv6"),
         ("127.0.0.1:99999/web", "dial tcp: address 99999: invalid port"),
     ):

@@ -216,9 +216,9 @@ def test_url_without_its_password(url: str, shown: str) -> None:
 
 
 @pytest.mark.parametrize("password", ["pa%zz", "pa/ss", "pa?ss", "p[s", "p q", "pass"])
-async def test_url_with_a_password_that_makes_it_invalid(password: str) -> None:
+async def test_url_with_a_password_that_makes_it_invalid(password: str, closed_address: str) -> None:
     """The error about a password that makes its URL invalid does not contain it."""
-    result = await check_http(definition(http=f"http://user:{password}@127.0.0.1:1/"))
+    result = await check_http(definition(http=f"http://user:{password}@{closed_address}/"))
     assert result.status is CheckStatus.CRITICAL
     assert f":{password[:2]}" not in result.output
     assert f"{password[-2:]}@" not in result.output
