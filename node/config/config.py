@@ -133,6 +133,8 @@ class Given(TypedDict, total=False):
     final_probe: bool
     corroborate: bool
     piggyback_probe: bool
+    watch_connections: bool
+    restart_grace: str | float | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -285,6 +287,14 @@ class Config:
     piggyback_probe: Annotated[bool, Setting(Kind.FLAG,
         "When responding to a ping, also send this node's next probe if it is due soon. This reduces idle CPU use.",
         )] = True
+    watch_connections: Annotated[bool, Setting(Kind.FLAG,
+        "Keep idle TCP connections to two members, and probe one as soon as its connection closes. This detects a "
+        "crashed process immediately.")] = True
+    restart_grace: Annotated[float | None, Setting(Kind.GRACE,
+        "How long a member whose port refuses connections may take to restart before it is declared failed, up to "
+        "10m. 0 gives the fastest failover. Use the same value on all members.", "2s, or 15s with --profile wan",
+        )] = None
+    """Seconds. None selects the profile's default."""
     definitions: Definitions = Definitions()
     """Not a setting. The node registers these at startup and on each reload."""
     handlers: tuple[HandlerSpec, ...] = ()
@@ -359,7 +369,8 @@ class Config:
         """Return the profile's engine settings, with this configuration's switches and `changes` applied."""
         profiles = {"lan": Settings.lan, "wan": Settings.wan, "local": Settings.local}
         switches = {one.name: getattr(self, one.name) for one in fields(Settings) if one.type is bool}
-        return profiles[self.profile](**({"reap_after_s": self.reap_after} | switches | _rename_arguments(changes)))
+        durations = {"reap_after_s": self.reap_after, "restart_grace_s": self.restart_grace}
+        return profiles[self.profile](**(durations | switches | _rename_arguments(changes)))
 
     def public_view(self) -> dict[str, object]:
         """Return every setting as JSON values, with the paths of secrets redacted. Deprecated."""

@@ -90,6 +90,7 @@ _METAVARS = {
     Kind.LEVEL: "LEVEL",
     Kind.TAGS: "KEY=VALUE",
     Kind.DURATION: "TIME",
+    Kind.GRACE: "TIME",
     Kind.DOMAINS: "DOMAIN",
     Kind.TTL: "TIME",
     Kind.TTLS: "SERVICE=TIME",

@@ -21,6 +21,7 @@ from shoal.node.config.schema import (
     OFF,
     Kind,
     Setting,
+    show_value,
 )
 from shoal.node.config.seed_source import parse_source
 from shoal.node.config.text import (
@@ -50,6 +51,8 @@ OWN_TAGS = {"region": "--region", "dc": "--datacenter"}
 """The reserved tags, and the flags that set them."""
 USER_TAGS_MAX = TAG_COUNT_MAX - len(OWN_TAGS)
 DURATION_MAX_S = 366 * 86_400.0
+GRACE_MAX_S = 600.0
+"""A crashed member stays suspect, and keeps its share of the work, for this long."""
 
 _TRUE = frozenset({"1", "t", "true", "yes", "on"})
 _FALSE = frozenset({"0", "f", "false", "no", "off"})
@@ -271,6 +274,16 @@ def _read_duration(_setting: Setting, value: float | str) -> float:
     return float(seconds)
 
 
+def _read_grace(setting: Setting, value: float | str) -> float:
+    try:
+        seconds = parse_duration(value.strip()) if isinstance(value, str) else value
+    except ValueError:
+        raise ValueError(f"{quote_value(value)} is not {setting.kind.value}") from None
+    if not 0 <= seconds <= GRACE_MAX_S:
+        raise ValueError(f"{quote_value(value)} is not between 0s and {show_value(setting.kind, GRACE_MAX_S)}")
+    return float(seconds)
+
+
 def _read_domain(text: str) -> str:
     domain = text.strip().lower().removesuffix(".")
     if not _DOMAIN.match(domain) or len(domain) > DOMAIN_LENGTH_MAX:
@@ -359,6 +372,7 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.LEVEL: (_is_text, _read_level),
     Kind.TAGS: (_is_table, _read_tags),
     Kind.DURATION: (_is_time, _read_duration),
+    Kind.GRACE: (_is_time, _read_grace),
     Kind.DOMAINS: (_is_texts, _read_domains),
     Kind.TTL: (_is_time, lambda _, value: _read_ttl(value)),
     Kind.TTLS: (_is_texts, lambda _, texts: _read_many(texts, _read_service_ttl, "TTLs", TTLS_MAX)),

@@ -44,6 +44,7 @@ class Kind(Enum):
     LEVEL = "debug, info, warning or error"
     TAGS = "key=value, once or more"
     DURATION = "a time such as 90s, 30m or 24h"
+    GRACE = "a time such as 0, 500ms or 10s"
     DOMAINS = "domain names such as consul, once or more"
     TTL = "a whole number of seconds, such as 0s, 30s or 5m"
     TTLS = "SERVICE=TIME, once or more"
@@ -64,6 +65,7 @@ GROUPS = {
     "Leaving and rejoining": ("leave", "rejoin", "stay_out", "reap"),
     "Failure detection": (
         "profile", "lha", "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe",
+        "watch_connections", "restart_grace",
     ),
     "Events": ("event_handlers",),
     "Logging": ("log",),
@@ -77,10 +79,12 @@ def show_value(kind: Kind, value: object) -> str:
     match value:
         case None if kind is Kind.LISTENER:
             return OFF
+        case None if kind is Kind.GRACE:
+            return "set by the profile"
         case bool():
             return str(value).lower()
-        case 0 if kind in (Kind.TTL, Kind.COUNT):
-            return "0s" if kind is Kind.TTL else "0"
+        case 0 if kind in (Kind.TTL, Kind.GRACE, Kind.COUNT):
+            return "0" if kind is Kind.COUNT else "0s"
         case float():
             unit_s, unit = next((one for one in ((HOUR_S, "h"), (MINUTE_S, "m")) if value % one[0] == 0), (1, "s"))
             return f"{value / unit_s:g}{unit}"

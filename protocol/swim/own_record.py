@@ -216,7 +216,8 @@ class OwnRecord:
                 )
             # The capabilities take 3 of the reserved bytes, so that they do not reduce the space for tags. They only
             # fail to fit in a full record that has a twin and whose incarnation has risen by more than 32 bits.
-            capabilities = profile.capabilities if self._context.settings.watch else profile.capabilities & ~CAN_WATCH
+            unused = 0 if self._context.settings.watch_connections else CAN_WATCH
+            capabilities = profile.capabilities & ~unused
             if SIGNATURE_SIZE + len(announcing := encode(capabilities=capabilities)) <= RECORD_SIZE_MAX:
                 body = announcing
             record = decode_statement(self._sign(body) + body)

@@ -61,7 +61,7 @@ class Settings:
     """A node that receives an accusation probes the suspect itself. If the port is closed and a relay gets no ack, the
     suspicion lasts for `restart_grace_s`. An indirect ack alone is not trusted either. This is Shoal's extension; see
     `swim.detector.corroboration` and `swim.detector.relayed_ack`."""
-    watch: bool = True
+    watch_connections: bool = True
     """Keep idle connections to two members, and probe one as soon as its connection closes. If off, this node neither
     watches nor is watched. This is Shoal's extension; see `swim.detector.watch`."""
     restart_grace_s: float | None = None

@@ -13,7 +13,7 @@ The ring is ordered by the hashed part of the member IDs. The timestamp in front
 processes that were started together, and those also tend to die together. A join or departure changes the successors of
 only `WATCHED_COUNT` members.
 
-This is an extension to SWIM, controlled by `Settings.watch`.
+This is an extension to SWIM, controlled by `Settings.watch_connections`.
 """
 
 from bisect import bisect_right
@@ -98,7 +98,7 @@ class Watches:
     def wake(self, now: float) -> None:
         """Choose the successors after a short random delay, so that a burst of changes causes one choice."""
         context = self._context
-        if context.settings.watch and not context.silent:
+        if context.settings.watch_connections and not context.silent:
             self._arm(now + context.settings.gossip_interval_s * (1 + context.rng.random()))
 
     def _arm(self, at: float) -> None:
@@ -160,7 +160,7 @@ class Watches:
     def _accept(self, stream: int, peer: MemberId) -> None:
         """Keep one connection per watcher. At the limit, keep those of the closest predecessors."""
         context = self._context
-        if not context.settings.watch or context.silent or context.membership.revocations.is_revoked(peer):
+        if not context.settings.watch_connections or context.silent or context.membership.revocations.is_revoked(peer):
             context.emit(StreamClose(stream))
             return
         if peer in self.watchers:
