@@ -27,6 +27,8 @@ class Configuration:
     """Shoal's extension: a member that receives an accusation probes the suspect itself."""
     piggyback_probe: bool = False
     """Shoal's extension: a member that is pinged begins its own probe of the interval at once."""
+    watch: bool = False
+    """Shoal's extension: idle connections whose close reveals that a process has exited."""
 
     def settings(self, alpha: int, beta: int) -> Settings:
         """Return the engine's settings: the lan profile, with the paper's alpha and beta."""
@@ -40,6 +42,7 @@ class Configuration:
             final_probe=self.extensions,
             corroborate=self.corroborate,
             piggyback_probe=self.piggyback_probe,
+            watch=self.watch,
         )
 
 
@@ -47,7 +50,7 @@ SWIM = Configuration("SWIM")
 LIFEGUARD = Configuration("Lifeguard", lha_probe=True, lha_suspicion=True, buddy=True)
 FINAL_PROBE = replace(LIFEGUARD, name="Second look", extensions=True)
 CORROBORATE = replace(FINAL_PROBE, name="Own look", corroborate=True)
-SHOAL = replace(CORROBORATE, name="Shoal", piggyback_probe=True)
+SHOAL = replace(CORROBORATE, name="Shoal", piggyback_probe=True, watch=True)
 CONFIGURATIONS = (
     SWIM,
     Configuration("LHA-Probe", lha_probe=True),

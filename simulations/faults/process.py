@@ -39,12 +39,15 @@ class NodeFault(Fault, frozen=True):
 class Crash(NodeFault, frozen=True):
     """End a process without a leave."""
 
+    host: bool = False
+    """Whether the whole machine goes silent, so that connections are neither closed nor refused."""
+
     def apply_to(self, world: World, node: Node) -> None:
         if node.running:
-            world.crash(node)
+            world.crash(node, host=self.host)
 
     def text(self) -> str:
-        return f"n{self.node} crashes"
+        return f"n{self.node}'s host crashes" if self.host else f"n{self.node} crashes"
 
 
 class Restart(NodeFault, frozen=True):

@@ -158,6 +158,8 @@ class Network:
 
     def is_cut(self, source: Node, target: Node) -> bool:
         """Return whether nothing gets from one to the other."""
+        if source.is_host_down or target.is_host_down:
+            return True
         one, other = source.index, target.index
         return any(one in sources and other in targets for sources, targets in self._cuts)
 

@@ -101,6 +101,8 @@ class Node:
     disk: Disk
     clock: Clock
     running: bool = True
+    is_host_down: bool = False
+    """Whether the whole machine crashed, so that no kernel closes or refuses connections."""
     life: int = 0
     """Grows with each crash: what was meant for an earlier process finds another number."""
     paused_until: float = 0.0

@@ -29,6 +29,8 @@ class ObjectTransport:
         self.send_on_stream = self._streams.send
         self.close_stream = self._streams.close
         self.open_streams = self._streams.count
+        self.open_watches = self._streams.count_watches
+        self.reset_streams = self._streams.reset
 
     # --- members --------------------------------------------------------------------------------
 

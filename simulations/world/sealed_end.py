@@ -51,6 +51,12 @@ class StreamEnd:
     """Something on its way here was lost for good; nothing that was sent later can arrive before it."""
 
     @property
+    def is_watch(self) -> bool:
+        """Whether this is a watch connection. An accepting end knows that once the peer has authenticated."""
+        peer = None if self.machine is None else self.machine.peer
+        return self.purpose is Purpose.WATCH or (peer is not None and peer.purpose is Purpose.WATCH)
+
+    @property
     def channel(self) -> Channel | None:
         """What seals its messages, once both sides have accepted."""
         return self.machine.channel if self.machine is not None else None

@@ -3,6 +3,8 @@
 What node/transport/connection.py and node/transport/tcp.py do over TCP, without their tasks: what arrives waits in the
 inbox of an end until its process reads it, and one alarm for each end stands for all its timeouts. Left out are
 a peer that does not read (nothing waits to be sent) and the second that a refusal waits for its reader.
+
+An open watch connection has no slot, no timeout and no frames. Only its dialing side sends keepalives.
 """
 
 from collections import Counter
@@ -11,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from shoal.node.transport.connection import LINGER_S, RECEIVED_MAX, UNDECIDED
 from shoal.node.transport.stream_slots import StreamSlots
-from shoal.node.transport.tcp import DIALED_MAX, STREAM_LONGEST_S
+from shoal.node.transport.tcp import DIALED_MAX, KEEPALIVE_S, STREAM_LONGEST_S
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
@@ -51,8 +53,21 @@ class SealedStreams:
         """Gets sender, receiver and bytes of all that is sent; an end, or a reset, as no bytes."""
 
     def count(self, node: Node) -> int:
-        """Return how many streams a node has that its engine has not closed."""
-        return sum(1 for end in self._ends_of(node).values() if not end.finishing)
+        """Return how many streams a node has that its engine has not closed, not counting watch connections."""
+        return sum(not (end.finishing or end.is_watch) for end in self._ends_of(node).values())
+
+    def count_watches(self, node: Node) -> int:
+        """Return how many watch connections a node has, in both directions."""
+        return sum(end.is_watch for end in self._ends_of(node).values())
+
+    def reset(self, node: Node) -> None:
+        """Reset both ends of each of a node's streams."""
+        world = self._world
+        for end in self._ends_of(node).values():
+            for side in (end, end.far) if end.far is not None else ():
+                side.is_cut_off = True
+                side.arrives_at = max(side.arrives_at, world.now + world.network.latency.draw(world.rng))
+                world.schedule.plan(side.arrives_at, self._arrive, (side, RESET))
 
     def end_process(self, node: Node) -> None:
         """Reset the streams of a process that ended."""
@@ -104,7 +119,9 @@ class SealedStreams:
         if not self._holds(end):
             return
         if target is None:
-            self._call_later(REFUSED_S, end, self._refuse_connection)
+            host = world.host_at(effect.address)
+            if host is None or not host.is_host_down:
+                self._call_later(REFUSED_S, end, self._refuse_connection)
             return
         far = StreamEnd(target, target.engine.new_stream(), world.now, dialled=False, far=end)
         end.far = far
@@ -164,6 +181,8 @@ class SealedStreams:
         delay_s = self._world.network.stream_delay_s(end.node, far.node)
         if delay_s is None:
             far.is_cut_off = True
+            if far.is_watch and far.dialled:
+                self._world.schedule.plan(self._world.now + KEEPALIVE_S, self._arrive, (far, RESET))
             return
         far.arrives_at = max(far.arrives_at, self._world.now + delay_s)
         self._world.schedule.plan(far.arrives_at, self._arrive, (far, data))
@@ -192,7 +211,9 @@ class SealedStreams:
         """Read what has arrived, in order; while the engine judges the peer nothing is read."""
         while end.inbox and end.machine is not None and not end.is_judged and self._holds(end):
             data = end.inbox.popleft()
-            if data and end.is_open:
+            if end.is_open and end.is_watch:
+                self._end(end, "the connection was reset" if data is RESET else "the peer closed the connection")
+            elif data and end.is_open:
                 self._receive(end, data)
             elif data:
                 self._shake(end, end.machine, data)
@@ -231,7 +252,7 @@ class SealedStreams:
         if machine.channel is not None:
             self._open(end, machine)
         elif machine.state in UNDECIDED:
-            if not end.dialled:
+            if not end.dialled and not end.is_watch:
                 surplus = self._places_of(end.node).prove(end.number, peer.id)
                 if surplus == end.number:
                     self._send(end, machine.refuse(Refusal.BUSY))
@@ -272,10 +293,13 @@ class SealedStreams:
         if peer is None:
             return
         end.is_open = True
+        if end.is_watch and not end.dialled:
+            self._places_of(end.node).close(end.number)
         now = end.node.now(self._world.now)
         effects = end.node.engine.handle_stream_opened(now, end.number, peer.id, peer.purpose)
         self._world.perform(end.node, "stream", effects)
-        self._receive(end, b"")
+        if not end.is_watch:
+            self._receive(end, b"")
 
     # --- talking --------------------------------------------------------------------------------
 
@@ -335,7 +359,10 @@ class SealedStreams:
         end = self._ends_of(node).get(effect.stream)
         if end is None or end.finishing:
             return
-        if end.is_open:
+        if end.is_open and end.is_watch:
+            self._send(end, END)
+            self._drop(end)
+        elif end.is_open:
             end.finishing = True
             self._close_open(end)
         else:
@@ -402,7 +429,7 @@ class SealedStreams:
 
     def _handle_deadline(self, end: StreamEnd) -> None:
         """End what waited too long; timers of a process whose messages are blocked run on."""
-        if not self._holds(end):
+        if not self._holds(end) or (end.is_open and end.is_watch):
             return
         now, paused_until = self._world.now, end.node.paused_until
         if now < paused_until:

@@ -57,6 +57,7 @@ class SealedTransport:
         self.dial, self.judge_peer = self.streams.dial, self.streams.judge_peer
         self.send_on_stream, self.close_stream = self.streams.send, self.streams.close
         self.open_streams, self.end_process = self.streams.count, self.streams.end_process
+        self.open_watches, self.reset_streams = self.streams.count_watches, self.streams.reset
         self.add_key, self.use_key, self.retire_key = self.keys.add, self.keys.use, self.keys.retire
         self.key_holders = self.keys.holders
 

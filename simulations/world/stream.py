@@ -1,12 +1,16 @@
-"""Streams between engines, as objects: dialling, the handshake's time, messages in order, and the ways it ends."""
+"""Streams between engines, as objects: dialling, the handshake's time, messages in order, and the ways it ends.
 
-from collections import Counter
+A watch connection takes no slot and has no lifetime limit. If its close is lost, the other end stays half-open: the
+dialing side until its next keepalive, and the accepting side, which sends none, until its engine closes it.
+"""
+
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field, replace
 from functools import reduce
 from operator import add
 
 from shoal.node.transport.stream_slots import PROVEN_MAX
-from shoal.node.transport.tcp import STREAM_LONGEST_S
+from shoal.node.transport.tcp import KEEPALIVE_S, STREAM_LONGEST_S
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
@@ -51,6 +55,11 @@ class SimulatedStream:
     accepted: set[int] = field(default_factory=set)
     is_open: bool = False
 
+    @property
+    def is_watch(self) -> bool:
+        """Whether this is a watch connection."""
+        return self.purpose is Purpose.WATCH
+
     def end_of(self, node: Node) -> End:
         """Return a node's own end."""
         return self.ends[0] if self.ends[0].node is node else self.ends[1]
@@ -61,26 +70,36 @@ class SimulatedStream:
 
 
 class ObjectStreams:
-    """All streams of a world, by (node's index, stream's number)."""
+    """All streams of a world, by node index and by that node's number for the stream."""
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._links: dict[tuple[int, int], SimulatedStream] = {}
+        self._links: defaultdict[int, dict[int, SimulatedStream]] = defaultdict(dict)
         self._accepted: Counter[int] = Counter()
 
     def count(self, node: Node) -> int:
-        """Return how many streams a node has."""
-        return sum(1 for index, _ in self._links if index == node.index)
+        """Return how many streams a node has, not counting watch connections."""
+        return sum(not link.is_watch for link in self._links[node.index].values())
+
+    def count_watches(self, node: Node) -> int:
+        """Return how many watch connections a node has, in both directions."""
+        return sum(link.is_watch for link in self._links[node.index].values())
 
     def end_process(self, node: Node) -> None:
         """Reset the streams of a process that ended."""
-        for key in [key for key in self._links if key[0] == node.index]:
-            self._break(key, "connection reset")
+        for number, link in list(self._links[node.index].items()):
+            self._pop(node, number)
+            self._send_close(link, node, "connection reset")
+
+    def reset(self, node: Node) -> None:
+        """Reset both ends of each of a node's streams."""
+        for number in list(self._links[node.index]):
+            self._break((node.index, number), "connection reset")
 
     def _pop(self, node: Node, number: int) -> SimulatedStream | None:
         """Remove and return an end's link; None if it is gone already."""
-        link = self._links.pop((node.index, number), None)
-        if link is not None and link.ends[1].node is node:
+        link = self._links[node.index].pop(number, None)
+        if link is not None and link.ends[1].node is node and not link.is_watch:
             self._accepted[node.index] -= 1
         return link
 
@@ -104,7 +123,7 @@ class ObjectStreams:
             self._fail(node, effect.stream, refusal.sentence, REFUSED_S, refusal=refusal)
         elif effect.to is not None and target.id != effect.to:
             self._fail(node, effect.stream, "another identity answered", REFUSED_S)
-        elif self._accepted[target.index] >= PROVEN_MAX:
+        elif effect.purpose is not Purpose.WATCH and self._accepted[target.index] >= PROVEN_MAX:
             self._fail(node, effect.stream, Refusal.BUSY.sentence, REFUSED_S, refusal=Refusal.BUSY)
         else:
             self._shake_hands(node, effect.stream, target, effect.purpose)
@@ -147,13 +166,14 @@ class ObjectStreams:
             return
         other = target.engine.new_stream()
         link = SimulatedStream((End(node, node.life, stream), End(target, target.life, other)), purpose)
-        self._links[node.index, stream] = link
-        self._links[target.index, other] = link
-        self._accepted[target.index] += 1
+        self._links[node.index][stream] = link
+        self._links[target.index][other] = link
         back_s = world.network.latency.draw(world.rng)
         world.deliver(target, took_s, lambda _: self._answer(link, back_s))
         world.schedule.after(timeout_s, lambda: self._expire(link))
-        world.schedule.after(STREAM_LONGEST_S, lambda: self._break((node.index, stream), "took too long"))
+        if not link.is_watch:
+            self._accepted[target.index] += 1
+            world.schedule.after(STREAM_LONGEST_S, lambda: self._time_out(link, "took too long"))
 
     def _answer(self, link: SimulatedStream, back_s: float) -> None:
         """Have the dialled side introduce itself, which a stopped process does not, and judge the other."""
@@ -163,7 +183,7 @@ class ObjectStreams:
     def _propose(self, link: SimulatedStream, place: int) -> None:
         """Have one side judge the other, once it knows its id."""
         end, far = link.ends[place], link.ends[1 - place]
-        if self._links.get((end.node.index, end.number)) is not link:
+        if not self._holds(end, link):
             return
         local = far.node.engine.local
         own = local.profile
@@ -177,17 +197,22 @@ class ObjectStreams:
 
     def _expire(self, link: SimulatedStream) -> None:
         if not link.is_open:
-            end = link.ends[0]
-            self._break((end.node.index, end.number), "the handshake timed out")
+            self._time_out(link, "the handshake timed out")
+
+    def _time_out(self, link: SimulatedStream, reason: str) -> None:
+        end = link.ends[0]
+        if self._holds(end, link):  # after a restart, the same number belongs to another stream
+            self._break((end.node.index, end.number), reason)
 
     def judge_peer(self, node: Node, effect: StreamVerdict) -> None:
         """Open the stream once both accept, unless one has dropped it; a refusal reaches both."""
-        link = self._links.get((node.index, effect.stream))
+        link = self._links[node.index].get(effect.stream)
         if link is None:
             return
         if effect.refusal is not None:
             for end in link.ends:
-                self._pop(end.node, end.number)
+                if self._holds(end, link):
+                    self._pop(end.node, end.number)
                 self._close_later(end, effect.refusal, effect.refusal.sentence)
             return
         link.accepted.add(node.index)
@@ -198,7 +223,7 @@ class ObjectStreams:
             self._open_later(link, dialler, target.node.id, self._world.network.latency.draw(self._world.rng), None)
 
     def _holds(self, end: End, link: SimulatedStream) -> bool:
-        return self._links.get((end.node.index, end.number)) is link
+        return self._links[end.node.index].get(end.number) is link
 
     def _open_later(
         self, link: SimulatedStream, end: End, peer: MemberId, delay_s: float, purpose: Purpose | None
@@ -220,7 +245,7 @@ class ObjectStreams:
     def send(self, node: Node, effect: StreamSend) -> None:
         """Send a message; it arrives after all that were sent before it."""
         world, key = self._world, (node.index, effect.stream)
-        link = self._links.get(key)
+        link = self._links[node.index].get(effect.stream)
         if link is None:
             return
         far = link.far_end(node)
@@ -255,21 +280,30 @@ class ObjectStreams:
 
         An engine that closes a stream before it opened learns that it ended, and never that it opened.
         """
-        world = self._world
         link = self._pop(node, effect.stream)
         if link is None:
             return
         if not link.end_of(node).is_open:
             self._fail(node, effect.stream, "given up", 0.0)
-        far = link.far_end(node)
+        self._send_close(link, node, "closed by the peer")
+
+    def _send_close(self, link: SimulatedStream, node: Node, reason: str) -> None:
+        """Tell the other end that a node's end is closed. If the close is lost, a timeout or a keepalive reveals it."""
+        world, far = self._world, link.far_end(node)
         delay_s = world.network.stream_delay_s(node, far.node)
         if delay_s is None:
-            delay_s = node.settings.stream_timeout_s
+            if not (link.is_watch and link.is_open):
+                delay_s = node.settings.stream_timeout_s
+            elif far is link.ends[0]:
+                delay_s = KEEPALIVE_S
+            else:
+                return
         far.arrives_at = max(far.arrives_at, world.now + delay_s)
 
         def handle(_: object) -> None:
-            if self._pop(far.node, far.number) is not None:
-                self._close(far, None, "closed by the peer")
+            if self._holds(far, link):
+                self._pop(far.node, far.number)
+                self._close(far, None, reason)
 
         world.deliver(far.node, far.arrives_at - world.now, handle)
 
@@ -285,11 +319,12 @@ class ObjectStreams:
             )
 
     def _break(self, key: tuple[int, int], reason: str) -> None:
-        link = self._links.get(key)
+        link = self._links[key[0]].get(key[1])
         if link is None:
             return
         for end in link.ends:
-            if self._pop(end.node, end.number) is not None and end.is_there:
+            if self._holds(end, link):
+                self._pop(end.node, end.number)
                 self._close_later(end, None, reason)
 
 

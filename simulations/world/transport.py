@@ -81,4 +81,10 @@ class Transport(Identities, Protocol):
         """Drop the cluster keys that one brought who was revoked."""
 
     def open_streams(self, node: Node) -> int:
-        """Return how many streams a node has."""
+        """Return how many streams a node has, not counting watch connections."""
+
+    def open_watches(self, node: Node) -> int:
+        """Return how many watch connections a node has, in both directions."""
+
+    def reset_streams(self, node: Node) -> None:
+        """Reset both ends of each of a node's streams, as a NAT or a proxy can."""

@@ -83,6 +83,8 @@ class World:
         self.invited: set[MemberId] = set()
         """Every id that was ever invited."""
         self._at: dict[Address, Node] = {}
+        self._vacated: dict[Address, Node] = {}
+        """The last node whose process ended at each address."""
         self.muted: dict[tuple[int, MemberId], float] = {}
         """Until when a node drops a member's messages."""
         self.transport = transport(self)
@@ -233,9 +235,11 @@ class World:
         """Have a node leave; its process stays."""
         self.perform(node, "leave", node.engine.leave(node.now(self.now)))
 
-    def crash(self, node: Node) -> None:
-        """End a process at once; its disk stays."""
-        self.notify("crash", node)
+    def crash(self, node: Node, *, host: bool = False) -> None:
+        """End a process at once; its disk stays. With `host`, its machine goes silent too, until the restart."""
+        self.notify("crash", node, "with its host" if host else "")
+        node.is_host_down = host
+        self._vacated[node.address] = node
         self.transport.end_process(node)
         node.running = False
         node.life += 1
@@ -253,7 +257,7 @@ class World:
         profile = replace(node.profile, address=node.address, tags=node.engine.local.profile.tags)
         made = self._make_engine(profile, node.settings, node.key, node.disk, node.clock, node.index)
         node.engine, node.profile, start = made
-        node.running, node.armed_at, node.leave_ended = True, None, False
+        node.running, node.armed_at, node.leave_ended, node.is_host_down = True, None, False, False
         node.paused_until = node.blocked_until = 0.0
         self._at[node.address] = node
         self.transport.start_process(node, start)
@@ -332,8 +336,8 @@ class World:
 
     def host_at(self, address: Address) -> Node | None:
         """Find whose machine an address is, running or not."""
-        node = self._at.get(address)
-        return node or next((node for node in self.nodes if node.address == address), None)
+        node = self._at.get(address) or self._vacated.get(address)
+        return node if node is not None and node.address == address else None
 
     def listener(self, id: MemberId, address: Address) -> Node | None:
         """Find the running process with that identity at that address."""
