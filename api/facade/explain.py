@@ -2,9 +2,11 @@
 
 from dataclasses import dataclass
 
+from shoal.node.config.schema import Kind, show_value
 from shoal.node.node import Node
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import Evidence, PathKind, PathResult, PathTried
+from shoal.protocol.swim.detector.evidence import GONE, Evidence, PathKind, PathResult, PathTried
+from shoal.protocol.swim.detector.suspicion import restart_grace_s
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid
 
@@ -18,6 +20,7 @@ _TEXTS = {
     "member-leave": "left",
     "member-reap": "was taken off the list",
     "member-conflict": "bears a name that another live member has",
+    "watch-closed": "was probed because this node's watch connection to it ended",
     "probe-failed": "did not answer a probe of this node's",
     "hearsay": "was alive only by the word of a relay: it neither answered this node nor signed a new record",
     "corroborated": "did not answer this node, which asked it when it received the accusation",
@@ -61,20 +64,46 @@ class Explanation:
     entries: tuple[ExplainedChange, ...]
     forgotten: int = 0
     """How many older entries have been dropped."""
+    is_watched: bool = False
+    """Whether this node has an open watch connection to the member."""
+    fails_in_s: float | None = None
+    """For a suspect, the time that is left of the suspicion timeout."""
 
 
 def explain(node: Node, member: Member) -> Explanation:
     """Return the evidence about a member, oldest first."""
+    suspicion = node.engine.suspicions.suspicion(member.id)
     return Explanation(
         member_id=format_ulid(member.id),
         name=node.membership.shown_name(member),
         status=member.status,
         entries=tuple(_entry(node, member, evidence) for evidence in member.evidence),
         forgotten=member.evidence.dropped,
+        is_watched=member.id in node.engine.watches.watched,
+        fails_in_s=None if suspicion is None else max(0.0, suspicion.deadline - node.driver.now),
     )
 
 
 def _entry(node: Node, member: Member, evidence: Evidence) -> ExplainedChange:
+    by = None if evidence.event == "watch-closed" else evidence.by  # this node saw it close, but did not close it
+    return ExplainedChange(
+        at=node.unix_time(evidence.at),
+        change=evidence.event,
+        status=evidence.status,
+        incarnation=evidence.incarnation,
+        by=(_name_of(node, by),) if by is not None else (),
+        paths=tuple(_path(node, path) for path in evidence.paths),
+        rtt_s=evidence.rtt_s,
+        awareness=evidence.awareness,
+        stall_s=evidence.stall_s,
+        text=_describe(node, member, evidence),
+    )
+
+
+def _describe(node: Node, member: Member, evidence: Evidence) -> str:
+    if evidence.event == "member-failed" and evidence.note == GONE:
+        grace = show_value(Kind.GRACE, float(restart_grace_s(node.engine.context.settings)))
+        return f"did not refute in time: its port refuses connections, so the restart grace period of {grace} applied"
     text = _TEXTS.get(evidence.event, evidence.event)
     if evidence.event == "member-leave":
         text = "left" if evidence.by == member.id else "failed, and was evicted: it counts as left"
@@ -82,18 +111,7 @@ def _entry(node: Node, member: Member, evidence: Evidence) -> ExplainedChange:
         text += f", after {evidence.confirmations} confirmation{'' if evidence.confirmations == 1 else 's'}"
     if evidence.note:
         text += f" ({evidence.note})"
-    return ExplainedChange(
-        at=node.unix_time(evidence.at),
-        change=evidence.event,
-        status=evidence.status,
-        incarnation=evidence.incarnation,
-        by=(_name_of(node, evidence.by),) if evidence.by is not None else (),
-        paths=tuple(_path(node, path) for path in evidence.paths),
-        rtt_s=evidence.rtt_s,
-        awareness=evidence.awareness,
-        stall_s=evidence.stall_s,
-        text=text,
-    )
+    return text
 
 
 def _name_of(node: Node, id: MemberId) -> str:

@@ -302,6 +302,17 @@ def _engine(node: Node) -> tuple[Metric, ...]:
             "Duration of the state syncs that this node started and completed.",
             counters.sync_times,
         ),
+        _gauge_by(
+            "shoal_watch_connections",
+            "Open watch connections to the members that this node watches (out) and from those that watch it (in).",
+            "direction",
+            {"in": len(node.engine.watches.watchers), "out": len(node.engine.watches.watched)},
+        ),
+        _counter(
+            "shoal_watch_connections_closed_total",
+            "Outgoing watch connections that the member or the network closed. Each one triggers a probe.",
+            counters.watches_closed,
+        ),
         _counter("shoal_suspicions_total", "Times that this node marked a member as suspect.", counters.suspicions),
         _counter(
             "shoal_refutations_total",

@@ -202,6 +202,8 @@ def log_answer(log: Explanation) -> ExplanationAnswer:
         "status": log.status,
         "forgotten": log.forgotten,
         "entries": [_entry_answer(entry) for entry in log.entries],
+        "watched": log.is_watched,
+        "fails_in_s": log.fails_in_s,
     }
 
 

@@ -282,8 +282,8 @@ class Config:
     final_probe: Annotated[bool, Setting(Kind.FLAG,
         "Probe a suspect one last time before declaring it failed.")] = True
     corroborate: Annotated[bool, Setting(Kind.FLAG,
-        "Probe a member when another node suspects it, and shorten the suspicion timeout if its port refuses "
-        "connections.")] = True
+        "Probe a member when another node suspects it, and shorten the suspicion timeout to --restart-grace if its "
+        "port refuses connections.")] = True
     piggyback_probe: Annotated[bool, Setting(Kind.FLAG,
         "When responding to a ping, also send this node's next probe if it is due soon. This reduces idle CPU use.",
         )] = True

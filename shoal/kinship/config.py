@@ -179,6 +179,10 @@ class Config:
     push_pull_interval: float = UNSET
     tcp_timeout: float = 10.0
 
+    # These are Shoal's own; see docs/tuning.md.
+    watch_connections: bool = True
+    restart_grace: float | str | None = None
+
     # These are validated, but have no effect.
     expected_confirmations: int = 3
     nacks: bool = True
@@ -283,6 +287,8 @@ class Config:
             "advertise": {"advertise": self.advertise},
             "seeds": {"join": list(self.seeds)},
             "meta": {"tags": to_tags(self.meta)},
+            "watch_connections": {"watch_connections": self.watch_connections},
+            "restart_grace": {"restart_grace": self.restart_grace},
         }
 
     def _find_problems(self) -> Iterator[tuple[str, str]]:
@@ -336,6 +342,7 @@ READERS: Mapping[object, Callable[[Any], object]] = {
     "seeds": lambda value: [] if value is None else values.read_list(value, values.read_address),
     "keys": lambda value: [] if value is None else values.read_list(value, values.read_key),
     "meta": lambda value: {} if value is None else read_meta(value),
+    "restart_grace": lambda value: value if value is None or isinstance(value, str) else values.read_seconds(value),
     int | None: lambda value: None if value is None else values.read_count(value),
     int: values.read_count,
     float: values.read_seconds,

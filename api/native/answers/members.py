@@ -156,7 +156,7 @@ class EvidenceAnswer(TypedDict):
     at: UnixTime
     """`time`, in unix seconds."""
     change: str
-    """`member-suspect` and the like, or `accusation`, `confirmation`, `refutation`."""
+    """An event such as `member-suspect`, or a step toward one such as `watch-closed` or `probe-failed`."""
     status: Status
     """The member's status after the event."""
     incarnation: int
@@ -191,6 +191,10 @@ class ExplanationAnswer(TypedDict):
     forgotten: int
     """How many older entries were dropped."""
     entries: Sequence[EvidenceAnswer]
+    watched: NotRequired[bool]
+    """Whether this node has an open watch connection to the member."""
+    fails_in_s: NotRequired[float | None]
+    """Seconds until a suspect is declared failed, unless it responds. New evidence can shorten this."""
     namesakes: NotRequired[Sequence[MemberRefAnswer]]
     """Up to eight other listed members with the same name, if there are any."""
 

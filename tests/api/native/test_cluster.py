@@ -2,13 +2,17 @@
 
 import base64
 from types import SimpleNamespace
+from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
 
+from shoal.api.facade.metrics import measure
 from shoal.node.version import VERSION
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.evidence import PathKind, PathResult, PathTried
+from shoal.protocol.swim.effects import Dial
 from shoal.protocol.ulid import format_ulid
 from tests.api.http_client import ADMIN, fetch, fetch_app, make_app
 from tests.api.memory_node import (
@@ -113,6 +117,48 @@ async def test_explain(node: str) -> None:
     answer = (await fetch(view, "GET", f"/v1/cluster/explain/{node}")).json
     assert (answer["id"], answer["status"], answer["forgotten"]) == (member_id(2), "failed", 0)
     assert [entry["by"] for entry in answer["entries"] if entry["status"] == "suspect"] == [["n1"]]
+
+
+async def test_explain_and_metrics_follow_a_watch_connection() -> None:
+    """An open connection is reported, and its close becomes evidence that blames nobody."""
+    view = MemoryNode()
+    engine, now = view.node.engine, view.node.driver.now
+
+    async def observe() -> tuple[Any, list[float]]:
+        metrics = [one for one in measure(view.node) if one.name.startswith("shoal_watch_connections")]
+        answer = await fetch(view, "GET", "/v1/cluster/explain/n2")
+        return answer.json, [sample.value for one in metrics for sample in one.samples]
+
+    engine.watches.handle_timer(now)
+    [dial] = [one for one in engine.context.drain() if isinstance(one, Dial) and one.to == identity(2).id]
+    answer, values = await observe()
+    assert (answer["watched"], values) == (False, [0, 0, 0])
+
+    engine.watches.handle_opened(now, dial.stream, dial.to, None)
+    answer, values = await observe()
+    assert (answer["watched"], values) == (True, [0, 1, 0])
+
+    engine.watches.handle_closed(now, dial.stream, "reset by a proxy")
+    answer, values = await observe()
+    assert (answer["watched"], answer["fails_in_s"], values) == (False, None, [0, 0, 1])
+    last = answer["entries"][-1]
+    assert (last["change"], last["status"], last["by"]) == ("watch-closed", "alive", [])
+    assert "reset by a proxy" in last["text"]
+
+
+@pytest.mark.parametrize(("grace", "timeout_s"), [("0s", 0.0), ("0.5s", 0.55), ("1m", 60.5)])
+async def test_explain_uses_the_restart_grace(grace: str, timeout_s: float) -> None:
+    """The deadline of an exited process and the reason for its failure follow the setting."""
+    view = MemoryNode(restart_grace=grace)
+    engine, now, id = view.node.engine, view.node.driver.now, identity(2).id
+    engine.suspicions.accuse(now, view.node.membership.get(id), (PathTried(PathKind.STREAM, PathResult.REFUSED),))
+    answer = (await fetch(view, "GET", "/v1/cluster/explain/n2")).json
+    assert answer["fails_in_s"] == pytest.approx(timeout_s)
+
+    view.set_status(2, Status.FAILED)
+    answer = (await fetch(view, "GET", "/v1/cluster/explain/n2")).json
+    assert answer["fails_in_s"] is None
+    assert grace in answer["entries"][-1]["text"]
 
 
 @pytest.mark.parametrize("node", ["n9", "a/b", "%00", "%ff", "x" * 500, "n2%2F", "..%2F..%2Fetc", "%F0%9F%90%9F"])

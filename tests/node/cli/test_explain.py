@@ -69,6 +69,19 @@ def test_explain_json_is_the_agents_answer(agent: FakeAgent, run: Run) -> None:
     assert json.loads(run("explain", "--json", "n3").stdout) == answer
 
 
+@pytest.mark.parametrize("flags", [(), ("--all",)])
+def test_explain_shows_the_deadline_and_the_watch(agent: FakeAgent, run: Run, flags: tuple[str, ...]) -> None:
+    """Both appear only if the agent reports them, and a deadline that has arrived is still a deadline."""
+    outputs = []
+    for changes in ({}, {"watched": True}, {"fails_in_s": 1.5}, {"fails_in_s": 0.0}):
+        agent.answer("GET /v1/cluster/explain/n3", evidence(status="suspect", **changes))
+        outputs.append(run("explain", "n3", *flags).stdout)
+
+    assert [output.count("\n") - outputs[0].count("\n") for output in outputs] == [0, 1, 1, 1]
+    assert "watch" in outputs[1]
+    assert "1.5" in outputs[2]
+
+
 def test_explain_quotes_the_name(agent: FakeAgent, run: Run) -> None:
     """A slash or a question mark in the argument is sent as part of the name."""
     assert run("explain", "a/b?c").exit_code == 1

@@ -1,6 +1,7 @@
 """Config: reading values, refusing invalid ones, and defaults."""
 
 import re
+from datetime import timedelta
 from functools import reduce
 from operator import or_
 from pathlib import Path
@@ -9,9 +10,11 @@ from typing import Any, get_args, get_type_hints
 
 import pytest
 
+from shoal import kinship
 from shoal.node.config.config import BY_KEY, Config, Given, default_data_dir, default_name
 from shoal.node.config.parse import ConfigError
 from shoal.protocol.address import Address
+from shoal.protocol.swim.detector.suspicion import restart_grace_s
 
 
 def test_config_reads_text_and_typed_values_alike(tmp_path: Path) -> None:
@@ -33,9 +36,43 @@ def test_config_profile_reaches_the_engine(profile: str, tmp_path: Path) -> None
     assert (settings.reap_after_s, settings.license_id) == (7200.0, "L")
 
 
+@pytest.mark.parametrize(("given", "seconds"), [(0, 0), ("0", 0), ("0s", 0), ("500ms", 0.5), (2.5, 2.5), ("10m", 600)])
+def test_restart_grace_reaches_the_engine(given: str | float, seconds: float, tmp_path: Path) -> None:
+    """Zero is a value of its own, and does not select the profile's default."""
+    assert restart_grace_s(Config.wan(data_dir=tmp_path, restart_grace=given).engine_settings()) == seconds
+
+
+@pytest.mark.parametrize(("profile", "seconds"), [("local", 2), ("lan", 2), ("wan", 15)])
+def test_restart_grace_defaults_to_the_profile(profile: str, seconds: float, tmp_path: Path) -> None:
+    """These are the defaults that --help states."""
+    assert restart_grace_s(getattr(Config, profile)(data_dir=tmp_path).engine_settings()) == seconds
+
+
+def test_watch_settings_need_a_restart(tmp_path: Path) -> None:
+    """A reload reports both settings instead of ignoring them."""
+    config = Config.lan(data_dir=tmp_path)
+    fresh = config.replace(watch_connections=False, restart_grace=0)
+    assert config.settings_for_restart(fresh) == ["watch_connections", "restart_grace"]
+    assert (config.engine_settings().watch_connections, fresh.engine_settings().watch_connections) == (True, False)
+
+
+@pytest.mark.parametrize("given", [0.5, "500ms", timedelta(milliseconds=500)])
+def test_kinship_passes_the_watch_settings_on(given: object, tmp_path: Path) -> None:
+    """A program written for kinship can use them too."""
+    settings = kinship.Config.local(restart_grace=given, watch_connections=False).convert(tmp_path).engine_settings()
+    assert (settings.restart_grace_s, settings.watch_connections) == (0.5, False)
+    with pytest.raises(kinship.ConfigError, match="restart_grace"):
+        kinship.Config.local(restart_grace="1h")
+
+
 @pytest.mark.parametrize(
     ("values", "sentence"),
     [
+        ({"restart_grace": -1}, "restart_grace: -1 is not between"),
+        ({"restart_grace": "11m"}, "restart_grace: '11m' is not between"),
+        ({"restart_grace": float("nan")}, "restart_grace: nan is not between"),
+        ({"restart_grace": "soon"}, "restart_grace: 'soon' is not a time"),
+        ({"restart_grace": False}, "is not a time"),
         ({"qqqqqqqqqq": "x"}, "Config.lan: unknown setting 'qqqqqqqqqq'"),
         ({"name": "n 1"}, "Config.lan: name: 'n 1' is no member name"),
         ({"name": 7}, "Config.lan: name: 7 is not text: write it in quotes"),
