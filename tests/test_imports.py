@@ -1,7 +1,14 @@
 """Import rules that import-linter cannot express."""
 
 import ast
+import os
+import re
+import subprocess
+import sys
+import time
+from contextlib import closing
 from graphlib import TopologicalSorter
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -63,3 +70,51 @@ def test_no_import_cycles(modules):
     """No module imports itself through others."""
     graph = {name: {*_imported(nodes, modules)} & modules.keys() - {name} for name, nodes in modules.items()}
     assert sorted(TopologicalSorter(graph).static_order()) == sorted(modules)
+
+
+def _loaded(log):
+    """Return the packages and modules in the output of `-X importtime`."""
+    names = set(re.findall(r"^import time:.*\| +(\S+)$", log, re.MULTILINE))
+    return names | {name.rpartition(".")[0] for name in names}
+
+
+def _status(address, path):
+    with closing(HTTPConnection(address, timeout=30)) as connection:
+        connection.request("GET", path)
+        return connection.getresponse().status
+
+
+def test_plain_run_defers_large_libraries(tmp_path):
+    """An agent and `shoal members` start without them, and the agent imports each when a request needs it."""
+    shoal = [sys.executable, "-X", "importtime", "-m", "shoal"]
+    environ = {name: value for name, value in os.environ.items() if not name.startswith("SHOAL_")}
+    flags = ["--data-dir", str(tmp_path / "data"), "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]
+    log = tmp_path / "log"
+    with log.open("w") as output, subprocess.Popen([*shoal, "agent", *flags], stderr=output, env=environ) as agent:
+        try:
+            deadline = time.monotonic() + 60
+            while not (found := re.search(r"http=http://(\S+) ", log.read_text())):
+                assert agent.poll() is None, log.read_text()
+                assert time.monotonic() < deadline
+                time.sleep(0.02)
+            address = found[1]
+            members = subprocess.run(
+                [*shoal, "members", "--http", address, *flags[:2]],
+                capture_output=True,
+                text=True,
+                check=True,
+                env=environ,
+            )
+            assert "click" in _loaded(members.stderr)
+            assert not {"trio", "rich", "_ssl", "shoal.api"} & _loaded(members.stderr)
+
+            assert _status(address, "/v1/agent/health") == 200
+            deferred = {"quart", "werkzeug", "jinja2", "hypercorn", "asyncio", "shoal.api.consul"}
+            assert not {*deferred, "prometheus_client", "_ssl"} & _loaded(log.read_text())
+            assert _status(address, "/metrics") == 200
+            assert not deferred & _loaded(log.read_text())
+            paths = ("/v1/service/web", "/ui/", "/v1/unknown")
+            assert [_status(address, path) for path in paths] == [200, 200, 404]
+            assert "quart" in _loaded(log.read_text())
+        finally:
+            agent.kill()

@@ -13,6 +13,7 @@ import trio
 from quart.routing import QuartRule
 
 import shoal
+from shoal.api.http.responses import Response
 from shoal.api.http.server.transport import Disconnected, TlsTransport
 from shoal.node.agent.tls import certificate_expiry
 from shoal.node.embedding import process_exit
@@ -102,10 +103,12 @@ async def test_failed_handshake_sends_no_alert_without_the_internals_of_trio(tmp
         assert client.recv(1) == (b"\x15" if has_buffer else b"")  # the record type of an alert
 
 
-async def test_routes_match_without_the_internals_of_werkzeug(monkeypatch):
+async def test_routes_match_without_the_internals_of_werkzeug():
     """If werkzeug stops calling the overridden method, `MatchedRule` behaves as its base class does."""
-    monkeypatch.setattr("shoal.api.app.MatchedRule", QuartRule)
-    assert (await fetch_app(make_app(MemoryNode()), "GET", "/v1/service/web")).status == 200
+    app = make_app(MemoryNode())
+    app.url_rule_class = QuartRule
+    app.extensions["pipeline"].add_routes([("/new/<name>", ("GET",), lambda _, name: Response(name.encode()))])
+    assert (await fetch_app(app, "GET", "/new/web")).body == b"web"
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")

@@ -24,7 +24,7 @@ from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.http.auth import Access
 from shoal.api.http.not_found import UnknownPaths
-from shoal.api.http.pipeline import GET, PUT, HttpApp, RequestCounter, Route
+from shoal.api.http.pipeline import GET, PUT, Pipeline, RequestCounter, Route
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response, is_native
 
@@ -53,7 +53,7 @@ class RestOfIntentions(Rest):
     part_isolating = False  # werkzeug resets it for a regex without a slash
 
 
-def add_consul_routes(app: HttpApp, facade: Facade, access: Access, counter: RequestCounter) -> None:
+def add_consul_routes(app: Pipeline, facade: Facade, access: Access, counter: RequestCounter) -> None:
     """Add the dialect to an app."""
     agent, maintenance = AgentRoutes(facade, access, counter), MaintenanceRoutes(facade, access)
     services, checks = ServiceRoutes(facade, access), CheckRoutes(facade, access)
@@ -111,7 +111,7 @@ def add_consul_routes(app: HttpApp, facade: Facade, access: Access, counter: Req
         ("/v1/status/peers", GET, status.peers),
         *Stubs(facade, access).routes(),
     )
-    app.url_map.converters.update(rest=Rest, rest_of_service=RestOfService, rest_of_intentions=RestOfIntentions)
+    app.converters.update(rest=Rest, rest_of_service=RestOfService, rest_of_intentions=RestOfIntentions)
     app.add_routes(routes)
     app.check_request = check_request
     app.override_route = services.find_shadowed
@@ -123,13 +123,11 @@ class ConsulUnmatched:
     Consul's 404 has no body. This one points to the right route, because the `consul` CLI prints the body.
     """
 
-    def __init__(self, app: HttpApp, facade: Facade, unknown_paths: UnknownPaths) -> None:
+    def __init__(self, app: Pipeline, facade: Facade, unknown_paths: UnknownPaths) -> None:
         """`app` must already have all its routes."""
         self._facade = facade
         self._unknown_paths = unknown_paths
-        self._prefixes = frozenset(
-            rule.rule.partition("<")[0] for rule in app.url_map.iter_rules() if "/<rest" in rule.rule
-        )
+        self._prefixes = frozenset(rule.partition("<")[0] for rule, _, _ in app.routes if "/<rest" in rule)
 
     def respond(self, request: Request, allowed: Sequence[str]) -> Response:
         """Respond to a request without a route; `allowed` are the methods that its path has."""

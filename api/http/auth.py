@@ -9,12 +9,10 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
-from werkzeug.datastructures import Headers
-
 from shoal.api.facade import Facade
 from shoal.api.facade.errors import AccessDenied, MissingToken, UnknownToken
 from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
-from shoal.api.http.request import Query, Request, TokenReader
+from shoal.api.http.request import Headers, Query, Request, TokenReader
 from shoal.api.http.responses import Problem
 
 ANONYMOUS: Final = "anonymous"

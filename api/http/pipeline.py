@@ -1,7 +1,8 @@
 """The request pipeline: validate, match, limit, call the handler, map errors, send.
 
-`HttpApp` is a Quart-Trio app that replaces Quart's request handling, which costs more than all the rest of a request.
-Routes live in Quart's URL map. A handler takes a `Request` and the path parameters, and is one of two kinds:
+`Pipeline` replaces Quart's request handling, which costs more than all the rest of a request. It finds a route without
+path parameters in a table, and any other in the URL map of its Quart-Trio app (`quart_app`). A handler takes a
+`Request` and the path parameters, and is one of two kinds:
 
 * A **read** is a plain function that returns a `Response`, or the `Steps` that build one. It runs as a job of
   `shoal.scheduler`, except for the health probes, which never queue.
@@ -28,11 +29,10 @@ from time import perf_counter
 from typing import Any, Final
 
 import trio
-from quart_trio import QuartTrio
-from werkzeug.exceptions import MethodNotAllowed, NotFound
-from werkzeug.routing import RequestRedirect
 
 from shoal.api.http.errors import as_problem
+from shoal.api.http.libraries import QUART, is_loaded, load_library
+from shoal.api.http.quart_app import Match, Miss, Router
 from shoal.api.http.request import Receive, Request, Send
 from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Problem, Response, StreamingResponse, quote_input
 from shoal.api.http.validation import RequestValidator, discard_body, read_body
@@ -80,6 +80,12 @@ class MustWait(Exception):
         self.timeout_s = timeout_s
 
 
+def require_library(name: str) -> None:
+    """Raise `MustWait` until a library is imported. A read calls this before it uses one of `libraries`."""
+    if not is_loaded(name):
+        raise MustWait(partial(load_library, name), inf)
+
+
 class RequestCounter:
     """HTTP metrics, shared by a node's listeners."""
 
@@ -106,49 +112,57 @@ class RequestCounter:
         found.add(duration_s)
 
 
-class HttpApp(QuartTrio):
-    """The routes of one listener, and the pipeline that serves them."""
+class Pipeline:
+    """The routes of one listener, and the ASGI app that serves them."""
 
     validator: RequestValidator
     unmatched: Callable[[Request, Sequence[str]], Response]
     """Responds if no route matches. It is given the methods that the path allows, if any."""
 
     def __init__(self, counter: RequestCounter) -> None:
-        super().__init__("shoal", static_folder=None, template_folder=None)
-        self.url_map.merge_slashes = False  # an unknown path is a 404, not a redirect
+        self.routes: list[Route] = []
+        self.converters: dict[str, type] = {}
+        """A dialect's own werkzeug converters, by the name that its rules use."""
         self.check_request: Callable[[Request], None] = lambda _: None
         """A dialect's own validation. It runs if the path has a route, whatever the method."""
         self.override_route: Callable[[Request], Read | None] = lambda _: None
-        """Returns a handler that overrides the URL map, for paths whose meaning depends on the node's state."""
+        """Returns a handler that overrides the routes, for paths whose meaning depends on the node's state."""
         self._counter = counter
-        self._urls = self.url_map.bind("")
-        self._static_matches: dict[tuple[str, str], Any] = {}
-        """Memoized matches of the rules without parameters."""
+        self._static: dict[tuple[str, str], Match] = {}
+        """The routes without parameters, by path and method."""
+        self._router: Router | None = None
         self._slots = trio.Semaphore(CONCURRENCY_MAX)
         self._remote_slots = trio.Semaphore(REMOTE_MAX)
 
     def add_routes(self, routes: Iterable[Route]) -> None:
-        """Add routes to the URL map."""
-        for path, methods, handler in routes:
-            rule = self.url_rule_class(path, methods=methods, endpoint=f"{','.join(methods)} {path}")
-            rule.methods = set(methods)  # werkzeug adds HEAD to GET, but Consul and Nomad reject it
-            self.url_map.add(rule)
-            self.view_functions[rule.endpoint] = handler
+        """Add routes."""
+        for rule, methods, handler in routes:
+            self.routes.append((rule, methods, handler))
+            if self._router is not None:
+                self._router.add(rule, methods, handler)
+            if "<" not in rule:
+                self._static |= {(rule, method): Match(rule, (), handler) for method in methods}
 
-    async def asgi_app(self, scope: Any, receive: Any, send: Any) -> None:
-        """Serve an HTTP request. Reject a WebSocket, and leave lifespan events to Quart."""
+    def load_router(self) -> Router:
+        """Return the Quart-Trio app and its URL map. The first call builds them, and imports Quart if necessary."""
+        if self._router is None:
+            self._router = Router(self.routes, self.converters, self)
+        return self._router
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        """Serve an HTTP request, or reject a WebSocket. Lifespan events are for the Quart-Trio app."""
         if scope["type"] == "http":
             await self._serve(Request(scope), receive, send)
-        elif scope["type"] == "websocket":
+        else:
             await receive()
             await send({"type": "websocket.close", "code": 1008})
-        else:
-            await super().asgi_app(scope, receive, send)
 
     async def _serve(self, request: Request, receive: Receive, send: Send) -> None:
         disconnect = partial(_wait_for_disconnect, receive)
         try:
             request.body = await read_body(request.scope, receive)
+            if self._router is None and (request.path, request.method) not in self._static:
+                await load_library(QUART)
             handler = self._match(request)
         except EOFError:
             return
@@ -174,22 +188,15 @@ class HttpApp(QuartTrio):
         if (override := self.override_route(request)) is not None:
             self.check_request(request)
             return override
-        method = request.method if request.method.isupper() else "UNKNOWN"  # werkzeug would ignore the case
-        try:
-            key = (request.path, method)
-            rule, parameters = match = self._static_matches.get(key) or self._urls.match(*key, return_rule=True)
-        except RequestRedirect:  # the route ends with a slash
-            return Response(b"", 308, TEXT_TYPE, (("Location", request.with_query(f"{request.path}/")),))
-        except NotFound:
-            return self.unmatched(request, ())
-        except MethodNotAllowed as error:
-            self.check_request(request)
-            return self.unmatched(request, sorted(error.valid_methods or ()))
-        if rule.rule == request.path:
-            self._static_matches[key] = match
+        found = self._static.get((request.path, request.method)) or self.load_router().match(request)
+        if isinstance(found, Miss):
+            if found.needs_slash:
+                return Response(b"", 308, TEXT_TYPE, (("Location", request.with_query(f"{request.path}/")),))
+            if found.allowed:
+                self.check_request(request)
+            return self.unmatched(request, found.allowed)
         self.check_request(request)
-        request.rule, request.parameters = rule.rule, tuple(parameters.values())
-        handler: Handler = self.view_functions[rule.endpoint]
+        request.rule, request.parameters, handler = found
         offer = request.scope.get("extensions", {}).get(REPLAY)
         if offer is not None and is_repeatable and not iscoroutinefunction(handler):
             offer(lambda disconnect: self._respond(request.repeat(), handler, False, disconnect))
@@ -208,9 +215,12 @@ class HttpApp(QuartTrio):
                 else:
                     response = await run_job(request.call, handler, disconnect)
             except MustWait as pending:
-                if not await self._wait(request, pending, disconnect):
+                try:
+                    if await self._wait(request, pending, disconnect):
+                        continue
                     return None
-                continue
+                except Exception as error:
+                    response = error_response(request, error)
             except Abandoned:
                 return None
             except Exception as error:

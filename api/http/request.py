@@ -1,14 +1,13 @@
 """What a handler receives: the request, and its query parameters, parsed as Go parses them."""
 
 import re
-from collections.abc import Awaitable, Callable, Iterator, Mapping, MutableMapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, MutableMapping
 from contextlib import contextmanager
 from time import perf_counter
 from typing import Any, Final
 from urllib.parse import unquote_to_bytes
 
 import trio
-from werkzeug.datastructures import Headers
 
 from shoal.api.http.responses import Problem, quote_input
 from shoal.protocol.catalog.duration import parse_duration
@@ -19,7 +18,7 @@ Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Any]]
 Send = Callable[[Any], Awaitable[None]]
 
-TokenReader = Callable[[Headers, bytes], str]
+TokenReader = Callable[["Headers", bytes], str]
 """Returns the token in a request's headers or raw query; empty if there is none."""
 
 CLOSING: Final = "shoal.closing"
@@ -180,6 +179,21 @@ def _unescape(data: bytes) -> str:
 _EMPTY: Final = Query({})
 
 
+class Headers:
+    """The headers of a request. Names are case-insensitive. If one is repeated, its first value counts."""
+
+    __slots__ = ("_values",)
+
+    def __init__(self, pairs: Iterable[tuple[bytes, bytes]] = ()) -> None:
+        self._values: dict[str, str] = {}
+        for name, value in pairs:
+            self._values.setdefault(name.decode("latin-1").lower(), value.decode("latin-1"))
+
+    def get(self, name: str, default: str = "") -> str:
+        """Return a header's value, or `default` if it is missing."""
+        return self._values.get(name.lower(), default)
+
+
 class Request:
     """An HTTP request, as handlers see it. Its query, headers and token are parsed at most once."""
 
@@ -266,8 +280,7 @@ class Request:
         """Return the headers."""
         headers: Headers | None = self._parsed.get(Headers)
         if headers is None:
-            pairs = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in self.scope["headers"]]
-            headers = self._parsed[Headers] = Headers(pairs)
+            headers = self._parsed[Headers] = Headers(self.scope["headers"])
         return headers
 
     def token(self, read: TokenReader) -> str:

@@ -1,25 +1,24 @@
-"""The metrics of the node, the HTTP API and the process, in Prometheus text format or OpenMetrics."""
+"""The metrics of the node, the HTTP API and the process, in Prometheus text format or OpenMetrics.
+
+prometheus-client is imported inside the functions, at the first scrape; see `api.http.libraries`.
+"""
 
 from collections.abc import Iterator
-from typing import Final
-
-from prometheus_client import CollectorRegistry, PlatformCollector, ProcessCollector
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
-from prometheus_client.openmetrics import exposition as openmetrics
-from prometheus_client.registry import Collector
+from functools import cache
+from typing import TYPE_CHECKING, Final
 
 from shoal.api.facade import Facade
 from shoal.api.facade.metrics import Histogram, Metric, Sample
-from shoal.api.http.pipeline import RequestCounter
+from shoal.api.http.libraries import PROMETHEUS_CLIENT
+from shoal.api.http.pipeline import RequestCounter, require_library
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 
+if TYPE_CHECKING:
+    from prometheus_client import Metric as Family
+    from prometheus_client.registry import Collector
+
 VARY: Final = (("Vary", "Accept"),)
-
-_PROCESS_COLLECTORS = (ProcessCollector(registry=None), PlatformCollector(registry=None))
-
-Family = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
 
 
 def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
@@ -53,10 +52,11 @@ def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
 
 def exposition_answer(facade: Facade, counter: RequestCounter, *, is_open: bool = False) -> Response:
     """Return the current metrics; with `is_open`, as OpenMetrics."""
-    registry = CollectorRegistry()
-    registry.register(_NodeCollector((*facade.metrics(), *http_metrics(counter))))
-    for collector in _PROCESS_COLLECTORS:
-        registry.register(collector)
+    require_library(PROMETHEUS_CLIENT)
+    from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+    from prometheus_client.openmetrics import exposition as openmetrics
+
+    registry = _Snapshot((*facade.metrics(), *http_metrics(counter)))
     if is_open:
         text = openmetrics.generate_latest(registry)  # type: ignore[no-untyped-call]
         return Response(text, 200, openmetrics.CONTENT_TYPE_LATEST, VARY)
@@ -68,22 +68,29 @@ def wants_openmetrics(request: Request) -> bool:
     return "application/openmetrics-text" in request.headers().get("Accept", "")
 
 
-class _NodeCollector(Collector):
+class _Snapshot:
     """Passes one snapshot of metrics to prometheus-client, which writes the text."""
 
     def __init__(self, metrics: tuple[Metric, ...]) -> None:
         self._metrics = metrics
 
-    def describe(self) -> Iterator[Family]:
-        """Return nothing, so that registering does not collect."""
-        return iter(())
-
-    def collect(self) -> Iterator[Family]:
-        """Yield each family with its samples."""
-        return map(_family, self._metrics)
+    def collect(self) -> Iterator["Family"]:
+        """Yield each family with its samples, followed by those of the process."""
+        yield from map(_family, self._metrics)
+        for collector in _process_collectors():
+            yield from collector.collect()
 
 
-def _family(metric: Metric) -> Family:
+@cache
+def _process_collectors() -> tuple["Collector", ...]:
+    from prometheus_client import PlatformCollector, ProcessCollector
+
+    return ProcessCollector(registry=None), PlatformCollector(registry=None)
+
+
+def _family(metric: Metric) -> "Family":
+    from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+
     names = sorted({name for sample in metric.samples for name in sample.labels})
     if metric.kind != "histogram":
         family = (CounterMetricFamily if metric.kind == "counter" else GaugeMetricFamily)(

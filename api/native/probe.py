@@ -9,7 +9,7 @@ from shoal.api.http.auth import Access
 from shoal.api.http.cache import RecentResponse
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.operation import operation
-from shoal.api.http.pipeline import GET_HEAD, HttpApp, RequestCounter
+from shoal.api.http.pipeline import GET_HEAD, Pipeline, RequestCounter
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response
 from shoal.api.metrics.prometheus import exposition_answer, wants_openmetrics
@@ -18,7 +18,7 @@ from shoal.api.native.answers import HealthAnswer
 from shoal.api.openapi.parameters import PRETTY
 
 
-def add_probe_routes(app: HttpApp, facade: Facade, access: Access, counter: RequestCounter) -> None:
+def add_probe_routes(app: Pipeline, facade: Facade, access: Access, counter: RequestCounter) -> None:
     """Add /livez, /readyz and /metrics."""
 
     @operation(None, PRETTY, answer=HealthAnswer, also=(503,))

@@ -2,7 +2,7 @@
 
 from shoal.api.facade import Facade
 from shoal.api.http.auth import Access
-from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, HttpApp, RequestCounter
+from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, Pipeline, RequestCounter
 from shoal.api.native.cluster import ClusterRoutes
 from shoal.api.native.diagnostics import DiagnosticRoutes
 from shoal.api.native.event import EventRoutes
@@ -18,7 +18,7 @@ from shoal.api.native.sign_in import SignInRoutes
 from shoal.api.native.token import TokenRoutes
 
 
-def add_native_routes(app: HttpApp, facade: Facade, access: Access, counter: RequestCounter) -> None:
+def add_native_routes(app: Pipeline, facade: Facade, access: Access, counter: RequestCounter) -> None:
     """Add the native routes to an app. `access` reads tokens in the way of that app's dialect."""
     cluster, events, keys = (
         ClusterRoutes(facade, access),

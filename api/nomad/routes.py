@@ -4,7 +4,7 @@ from typing import Final
 
 from shoal.api.facade import Facade
 from shoal.api.http.auth import Access
-from shoal.api.http.pipeline import GET, HttpApp, RequestCounter
+from shoal.api.http.pipeline import GET, Pipeline, RequestCounter
 from shoal.api.nomad.agent import AgentRoutes
 from shoal.api.nomad.event import NomadEventStreams
 from shoal.api.nomad.monitor import NomadMonitor
@@ -13,7 +13,7 @@ from shoal.api.nomad.service import ServiceRoutes
 PUT_POST: Final = ("PUT", "POST")
 
 
-def add_nomad_routes(app: HttpApp, facade: Facade, access: Access, counter: RequestCounter) -> None:
+def add_nomad_routes(app: Pipeline, facade: Facade, access: Access, counter: RequestCounter) -> None:
     """Add the dialect to an app."""
     agent, services = AgentRoutes(facade, access, counter), ServiceRoutes(facade, access)
     routes = (

@@ -3,14 +3,16 @@
 import inspect
 import re
 from collections.abc import Callable, Iterator
-from typing import Any, Final, NamedTuple, TypedDict
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypedDict
 
 from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
 from shoal.api.http.operation import ATTRIBUTE, Operation, Parameter
-from shoal.api.http.pipeline import HttpApp
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, is_native
 from shoal.api.openapi.parameters import PATH_PARAMETERS
 from shoal.api.openapi.schema import Schema, build_schemas
+
+if TYPE_CHECKING:
+    from quart_trio import QuartTrio
 
 OPENAPI_VERSION: Final = "3.1.0"
 
@@ -48,7 +50,7 @@ class Route(NamedTuple):
     operation: Operation
 
 
-def read_routes(app: HttpApp) -> Iterator[Route]:
+def read_routes(app: "QuartTrio") -> Iterator[Route]:
     """Yield an app's routes in path order, one per method except HEAD and OPTIONS.
 
     Raises:
@@ -63,7 +65,7 @@ def read_routes(app: HttpApp) -> Iterator[Route]:
             yield Route(rule.rule, method, handler, declared)
 
 
-def build_document(app: HttpApp, title: str, version: str) -> dict[str, Any]:
+def build_document(app: "QuartTrio", title: str, version: str) -> dict[str, Any]:
     """Return the document of an app that has all its routes."""
     routes = list(read_routes(app))
     types = [RefusalAnswer, *(type_ for route in routes for type_ in _types(route.operation))]

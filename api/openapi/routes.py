@@ -4,11 +4,10 @@ from functools import cached_property
 from importlib.resources import files
 from typing import Any
 
-from jinja2 import Environment
-
 from shoal.api.http.encoding import encode_json, prettify
+from shoal.api.http.libraries import QUART
 from shoal.api.http.operation import operation
-from shoal.api.http.pipeline import GET_HEAD, HttpApp
+from shoal.api.http.pipeline import GET_HEAD, Pipeline, require_library
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, Response
 from shoal.api.openapi.document import build_document
@@ -18,7 +17,7 @@ from shoal.api.ui.bundle import load_bundle
 from shoal.api.ui.routes import PAGE_HEADERS
 
 
-def add_documentation_routes(app: HttpApp, title: str, version: str) -> None:
+def add_documentation_routes(app: Pipeline, title: str, version: str) -> None:
     """Add /openapi.json and /docs, which describe all routes that the app has once it is served."""
     documentation = Documentation(app, title, version)
     app.add_routes(
@@ -29,7 +28,7 @@ def add_documentation_routes(app: HttpApp, title: str, version: str) -> None:
 class Documentation:
     """The documentation of one app."""
 
-    def __init__(self, app: HttpApp, title: str, version: str) -> None:
+    def __init__(self, app: Pipeline, title: str, version: str) -> None:
         self._app = app
         self._title = title
         self._version = version
@@ -51,10 +50,14 @@ class Documentation:
 
     @cached_property
     def _document(self) -> dict[str, Any]:
-        return build_document(self._app, self._title, self._version)
+        require_library(QUART)
+        return build_document(self._app.load_router().app, self._title, self._version)
 
     @cached_property
     def _page(self) -> Response:
+        require_library(QUART)
+        from jinja2 import Environment
+
         template = files(__package__).joinpath("docs.html").read_text()
         page = Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True).from_string(template)
         shown = page.render(

@@ -17,7 +17,7 @@ from shoal.api.http.body import json_response, read_body
 from shoal.api.http.cache import CachedListing
 from shoal.api.http.encoding import JsonList, Keep, Moment, encode_json, format_second
 from shoal.api.http.operation import operation
-from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, HttpApp
+from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, Pipeline
 from shoal.api.http.request import Request, parse_bool
 from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi.parameters import IS_LOCAL, PRETTY
@@ -25,7 +25,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.scheduler import Steps
 
 
-def add_peer_routes(app: HttpApp, facade: Facade, access: Access) -> None:
+def add_peer_routes(app: Pipeline, facade: Facade, access: Access) -> None:
     """Add the routes; `access` reads the token from the bearer header alone."""
     peers = PeerRoutes(facade, access)
     routes = (

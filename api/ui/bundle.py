@@ -9,8 +9,6 @@ from hashlib import blake2b
 from importlib.resources import files
 from typing import Final, NamedTuple
 
-from jinja2 import Environment
-
 PAGE: Final = "index.html"
 TYPES: Final = {
     "css": "text/css; charset=utf-8",
@@ -40,6 +38,8 @@ class Bundle(NamedTuple):
 @cache
 def load_bundle() -> Bundle:
     """Read, hash and compress the files: some 60 kB of memory once somebody has looked."""
+    from jinja2 import Environment
+
     sources = {
         entry.name: entry.read_bytes() for entry in files(__package__).joinpath("files").iterdir() if entry.is_file()
     }

@@ -1,16 +1,18 @@
-"""Starts the agent's HTTP listeners. Imported only if one is enabled, because their libraries take 18 MiB."""
+"""Starts the agent's HTTP listeners. Imported only if one is enabled, to keep other agents small."""
 
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
+from importlib import import_module
 from ipaddress import ip_address
 from typing import cast
 
 import trio
 
-from shoal.api.app import HttpSettings, build_consul_app, build_http_app
+from shoal.api.app import HttpSettings, build_consul_app, build_http_app, build_http_pipeline
 from shoal.api.facade import Facade
+from shoal.api.http.libraries import load_all_libraries
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, ListenFailed, TlsSlot, serve
 from shoal.node.agent.offering import offer_metrics
@@ -30,6 +32,19 @@ class Listening:
     http: Address | None
     consul_http: Address | None
     prepare_tls: PrepareTls
+
+
+def load_libraries(config: Config) -> None:
+    """Import what the listeners need from the start. Call this before the node runs, which it would stall."""
+    if config.consul_http is not None:
+        import_module("shoal.api.consul.routes")
+    if _needs_quart(config):
+        load_all_libraries()
+
+
+def _needs_quart(config: Config) -> bool:
+    """Hypercorn sends lifespan events, and most of Consul's routes have path parameters."""
+    return config.http_server == "hypercorn" or config.consul_http is not None
 
 
 async def start_http(
@@ -67,7 +82,7 @@ async def start_http(
                 _log.warning("HTTP listens on %s without TLS: tokens can be read on their way (http_tls_cert)", bound)
             return bound
 
-        facade.http = await listen(config.http, build_http_app)
+        facade.http = await listen(config.http, build_http_app if _needs_quart(config) else build_http_pipeline)
         consul_http = await listen(config.consul_http, build_consul_app)
     except ListenFailed as error:
         raise InvalidRequest(str(error)) from None

@@ -20,6 +20,7 @@ from shoal.node.config.config import Config
 from shoal.node.node import Node, NodeEnded
 from shoal.node.process import log, log_queue
 from shoal.node.process.shell import quote_path
+from shoal.node.process.startup_gc import resume_gc
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
 from shoal.node.process.systemd import Notifier
 from shoal.node.startup import StartFailed, bring_up
@@ -47,13 +48,15 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
     """
     log.configure(config.log_level, as_json=config.log_json)
     if config.serves_http:
-        http = import_module("shoal.node.agent.http")  # takes 0.4 s, which would stall a running node
+        http = import_module("shoal.node.agent.http")  # imports would stall a running node
+        http.load_libraries(config)
         http.open_tls(config)
     if config.rpc is not None:
         import_module("shoal.node.agent.rpc")
     if config.dns is not None:
         import_module("shoal.node.agent.dns")
     check_handlers(config)
+    resume_gc()
     failure: BaseException | None = None
     try:
         async with bring_up(config) as node:

@@ -7,10 +7,11 @@ from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_key, read_certificates
 
-VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
+VERSIONS = {"1.2": "TLSv1_2", "1.3": "TLSv1_3"}
+"""Names in `ssl.TLSVersion`. Its members would load OpenSSL even if TLS is off."""
 
 
-def open_tls(config: Config) -> ssl.SSLContext | None:
+def open_tls(config: Config) -> "ssl.SSLContext | None":
     """Load the certificate chain, its key and the client CAs. Return None if TLS is off.
 
     Raises:
@@ -35,7 +36,7 @@ def open_tls(config: Config) -> ssl.SSLContext | None:
             str(certificate),
             str(key),
             client_ca,
-            VERSIONS[config.http_tls_min_version],
+            ssl.TLSVersion[VERSIONS[config.http_tls_min_version]],
             offers_http2=config.http_server == "hypercorn",
         )
     except ListenFailed as error:
@@ -44,7 +45,9 @@ def open_tls(config: Config) -> ssl.SSLContext | None:
 
 def certificate_expiry(config: Config) -> float | None:
     """Return the certificate's expiry in Unix seconds, or None if TLS is off or this Python cannot decode it."""
+    if config.http_tls_cert is None:
+        return None
     decode = getattr(ssl, "_ssl", None) and getattr(ssl._ssl, "_test_decode_cert", None)  # type: ignore[attr-defined]
-    if config.http_tls_cert is None or decode is None:  # the ssl module has no public API for decoding a file
+    if decode is None:  # the ssl module has no public API for decoding a file
         return None
     return float(ssl.cert_time_to_seconds(decode(str(config.http_tls_cert))["notAfter"]))

@@ -37,7 +37,7 @@ def logs(session: Session, level: str, lines: int, no_follow: bool) -> None:
       shoal logs
       shoal logs --level warn --lines 100 --no-follow
     """
-    with session.client.logs(level=level, lines=lines, follow=not no_follow) as records:
+    with session.typed.logs(level=level, lines=lines, follow=not no_follow) as records:
         for record in records:
             if session.as_json:
                 print_json_line(record)

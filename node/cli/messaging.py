@@ -65,7 +65,7 @@ def event(
       shoal event config --file settings.json
     """
     content = _read_payload(payload, source)
-    fired = session.client.fire(name, content, nodes=nodes, tags=_tag_filter(tags), service=service, coalesce=coalesce)
+    fired = session.typed.fire(name, content, nodes=nodes, tags=_tag_filter(tags), service=service, coalesce=coalesce)
     session.report(fired, f"fired {fired['name']} with ID {fired['id']}")
 
 
@@ -98,7 +98,7 @@ def query(
       shoal query load --json | jq -r '.payload // empty | @base64d'
     """
     content, timeout_s = _read_payload(payload, source), _read_timeout_s(timeout)
-    with session.client.query(name, content, nodes=nodes, tags=_tag_filter(tags), timeout=timeout_s) as progress:
+    with session.typed.query(name, content, nodes=nodes, tags=_tag_filter(tags), timeout=timeout_s) as progress:
         acknowledged = set()
         for item in progress:
             if session.as_json:

@@ -9,10 +9,13 @@ from shoal.node.process.lazy_ssl import load_ssl_lazily
 
 if __name__ == "__main__":
     load_ssl_lazily()
+    from shoal.api.http.libraries import load_all_libraries
     from shoal.node.cli.root import COMMANDS, run
     from shoal.node.up.fork_server import serve, show_command_line
 
     import_module("shoal.node.agent.http")
+    import_module("shoal.api.consul.routes")
+    load_all_libraries()
     for location, _ in COMMANDS.values():
         import_module(location.partition(":")[0])
     show_command_line([sys.executable, "-m", "shoal.node.cli.preload"])

@@ -58,7 +58,7 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
             print_text(f"shoal: {escape(warning)}", err=True)
     registered = []
     for definition in definitions:
-        registered.append(one := session.client.register(**definition))
+        registered.append(one := session.typed.register(**definition))
         for warning in one.get("warnings", ()):
             if not any(shown.endswith(warning) for shown in warnings):  # the agent repeats those about the file
                 print_text(f"shoal: {escape(warning)}", err=True)
@@ -106,7 +106,7 @@ def deregister(session: Session, service_id: str) -> None:
     Example:
       shoal services deregister web
     """
-    session.report(session.client.deregister(service_id), f"deregistered {service_id}")
+    session.report(session.typed.deregister(service_id), f"deregistered {service_id}")
 
 
 @click.command()
@@ -123,4 +123,4 @@ def heartbeat(session: Session, service_id: str, status: str, output: str) -> No
       shoal services heartbeat worker
       shoal services heartbeat worker --status critical --output 'disk full'
     """
-    session.report(session.client.heartbeat(service_id, status, output), f"reported {service_id} as {status}")
+    session.report(session.typed.heartbeat(service_id, status, output), f"reported {service_id} as {status}")

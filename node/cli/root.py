@@ -10,6 +10,7 @@ import click
 
 from shoal.node.cli.lazy_group import LazyGroup
 from shoal.node.cli.output import json_option, print_json, print_text
+from shoal.node.process.startup_gc import resume_gc
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
 from shoal.node.version import VERSION
 from shoal.protocol.error import InvalidRequest
@@ -120,8 +121,11 @@ def _print_version(ctx: click.Context, _parameter: click.Parameter, is_asked: bo
 )
 @click.option("--version", is_flag=True, expose_value=False, is_eager=True, callback=_print_version,
               help="Print the version and exit.")  # fmt: skip
-def shoal() -> None:
+@click.pass_context
+def shoal(ctx: click.Context) -> None:
     """The help text is in `HELP`."""
+    if ctx.invoked_subcommand != "agent":  # which has most of its imports still to do
+        resume_gc()
 
 
 @click.command()

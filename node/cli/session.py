@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
@@ -14,13 +14,15 @@ from shoal.node.cli.output import json_option, print_json, print_table, print_te
 from shoal.node.cli.parameter import PathParam, VariableOption
 from shoal.node.cli.root import Failure
 from shoal.node.client.error import ClientError
-from shoal.node.client.exchange import DEFAULT_URL, Params
-from shoal.node.client.http import Client
+from shoal.node.client.exchange import DEFAULT_URL, HttpClient, Params
 from shoal.node.client.local_agent import find_local_agent
 from shoal.node.client.response import expect
 from shoal.node.client.token_file import find_token
 from shoal.node.config.text import unquote
 from shoal.protocol.escape import escape
+
+if TYPE_CHECKING:
+    from shoal.node.client.http import Client
 
 KEYS_PATH = "/v1/cluster/keys"
 COMMANDS_BY_ROUTE = {
@@ -41,8 +43,17 @@ _ROUTE = re.compile(r"(?:GET|POST|PUT|DELETE) /v1/[\w/-]+")
 class Session:
     """A command's client for the agent, and its output format."""
 
-    client: Client
+    client: HttpClient
     as_json: bool
+
+    @property
+    def typed(self) -> "Client":
+        """The client with a method for each route. Most commands do without it, as its types are slow to import."""
+        from shoal.node.client.http import Client
+
+        typed = Client()
+        vars(typed).update(vars(self.client))
+        return typed
 
     def fetch_rows(self, path: str, noun: str, params: Params = ()) -> list[dict[str, Any]]:
         """Fetch a list of objects: either the whole response, or its field `noun`."""
@@ -94,14 +105,14 @@ def connection_options(command: Callable[..., None]) -> Callable[..., None]:
     return command
 
 
-def connect(ctx: click.Context) -> Client:
+def connect(ctx: click.Context) -> HttpClient:
     """Create the client from a command's options. Raises a usage error, or ClientError for an unusable token file."""
     given = ctx.params
     url, data_dir = unquote(given["url"]), given["data_dir"]
     if ctx.get_parameter_source("url") is ParameterSource.DEFAULT:
         url, data_dir = find_local_agent(data_dir)
     try:
-        client = Client(
+        client = HttpClient(
             url,
             ca_file=given["ca_file"],
             client_cert=given["client_cert"],

@@ -4,7 +4,7 @@ import trio
 
 from shoal.api.facade import Facade
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
-from shoal.node.agent.http import start_http
+from shoal.node.agent.http import load_libraries, start_http
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.startup import StartFailed
@@ -20,6 +20,12 @@ def check_settings(config: Config) -> None:
             "http_server: an embedded node cannot use hypercorn, because that would patch your program's h11; "
             'use "h11", or run an agent'
         )
+
+
+def prepare(config: Config) -> None:
+    """Check the settings and import what they need. Call this before the node runs, which the imports would stall."""
+    check_settings(config)
+    load_libraries(config)
 
 
 async def start(nursery: trio.Nursery, facade: Facade, config: Config) -> str:

@@ -61,9 +61,9 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
         RuntimeError: if gevent or eventlet has patched the standard library.
     """
     if serve_http:
-        from shoal.node.embedding import http  # takes 0.4 s, which would stall a running node
+        from shoal.node.embedding import http  # an import would stall a running node
 
-        http.check_settings(config)
+        http.prepare(config)
 
     async def prepare(node: Node, nursery: trio.Nursery) -> None:
         node._nursery = nursery

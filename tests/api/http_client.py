@@ -10,9 +10,9 @@ from urllib.parse import unquote
 import trio
 from quart_trio import QuartTrio
 
-from shoal.api import app as app_module
-from shoal.api.app import HttpSettings, MatchedRule, build_consul_app, build_http_app
+from shoal.api.app import HttpSettings, build_consul_app, build_http_app
 from shoal.api.facade import Facade
+from shoal.api.http.quart_app import app_class
 from shoal.api.http.server import CONNECTIONS_MAX, ListenConfig, serve
 from shoal.protocol.address import Address
 from tests.api.memory_node import ADMIN_TOKEN
@@ -23,7 +23,7 @@ server = "asgi"
 """What `fetch` goes through: "asgi" calls the app directly; "h11" and "hypercorn" serve it on a socket."""
 
 
-class KnownRule(MatchedRule):
+class KnownRule(app_class().url_rule_class):
     """A route whose pattern is parsed once for all apps: the tests make thousands, and parsing is most of the cost."""
 
     READ = ("_parts", "_trace", "_converters", "arguments", "_build", "_build_unknown")
@@ -39,7 +39,7 @@ class KnownRule(MatchedRule):
         vars(self).update(self.read[key])
 
 
-app_module.MatchedRule = KnownRule  # type: ignore[misc]
+app_class().url_rule_class = KnownRule
 
 
 @dataclass(frozen=True)

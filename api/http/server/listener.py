@@ -18,7 +18,7 @@ class ListenFailed(Exception):
 class TlsSlot:
     """The TLS context for new connections. A reload replaces it; open connections keep theirs."""
 
-    context: ssl.SSLContext
+    context: "ssl.SSLContext"
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,11 +39,13 @@ def load_tls(
     certificate_file: str,
     key_file: str,
     client_ca_file: str | None = None,
-    version_min: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2,
+    version_min: "ssl.TLSVersion | None" = None,
     *,
     offers_http2: bool = False,
-) -> ssl.SSLContext:
+) -> "ssl.SSLContext":
     """Read a certificate chain and its key.
+
+    `version_min` defaults to TLS 1.2.
 
     With `client_ca_file`, clients must present a certificate issued by one of its CAs.
 
@@ -52,7 +54,7 @@ def load_tls(
     """
     try:
         context = tls_context(is_server=True)
-        context.minimum_version = version_min
+        context.minimum_version = version_min or ssl.TLSVersion.TLSv1_2
         context.load_cert_chain(certificate_file, key_file)
         context.set_alpn_protocols(["h2", "http/1.1"] if offers_http2 else ["http/1.1"])
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError

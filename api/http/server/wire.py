@@ -7,7 +7,6 @@ search for `200 OK`, and an nginx module for `X-Consul-Index`.
 import re
 import time
 from collections.abc import Iterable
-from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
 from typing import Any, Final
@@ -27,7 +26,8 @@ def http_date() -> bytes:
 
 @lru_cache(maxsize=1)
 def _format_date(second: int) -> bytes:
-    return formatdate(second, usegmt=True).encode()
+    weekday, month, day, clock, year = time.asctime(time.gmtime(second)).split()  # in English, whatever the locale
+    return f"{weekday}, {day:0>2} {month} {year} {clock} GMT".encode()
 
 
 def reason_of(status: int) -> bytes:

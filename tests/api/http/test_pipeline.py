@@ -25,7 +25,7 @@ class SlowWrites:
         self.started, self.release, self.ended = trio.Event(), trio.Event(), trio.Event()
         self.running = self.finished = 0
         self.app = make_app(MemoryNode())
-        self.app.add_routes([("/slow", POST, self._write)])
+        self.app.extensions["pipeline"].add_routes([("/slow", POST, self._write)])
 
     async def _write(self, _request) -> Response:
         self.running += 1
@@ -41,7 +41,7 @@ class SlowWrites:
 
 def app_with(handler):
     app = make_app(MemoryNode())
-    app.add_routes([("/v1/cluster/test", GET, handler)])
+    app.extensions["pipeline"].add_routes([("/v1/cluster/test", GET, handler)])
     return app
 
 

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from shoal.node.cli.root import shoal
-from shoal.node.client.http import Client
+from shoal.node.client.exchange import HttpClient
 from shoal.node.client.response import Response
 
 ADDRESS = "10.0.0.2:7946"
@@ -18,13 +18,13 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
     """Answer every request as a node that has left does, and return the requests."""
     requests: list[tuple[str, str]] = []
 
-    def exchange(_: Client, method: str, path: str, *more: Sequence[Any], **how: Any) -> Response:
+    def exchange(_: HttpClient, method: str, path: str, *more: Sequence[Any], **how: Any) -> Response:
         requests.append((method, path))
         if method == "POST":
             return Response(409, b'{"error": "this node has left the cluster: join it first", "code": "NOT_ACTIVE"}')
         return Response(200, b'{"peer_id": "X", "version": 1, "is_active": false, "deactivated_at": "now"}')
 
-    monkeypatch.setattr(Client, "exchange", exchange)
+    monkeypatch.setattr(HttpClient, "exchange", exchange)
     return requests
 
 

@@ -125,7 +125,7 @@ async def test_connection_client_gone_ends_its_blocking_query(monkeypatch: pytes
         raise MustWait(wait, 600)
 
     app = make_app(MemoryNode())
-    app.add_routes([("/blocking", GET, blocking)])
+    app.extensions["pipeline"].add_routes([("/blocking", GET, blocking)])
     async with serving(app) as address:
         client = await RawClient.connect(address)
         with trio.move_on_after(0.5):  # the server may not read all of it

@@ -172,7 +172,7 @@ async def test_cache_is_bounded(monkeypatch, replays) -> None:
 async def test_large_body_is_replayed_without_a_copy(replays) -> None:
     app, large = make_app(MemoryNode()), Response(b"x" * (connection.CACHED_BODY_SIZE_MAX + 1))
     assert connection._CachedHead(None).encode(large)[-1] is large.body
-    app.add_routes([("/large", GET, lambda _request: large)])
+    app.extensions["pipeline"].add_routes([("/large", GET, lambda _request: large)])
     async with serving(app) as address:
         client = await RawClient.connect(address)
         assert [(await client.fetch("GET", "/large")).body for _ in range(3)] == [large.body] * 3

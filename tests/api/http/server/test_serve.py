@@ -24,7 +24,7 @@ both_servers_slowly = pytest.mark.parametrize(
 def large_app():
     """Return an app that serves a megabyte at /large."""
     app, response = make_app(MemoryNode()), Response(bytes(1_000_000))
-    app.add_routes([("/large", GET, lambda _request: response)])
+    app.extensions["pipeline"].add_routes([("/large", GET, lambda _request: response)])
     return app
 
 
@@ -83,7 +83,7 @@ async def test_serve_finishes_what_is_in_service() -> None:
         return Response(b"done")
 
     app = make_app(MemoryNode())
-    app.add_routes([("/slow", POST, slow)])
+    app.extensions["pipeline"].add_routes([("/slow", POST, slow)])
     async with trio.open_nursery() as nursery:
         address: Address = await nursery.start(serve, app, ListenConfig(Address("127.0.0.1", 0)), shutdown)
         client = await RawClient.connect(address)
@@ -204,7 +204,7 @@ async def test_serve_reserves_connections_for_supervisors() -> None:
         return Response(b"")
 
     app = make_app(MemoryNode())
-    app.add_routes([("/slow/<number>", POST, slow)])
+    app.extensions["pipeline"].add_routes([("/slow/<number>", POST, slow)])
     async with serving(app, connections_max=2) as address:
         busy = [await RawClient.connect(address) for _ in range(2)]
         for number, client in enumerate(busy):

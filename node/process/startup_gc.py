@@ -1,0 +1,19 @@
+"""Pauses the garbage collector while the `shoal` command imports its modules.
+
+Imports create objects that live as long as the process, so collecting in between costs time and frees almost nothing.
+An embedded node never pauses it, because the collector belongs to the program.
+"""
+
+import gc
+
+
+def pause_gc() -> None:
+    """Stop collecting until `resume_gc` is called."""
+    gc.disable()
+
+
+def resume_gc() -> None:
+    """End a pause, if there is one, and exempt all existing objects from later collections, even those at exit."""
+    if not gc.isenabled():
+        gc.freeze()
+        gc.enable()
