@@ -10,7 +10,8 @@ regardless of cluster size and confirmations, because no refutation has to sprea
 
 gone     = grace + margin                                  margin = min(grace / 10, probe timeout)
 
-The margin is the wait for the final probe's last ping, which is sent once the restart grace period is over.
+The margin is the wait for the final probe's last ping, which is sent once the restart grace period is over. A closed
+port without a relay's nack cannot shorten the timeout, but it does extend it to `gone` if the grace period is longer.
 """
 
 from dataclasses import dataclass, field
@@ -74,6 +75,8 @@ class Suspicion:
     accusers: set[MemberId] = field(default_factory=set)
     seen_gone: bool = False
     """Whether this node has first-hand evidence that the process exited."""
+    seen_refused: bool = False
+    """Whether this node found the port closed, with or without a relay's nack."""
 
     @classmethod
     def begin(cls, now: float, incarnation: int, live_count: int, settings: Settings) -> "Suspicion":
@@ -101,7 +104,8 @@ class Suspicion:
         """The current timeout. The first accuser opens the suspicion, and the others confirm it."""
         if self.seen_gone:
             return self.gone_s
-        return suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, max(0, len(self.accusers) - 1))
+        timeout_s = suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, max(0, len(self.accusers) - 1))
+        return max(timeout_s, self.gone_s) if self.seen_refused else timeout_s
 
     @property
     def deadline(self) -> float:

@@ -37,6 +37,10 @@ CHECKS_MAX = 16_384
 """The capacity of the member list."""
 
 
+def _is_refused(paths: tuple[PathTried, ...]) -> bool:
+    return any(path.result is PathResult.REFUSED for path in paths)
+
+
 class SuspicionTable:
     """The open suspicions by member, with their timers."""
 
@@ -68,10 +72,9 @@ class SuspicionTable:
         context.membership.apply(now, Claim(accusation))
         self.handle_accused(now, member, Claim(accusation), status_before)
         if context.settings.corroborate:
-            self._shorten_if_gone(now, member.id, paths)
+            self._apply_grace(now, member.id, paths)
             suspicion = self._suspicions.get(member.id)
-            is_refused = any(path.result is PathResult.REFUSED for path in paths)
-            if suspicion is not None and not suspicion.seen_gone and is_refused:  # no nack: try other relays
+            if suspicion is not None and not suspicion.seen_gone and _is_refused(paths):  # no nack: try other relays
                 context.publish(now, MemberEvent.SUSPECTED, member.id)
 
     def handle_corroborated(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
@@ -80,13 +83,13 @@ class SuspicionTable:
             now, self._context.membership.writable(id), "corroborated", by=self._context.own_id, paths=paths
         )
         self._paths.setdefault(id, paths)
-        self._shorten_if_gone(now, id, paths)
+        self._apply_grace(now, id, paths)
 
-    def _shorten_if_gone(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
-        """Shorten the suspicion if `paths` show that the process has exited."""
+    def _apply_grace(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
+        """Apply the restart grace period if `paths` show that the port is closed."""
         suspicion = self._suspicions.get(id)
-        if suspicion is not None and not suspicion.seen_gone and is_gone(paths):
-            suspicion.seen_gone = True
+        if suspicion is not None and not suspicion.seen_gone and _is_refused(paths):
+            suspicion.seen_refused, suspicion.seen_gone = True, is_gone(paths)
             self._arm(now, id, suspicion)
 
     def evict(self, now: float, member: Member, *, prune: bool) -> Claim:
@@ -141,20 +144,32 @@ class SuspicionTable:
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Start a suspect's final probe, or declare it failed if final probes are disabled."""
         suspicion = self._suspicions.get(id)
-        if suspicion is not None and self._context.settings.final_probe:
-            self._probe_finally(now, id, suspicion)
-        else:
+        if suspicion is None or not self._context.settings.final_probe:
             self._declare_failed(now, id)
+        elif suspicion.seen_gone and now < self._timer_at(id, suspicion):  # local health has improved since
+            self._arm(now, id, suspicion)
+        else:
+            self._probe_finally(now, id, suspicion)
 
     def _arm(self, now: float, id: MemberId, suspicion: Suspicion) -> None:
-        """Arm the suspicion timer, early enough for the final probe to finish by the deadline."""
-        at = suspicion.deadline
-        if self._context.settings.final_probe:
-            at -= self._final_probe_s(id, suspicion)
-        self._context.timers.arm(max(now, at), Timer.SUSPICION, id)  # a past deadline would look like a stall
+        at = max(now, self._timer_at(id, suspicion))  # a past deadline would look like a stall
+        self._context.timers.arm(at, Timer.SUSPICION, id)
+
+    def _timer_at(self, id: MemberId, suspicion: Suspicion) -> float:
+        """Return when to start the final probe so that it ends by the deadline.
+
+        For an exited process the last ping must follow the grace period, even if that delays the verdict.
+        """
+        settings = self._context.settings
+        if not settings.final_probe:
+            return suspicion.deadline
+        length_s = self._final_probe_s(id, suspicion)
+        if suspicion.seen_gone:
+            length_s = min(length_s, grace_margin_s(settings) + length_s * (FINAL_PINGS - 1) / FINAL_PINGS)
+        return suspicion.deadline - length_s
 
     def _final_probe_s(self, id: MemberId, suspicion: Suspicion) -> float:
-        """Return the length of the final probe. For an exited process, the last ping follows the grace period."""
+        """Return the length of the final probe, which is shorter for an exited process with a short grace period."""
         settings = self._context.settings
         length_s = settings.probe_timeout_s
         if suspicion.seen_gone:
@@ -167,20 +182,24 @@ class SuspicionTable:
         This bypasses the broadcast queues. A responsive member is therefore never declared failed, even if a flood of
         accusations or fake identities delays its refutation.
         """
-        context = self._context
+        context, deadline = self._context, suspicion.deadline
 
         def done(at: float, answered: bool) -> None:
             self._final_probe_count -= 1
             if self._suspicions.get(id) is not suspicion:
                 return
             if answered:  # alive, but its refutations are rate-limited
+                suspicion.seen_gone = False
                 self._gossip.request_refutation(at, id)
                 context.timers.arm(at + context.settings.probe_interval_s, Timer.SUSPICION, id)
+            elif suspicion.seen_refused and suspicion.deadline > max(at, deadline):  # the grace period began to apply
+                self._arm(at, id, suspicion)
             else:
                 self._declare_failed(at, id)
 
-        left_s = suspicion.deadline - now
-        wait_s = left_s if left_s >= context.settings.probe_timeout_s else self._final_probe_s(id, suspicion)
+        left_s = deadline - now
+        fits = left_s >= context.settings.probe_timeout_s and not suspicion.seen_gone
+        wait_s = left_s if fits else self._final_probe_s(id, suspicion)
         if self._pinger.is_busy or self._final_probe_count >= FINAL_PROBES_MAX:
             context.timers.arm(now + wait_s, Timer.SUSPICION, id)
         else:
