@@ -44,7 +44,7 @@ from shoal.protocol.wire.message import (
     TwinPing,
 )
 from shoal.protocol.wire.packet import PACKET_SIZE_MAX, decode_packet, encode_packet
-from shoal.protocol.wire.statement import Process, Revocation, Statement, decode_statement
+from shoal.protocol.wire.statement import CAPABILITIES, Process, Revocation, Statement, decode_statement
 from tests.effort import examples
 from tests.protocol.swim.bench import FIRST, ME, make_engine
 from tests.protocol.wire.sample import Author, author, open_any
@@ -58,7 +58,7 @@ ages = st.sampled_from([0, 0, 0, 5, 3_600, 86_400, 10**9])
 numbers = st.integers(0, 3)
 statements: st.SearchStrategy[Statement] = st.one_of(
     st.builds(
-        lambda w, i, g, s, name: w.record(i, has_left=g, start=s, name=name),
+        lambda w, i, g, s, name: w.record(i, has_left=g, start=s, name=name, capabilities=CAPABILITIES),
         who,
         incarnations,
         st.booleans(),
@@ -216,7 +216,9 @@ def test_engine_survives_any_well_formed_input(plan: list[tuple[object, ...]], c
 
     The shared view that the engine starts from, empty or not, is unchanged at the end.
     """
-    shared_view = SharedView.of([person.record(FIRST) for person in PEOPLE[:counted]], Settings.local())
+    shared_view = SharedView.of(
+        [person.record(FIRST, capabilities=CAPABILITIES) for person in PEOPLE[:counted]], Settings.local()
+    )
     before = repr(shared_view)
     engine = make_engine(settings=Settings.local(), shared_view=shared_view)
     effects = engine.start(0.0)

@@ -6,13 +6,15 @@ from shoal.protocol.ulid import MemberId
 from tests.protocol.swim.bench import FIRST, ME, PEER, deliver_claim, started
 
 TABLE = {
-    "ALIVE": "Reconnector.handle_alive, Prober.watch, Streams.handle_alive, SeatConflict.handle_alive",
+    "ALIVE": (
+        "Reconnector.handle_alive, Prober.watch, Watches.handle_alive, Streams.handle_alive, SeatConflict.handle_alive"
+    ),
     "SUSPECTED": "Corroborator.begin",
-    "FAILED": "Reaper.handle_failed",
+    "FAILED": "Watches.forget, Reaper.handle_failed",
     "UNREACHABLE": "Reconnector.handle_failed",
-    "LEFT": "Reconnector.forget",
-    "REVOKED": "Streams.close_with, Reconnector.forget",
-    "REMOVED": "Reaper.forget_peer_state, EventLog.handle_removed",
+    "LEFT": "Reconnector.forget, Watches.forget",
+    "REVOKED": "Streams.close_with, Reconnector.forget, Watches.forget",
+    "REMOVED": "Reaper.forget_peer_state, EventLog.handle_removed, Watches.forget",
     "LONG_LIVED": "Reconnector.handle_long_lived",
     "SEATS_CHANGED": "SeatConflict.settle",
     "SELF_REVOKED": "LeaveSequence.handle_revoked",

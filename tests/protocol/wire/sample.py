@@ -52,6 +52,7 @@ class Author:
         display_name: str = "",
         tags: dict[str, str] | None = None,
         protocol_range: tuple[int, int, int] = (1, 1, 1),
+        capabilities: int = 0,
         salt: bytes = b"",
     ) -> Record:
         """Sign a record; without `begun` it is the first of its process."""
@@ -69,6 +70,7 @@ class Author:
             license_id=license_id,
             display_name=display_name,
             tags=tags or {},
+            capabilities=capabilities,
         )
         statement = decode_statement(self.sign(body, salt) + body)
         assert isinstance(statement, Record)

@@ -5,9 +5,9 @@ from itertools import pairwise
 import pytest
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.corroboration import CORROBORATIONS_MAX, CORROBORATORS, LATE_FIRST, LATE_LAST
+from shoal.protocol.swim.detector.corroboration import CORROBORATIONS_MAX, CORROBORATORS, LATE_MIN
 from shoal.protocol.swim.detector.evidence import PathKind, PathResult, PathTried, is_gone
-from shoal.protocol.swim.detector.suspicion import GONE_SHARE, Suspicion, suspicion_shortest_s
+from shoal.protocol.swim.detector.suspicion import Suspicion, suspicion_shortest_s
 from shoal.protocol.swim.effects import Dial, Effect, Send, StreamClose
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.settings import Settings
@@ -17,13 +17,13 @@ from tests.protocol.wire.sample import Author, author
 
 CROWD = [author(number) for number in range(10, 18)]
 SHORTEST_S = suspicion_shortest_s(4, 10, 1.0)
-GONE_S = GONE_SHARE * 4
+GONE_S = 2.2
 
 
-def accused(*, corroborate: bool = True, accusers: int = 3) -> tuple[Engine, list[Effect]]:
+def accused(*, accusers: int = 3, final_probe: bool = False, **settings) -> tuple[Engine, list[Effect]]:
     """Return an engine among ten members that probes nobody, with the effects of accusations of SUBJECT at time 0."""
     people = (SUBJECT.record(FIRST), *(who.record(FIRST) for who in CROWD))
-    engine = started(ME, Settings.lan(corroborate=corroborate, final_probe=False), *people)
+    engine = started(ME, Settings.lan(final_probe=final_probe, **settings), *people)
     engine.prober.stop()
     effects: list[Effect] = []
     for who in CROWD[:accusers]:
@@ -41,26 +41,41 @@ def requests(effects: list[Effect]) -> dict[bytes, PingReq]:
     return {s.to: m for s in only(Send, effects) for m in s.packet.messages if isinstance(m, PingReq)}
 
 
+def nack_all(engine: Engine, now: float, effects: list[Effect]) -> None:
+    """Answer every ping request among the effects with a nack."""
+    for relay, request in requests(effects).items():
+        deliver_message(engine, now, Nack(request.number), sender=next(who for who in CROWD if who.id == relay))
+
+
+def dial_out(engine: Engine) -> tuple[float, int]:
+    """Leave the first ping unanswered. Return when the suspect is dialed, and the stream."""
+    while True:
+        now = engine.next_deadline()
+        for dial in only(Dial, engine.handle_timer(now)):
+            assert dial.to == SUBJECT.id
+            return now, dial.stream
+
+
 def run_corroboration(engine: Engine, *, nacks: bool, refused: bool) -> None:
-    """Leave the first ping unanswered; then deliver nacks of all relays, and a refused connection, as asked."""
-    effects = advance(engine, 0.6)
-    (dial,) = only(Dial, effects)
-    assert dial.to == SUBJECT.id
+    """Leave the pings unanswered; then deliver a refused connection, and nacks of all relays, as asked."""
+    now, stream = dial_out(engine)
     if refused:
-        engine.handle_port_refused(0.61, dial.stream, "connection refused")
-    advance(engine, 0.9)
+        effects = engine.handle_port_refused(now, stream, "connection refused")
+    else:
+        now += 0.6
+        effects = advance(engine, now)
+    assert requests(effects)
     if nacks:
-        for relay, request in requests(effects).items():
-            deliver_message(engine, 0.9, Nack(request.number), sender=next(who for who in CROWD if who.id == relay))
+        nack_all(engine, now, effects)
 
 
-def failed_at(engine: Engine) -> float:
-    """Return when the subject is declared failed, to a tenth of a second."""
-    for tenth in range(6, 400):
-        advance(engine, tenth / 10)
-        if status(engine) is Status.FAILED:
-            return tenth / 10
-    raise AssertionError("never")
+def verdict_at(engine: Engine) -> float:
+    """Run the timers until the subject is declared failed, and return when that was."""
+    while status(engine) is not Status.FAILED:
+        now = engine.next_deadline()
+        assert now < 100
+        engine.handle_timer(now)
+    return now
 
 
 def test_corroboration_pings_the_suspect_with_the_accusation() -> None:
@@ -71,12 +86,13 @@ def test_corroboration_pings_the_suspect_with_the_accusation() -> None:
 
 
 def test_corroboration_uses_relays_and_a_stream_after_a_timeout() -> None:
-    """A suspect that does not answer is pinged again, through relays and by a stream, as in a probe."""
+    """A suspect that does not answer is pinged again and dialed, and then pinged through relays."""
     engine, _ = accused()
-    effects = advance(engine, 0.6)
-    assert len(requests(effects)) == engine.context.settings.indirect_probes
-    assert len(pings(effects)) == 1
-    assert len(only(Dial, effects)) == 1
+    direct = advance(engine, 0.3)
+    assert (len(pings(direct)), len(only(Dial, direct)), requests(direct)) == (1, 1, {})
+    indirect = advance(engine, 0.8)
+    assert (len(pings(indirect)), only(Dial, indirect)) == (1, [])
+    assert len(requests(indirect)) == engine.context.settings.indirect_probes
 
 
 def test_corroboration_ends_with_an_ack() -> None:
@@ -92,7 +108,7 @@ def test_refused_connection_shortens_the_suspicion() -> None:
     """A suspect whose port refuses connections, and that no relay reaches, is declared failed sooner."""
     engine, _ = accused()
     run_corroboration(engine, nacks=True, refused=True)
-    assert failed_at(engine) == pytest.approx(GONE_S, abs=0.11)
+    assert verdict_at(engine) == pytest.approx(GONE_S)
     assert len(engine.corroborator) == 0
     member = engine.membership.get(SUBJECT.id)
     assert member is not None
@@ -103,7 +119,7 @@ def test_refused_connection_counts_as_all_confirmations() -> None:
     """Such evidence of this node counts as all confirmations, even with a single accuser."""
     engine, _ = accused(accusers=1)
     run_corroboration(engine, nacks=True, refused=True)
-    assert failed_at(engine) == pytest.approx(GONE_S, abs=0.11)
+    assert verdict_at(engine) == pytest.approx(GONE_S)
 
 
 @pytest.mark.parametrize(("nacks", "refused"), [(True, False), (False, True), (False, False)])
@@ -111,31 +127,27 @@ def test_silence_does_not_shorten_a_suspicion(nacks: bool, refused: bool) -> Non
     """Nacks alone, a refused connection alone, or silence do not shorten the suspicion."""
     engine, _ = accused()
     run_corroboration(engine, nacks=nacks, refused=refused)
-    assert failed_at(engine) == pytest.approx(SHORTEST_S, abs=0.11)
+    assert verdict_at(engine) == pytest.approx(SHORTEST_S)
 
 
 def test_ack_through_a_relay_ends_the_corroboration() -> None:
     """An ack through a relay ends the corroboration, even if the port refuses connections."""
     engine, _ = accused()
-    effects = advance(engine, 0.6)
-    (dial,) = only(Dial, effects)
-    (one, request), (other, _), *_ = requests(effects).items()
-    engine.handle_port_refused(0.61, dial.stream, "connection refused")
-    deliver_message(engine, 0.7, Nack(request.number), sender=next(who for who in CROWD if who.id == other))
-    deliver_message(engine, 0.8, Ack(request.number, 0), sender=next(who for who in CROWD if who.id == one))
-    assert failed_at(engine) == pytest.approx(SHORTEST_S, abs=0.11)
+    now, stream = dial_out(engine)
+    (one, request), (other, _), *_ = requests(engine.handle_port_refused(now, stream, "connection refused")).items()
+    deliver_message(engine, now + 0.05, Nack(request.number), sender=next(who for who in CROWD if who.id == other))
+    deliver_message(engine, now + 0.1, Ack(request.number, 0), sender=next(who for who in CROWD if who.id == one))
+    assert verdict_at(engine) == pytest.approx(SHORTEST_S)
 
 
 def test_stream_that_opens_ends_the_corroboration() -> None:
     """A stream that the suspect accepts is closed, and ends the corroboration."""
     engine, _ = accused()
-    effects = advance(engine, 0.6)
-    (dial,) = only(Dial, effects)
-    for relay, request in requests(effects).items():
-        deliver_message(engine, 0.7, Nack(request.number), sender=next(who for who in CROWD if who.id == relay))
-    closed = only(StreamClose, engine.handle_stream_opened(0.8, dial.stream, SUBJECT.id))
-    assert [effect.stream for effect in closed] == [dial.stream]
-    assert failed_at(engine) == pytest.approx(SHORTEST_S, abs=0.11)
+    _, stream = dial_out(engine)
+    nack_all(engine, 0.8, advance(engine, 0.8))
+    closed = only(StreamClose, engine.handle_stream_opened(0.8, stream, SUBJECT.id))
+    assert ([effect.stream for effect in closed], len(engine.corroborator)) == ([stream], 0)
+    assert verdict_at(engine) == pytest.approx(SHORTEST_S)
 
 
 def test_stream_of_an_ended_corroboration_is_closed() -> None:
@@ -153,13 +165,11 @@ def test_stream_of_an_ended_corroboration_is_closed() -> None:
 def test_nack_of_an_unasked_member_is_ignored() -> None:
     """Nacks of members that were not asked are ignored."""
     engine, _ = accused()
-    effects = advance(engine, 0.6)
-    (dial,) = only(Dial, effects)
-    asked = requests(effects)
+    now, stream = dial_out(engine)
+    asked = requests(engine.handle_port_refused(now, stream, "connection refused"))
     stranger = next(who for who in CROWD if who.id not in asked)
-    engine.handle_port_refused(0.61, dial.stream, "connection refused")
-    deliver_message(engine, 0.7, Nack(next(iter(asked.values())).number), sender=stranger)
-    assert failed_at(engine) == pytest.approx(SHORTEST_S, abs=0.11)
+    deliver_message(engine, now, Nack(next(iter(asked.values())).number), sender=stranger)
+    assert verdict_at(engine) == pytest.approx(SHORTEST_S)
 
 
 def test_refutation_during_a_corroboration_counts() -> None:
@@ -193,7 +203,7 @@ def test_corroboration_can_be_switched_off() -> None:
     """With `corroborate` off no ping is sent on an accusation, and a refused connection shortens nothing."""
     engine, effects = accused(corroborate=False)
     assert pings(effects) == []
-    assert failed_at(engine) == pytest.approx(SHORTEST_S, abs=0.11)
+    assert verdict_at(engine) == pytest.approx(SHORTEST_S)
 
 
 def test_own_probe_with_a_refused_connection_shortens_the_suspicion() -> None:
@@ -208,7 +218,7 @@ def test_own_probe_with_a_refused_connection_shortens_the_suspicion() -> None:
     )
     engine.prober.stop()
     engine.suspicions.accuse(0.0, member, paths)
-    assert failed_at(engine) == pytest.approx(GONE_S, abs=0.11)
+    assert verdict_at(engine) == pytest.approx(GONE_S)
 
 
 @pytest.mark.parametrize("refuted", [False, True])
@@ -231,7 +241,7 @@ def test_the_others_of_a_large_cluster_ask_later_and_only_if_nobody_refutes(refu
                 asked_at.append(tenth / 10)
                 break
     assert (len(asked_at) > 3) is not refuted
-    assert all(LATE_FIRST <= at <= LATE_LAST + 0.1 for at in asked_at)
+    assert all(LATE_MIN / 2 <= at <= GONE_S + 0.1 for at in asked_at)
 
 
 def test_corroborations_are_bounded() -> None:
@@ -262,6 +272,75 @@ def test_large_cluster_has_few_corroborators() -> None:
     assert 0.5 * CORROBORATORS / 249 < looked / accused_count < 2 * CORROBORATORS / 249
 
 
+# --- the restart grace period -------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("final_probe", [False, True])
+@pytest.mark.parametrize(("grace_s", "earliest", "latest"), [(0, 0.04, 0.061), (None, 2.2, 2.2), (30, 30.5, 30.5)])
+def test_verdict_follows_the_grace_period(grace_s, earliest, latest, final_probe):
+    engine, _ = accused(restart_grace_s=grace_s, final_probe=final_probe)
+    run_corroboration(engine, nacks=True, refused=True)
+    assert earliest <= round(verdict_at(engine), 6) <= latest
+
+
+@pytest.mark.parametrize("grace_s", [0, 30])
+def test_accusations_alone_get_the_normal_timeout_whatever_the_grace_period(grace_s):
+    engine, _ = accused(accusers=len(CROWD), restart_grace_s=grace_s, final_probe=True)
+    assert verdict_at(engine) == pytest.approx(SHORTEST_S)
+
+
+@pytest.mark.parametrize(("grace_s", "expected"), [(0, SHORTEST_S), (30, 30.5)])
+def test_closed_port_without_a_nack_can_only_extend_the_timeout(grace_s, expected):
+    """The relays are silent if they restart together with the suspect."""
+    engine, _ = accused(restart_grace_s=grace_s, final_probe=True)
+    run_corroboration(engine, nacks=False, refused=True)
+    assert verdict_at(engine) == pytest.approx(expected)
+
+
+def test_long_grace_period_applies_if_the_port_is_found_closed_during_the_final_probe():
+    engine, _ = accused(restart_grace_s=30, final_probe=True)
+    advance(engine, SHORTEST_S - 0.1)
+    engine.suspicions.handle_corroborated(SHORTEST_S - 0.1, SUBJECT.id, (RELAYED, REFUSED))
+    assert verdict_at(engine) == pytest.approx(30.5)
+
+
+def test_late_nack_completes_the_evidence():
+    engine, _ = accused(restart_grace_s=0)
+    now, stream = dial_out(engine)
+    effects = engine.handle_port_refused(now, stream, "connection refused")
+    advance(engine, 0.3)
+    nack_all(engine, 0.3, effects)
+    assert verdict_at(engine) == pytest.approx(0.3)
+
+
+def test_other_relays_are_tried_while_all_are_silent():
+    engine, _ = accused()
+    run_corroboration(engine, nacks=False, refused=True)
+    nack_all(engine, 1.0, advance(engine, 1.0))
+    assert verdict_at(engine) == pytest.approx(GONE_S)
+
+
+@pytest.mark.parametrize(("score", "later_score"), [(0, 0), (2, 2), (2, 0), (0, 2)])
+@pytest.mark.parametrize("grace_s", [0.5, 2, 30])
+def test_last_ping_follows_the_grace_period_whatever_the_local_health(grace_s, score, later_score):
+    """A process that returns at the very end of the grace period must still be asked."""
+    engine, _ = accused(restart_grace_s=grace_s, final_probe=True, corroborate=False)
+    engine.context.awareness.apply_delta(score)
+    engine.suspicions.handle_corroborated(0.0, SUBJECT.id, (RELAYED, REFUSED))
+    engine.context.awareness.apply_delta(later_score - score)
+    advance(engine, grace_s - 1e-6)
+    assert pings(advance(engine, grace_s + 2))
+    assert status(engine) is Status.FAILED
+
+
+def test_suspect_that_answers_the_final_probe_is_no_longer_considered_gone():
+    engine, _ = accused(restart_grace_s=0, final_probe=True, corroborate=False)
+    engine.suspicions.handle_corroborated(0.0, SUBJECT.id, (RELAYED, REFUSED))
+    (ping,) = pings(advance(engine, 0.0))
+    deliver_message(engine, 0.0, Ack(ping.number, engine.membership.hash.hint), sender=SUBJECT)
+    assert verdict_at(engine) == pytest.approx(SHORTEST_S)
+
+
 RELAYED = PathTried(PathKind.RELAY, PathResult.NACK)
 REFUSED = PathTried(PathKind.STREAM, PathResult.REFUSED)
 
@@ -270,7 +349,7 @@ REFUSED = PathTried(PathKind.STREAM, PathResult.REFUSED)
     ("paths", "gone"),
     [
         ((), False),
-        ((REFUSED,), False),
+        ((REFUSED,), True),
         ((RELAYED,), False),
         ((RELAYED, REFUSED), True),
         ((RELAYED, REFUSED, PathTried(PathKind.RELAY, PathResult.ACK)), False),
@@ -279,5 +358,5 @@ REFUSED = PathTried(PathKind.STREAM, PathResult.REFUSED)
     ],
 )
 def test_member_is_gone_if_its_port_refuses_and_relays_get_no_answer(paths: tuple[PathTried, ...], gone: bool) -> None:
-    """A member is gone if its port refuses connections, a relay sent a nack, and no path had an answer."""
+    """A member is gone if its port refuses connections, a relay (if there is one) sent a nack, and nothing answered."""
     assert is_gone(paths) is gone

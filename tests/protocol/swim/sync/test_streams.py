@@ -457,5 +457,8 @@ def test_stream_begins_with_a_message_of_its_purpose(name: str, purpose: Purpose
     if purpose in fits[name]:
         assert engine.handle_stream_message(0.0, stream, MESSAGES[name])
         return
+    if purpose is Purpose.WATCH:  # it carries no messages
+        assert engine.handle_stream_message(0.0, stream, MESSAGES[name]) == []
+        return
     with pytest.raises(MalformedMessage, match="another purpose"):
         engine.handle_stream_message(0.0, stream, MESSAGES[name])
