@@ -57,7 +57,8 @@ class Side:
     async def run(self) -> None:
         """Run the connection to its end, as the stream server does."""
         try:
-            await self.link.run(dialled=isinstance(self.machine, Initiator))
+            await self.link.open(dialled=isinstance(self.machine, Initiator))
+            await self.link.run()
         except ConnectionEnded as ended:
             self.ended = ended
         finally:
