@@ -22,7 +22,12 @@ JOBS = [f"job {number}" for number in range(12)]
 def main(port: str, *seeds: str) -> None:
     """Print the jobs that this worker owns, once a second."""
     config = shoal.Config.local(
-        name="worker", bind=f"127.0.0.1:{port}", join=list(seeds), key_file="cluster.key", tags={"role": "worker"}
+        name="worker",
+        bind=f"127.0.0.1:{port}",
+        join=list(seeds),
+        key_file="cluster.key",
+        tags={"role": "worker"},
+        restart_grace=0,  # take over a crashed worker's jobs without waiting for it to restart
     )
     with blocking.Cluster(config, is_temporary=True) as cluster:
         cluster.joined()

@@ -2,12 +2,13 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
 import urllib.request
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ import pytest
 
 from shoal import Config, Status, blocking
 from shoal.node.storage.key_file import write_key_file
+from shoal.ring import Ring
 from shoal.simulations.processes.port_block import free_port
 from tests.end_to_end.agent_process import wait_until
 from tests.end_to_end.environment import run
@@ -122,25 +124,50 @@ def test_quart_app_is_a_member(seed: blocking.Cluster, tmp_path: Path) -> None:
         wait_until("it knows both", lambda: len(ask(port, "/members") or ()) == 2, 30.0)
 
 
-def test_workers_share_jobs(seed: blocking.Cluster, tmp_path: Path) -> None:
-    """Two workers have all jobs between them, and none in common; alone one has them all."""
-    ports = [free_port(), free_port()]
-    program = str(EXAMPLES / "worker_pool.py")
+def test_jobs_of_a_killed_worker_move_to_the_survivors(seed: blocking.Cluster, tmp_path: Path) -> None:
+    """Three workers divide the jobs. One is killed and one leaves, and only their jobs move."""
+    program, jobs = str(EXAMPLES / "worker_pool.py"), sorted(f"job {number}" for number in range(12))
 
-    def latest() -> dict[str, set[str]]:
-        lines = (tmp_path / "output.txt").read_text().splitlines()
-        return {
-            name: set(jobs.split(", ")) for name, _, jobs in (line.partition(": ") for line in lines if ": " in line)
+    def owned(name: str) -> set[str]:
+        lines = re.findall(rf"^{name}: (.*)\n", (tmp_path / "output.txt").read_text(), re.MULTILINE)
+        return set(re.findall(r"job \d+", lines[-1])) if lines else set()
+
+    def wait_divided(names: Collection[str]) -> dict[str, set[str]]:
+        def expected() -> dict[str, set[str]]:
+            return {name: {job for job in jobs if ring.owner(job).name == name} for name in names}
+
+        def is_divided() -> bool:
+            shares = {name: owned(name) for name in names}
+            return sorted(job for share in shares.values() for job in share) == jobs and shares == expected()
+
+        wait_until(f"the jobs are divided among {', '.join(names)}", is_divided, 30.0)
+        return expected()
+
+    def watched() -> list[str]:
+        return seed.read(lambda node: [node.membership.get(id).name for id in node.engine.watches.watched])
+
+    ring = Ring(seed, tags={"role": "worker"})
+    with ExitStack() as stack:
+        processes = {
+            f"127.0.0.1:{port}": stack.enter_context(running(tmp_path, program, str(port), seed.local.address))
+            for port in (free_port(), free_port(), free_port())
         }
+        wait_until("all have joined", lambda: len(seed.members(Status.ALIVE)) == 4, 30.0)
+        workers = {member.name: processes[member.address] for member in seed.members() if not member.is_local}
+        before = wait_divided(workers)
+        wait_until("the seed watches two workers", lambda: len(watched()) == 2)
 
-    def is_shared() -> bool:
-        sets = list(latest().values())
-        return len(sets) == 2 and not sets[0] & sets[1] and len(sets[0] | sets[1]) == 12
+        victim = max(watched(), key=lambda name: len(before[name]))
+        workers.pop(victim).kill()
+        after = wait_divided(workers)
+        assert before[victim]
+        assert all(before[name] <= after[name] for name in workers)
+        (failed,) = seed.read(lambda node: node.members(Status.FAILED))
+        assert failed.name == victim
+        assert "watch-closed" in [evidence.event for evidence in failed.evidence]
 
-    with running(tmp_path, program, str(ports[0]), seed.local.address):
-        with running(tmp_path, program, str(ports[1]), seed.local.address):
-            wait_until("they share the jobs", is_shared, 30.0)
-        wait_until("one has them all", lambda: any(len(jobs) == 12 for jobs in latest().values()), 30.0)
+        workers.popitem()[1].send_signal(signal.SIGINT)
+        wait_divided(workers)
 
 
 @pytest.mark.long
