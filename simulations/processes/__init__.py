@@ -1,8 +1,8 @@
 """Scenarios over real processes: what the simulator promises of the engine, seen by HTTP on real agents.
 
 Reading order: `scenario` (what one is, and its environment), then any of `kill_and_return`, `rolling_restart`,
-`partition_heal`, `lossy_network`, `paused_process`, `full_disk`; `checker` (what must hold), `run_log` (what is
-printed), and `run`, which joins all.
+`partition_heal`, `lossy_network`, `connection_resets`, `paused_process`, `full_disk`; `checker` (what must hold),
+`run_log` (what is printed), and `run`, which joins all.
 
 The library that starts real agents also serves `benchmarks` and the tests: `cluster`, `agent_process` (which
 extends `node.up.child`), `child` (any program that ends with its parent), `port_block`, `network` and

@@ -6,10 +6,12 @@ closed its descriptor. It needs root, and no tool.
 
 import ctypes
 import os
+import shutil
 import socket
 import struct
+import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Self
@@ -53,6 +55,29 @@ class PrivateNetwork:
         """Put this thread, its new sockets and the processes it starts into the network while the block lasts."""
         with inside_namespace(self._descriptor):
             yield
+
+    def reset_connections(self, ports: Iterable[int]) -> int:
+        """Abort the established TCP connections to these ports with `ss`, and return how many there were.
+
+        Raises:
+            OSError: `ss` is not installed.
+        """
+        matching = " or ".join(f"dport = :{port}" for port in ports)
+        command = ["ss", "--kill", "--tcp", "--numeric", "--no-header", "state", "established", f"( {matching} )"]
+        with self.inside():
+            return len(subprocess.run(command, check=False, capture_output=True).stdout.splitlines())
+
+
+def why_no_resets() -> str:
+    """Return why connections cannot be reset here, or an empty string if they can."""
+    if reason := why_no_network():
+        return reason
+    if shutil.which("ss") is None:
+        return "ss is not installed"
+    with PrivateNetwork() as network, network.inside(), socket.create_server(("127.0.0.1", 0)) as server:
+        address = server.getsockname()
+        with socket.create_connection(address):
+            return "" if network.reset_connections([address[1]]) else "this kernel lacks CONFIG_INET_DIAG_DESTROY"
 
 
 def why_no_network() -> str:

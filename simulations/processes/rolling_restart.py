@@ -1,7 +1,8 @@
 """Every member is restarted, one after the other, in an order drawn from the seed.
 
 Half of them, by lot, leave with Ctrl-C (SIGINT) and are started again with --join; the others are ended by SIGTERM,
-without a leave, and are started again at once.
+without a leave, and are started again after the scenario's duration. That and their startup must fit in the restart
+grace period.
 
 What must hold: a member that leaves is shown left; one that returns is shown alive, with the id it had and a higher
 incarnation; none is ever declared failed; in the end all list the same.
@@ -40,9 +41,12 @@ def _leave_and_join(environment: Environment, agent: AgentProcess) -> None:
 
 
 def _end_and_start(environment: Environment, agent: AgentProcess) -> None:
+    run_log = environment.run_log
+    ended_at = run_log.now
     _end(environment, agent, signal.SIGTERM)
+    run_log.rest(environment.duration_s - (run_log.now - ended_at), f"{agent.name} is down")
     agent.start()
-    environment.run_log.add_step(f"{agent.name} started again, without --join")
+    run_log.add_step(f"{agent.name} listens again after {run_log.now - ended_at:.1f} s, without --join")
 
 
 def _end(environment: Environment, agent: AgentProcess, number: signal.Signals) -> None:
@@ -55,4 +59,6 @@ def _end(environment: Environment, agent: AgentProcess, number: signal.Signals) 
         )
 
 
-SCENARIO = RealScenario("rolling_restart", "restart each in turn, by SIGINT and --join or by SIGTERM", play)
+SCENARIO = RealScenario(
+    "rolling_restart", "restart each in turn, by SIGINT and --join or by SIGTERM", play, duration_s=1.0
+)

@@ -8,8 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from shoal.node.client.error import ClientError
+from shoal.node.config.parse import GRACE_MAX_S
 from shoal.node.config.suggestion import describe_unknown
 from shoal.simulations.processes import (
+    connection_resets,
     disk,
     full_disk,
     kill_and_return,
@@ -17,6 +19,7 @@ from shoal.simulations.processes import (
     network,
     partition_heal,
     paused_process,
+    private_network,
     rolling_restart,
 )
 from shoal.simulations.processes.agent_process import ExpectationFailed
@@ -35,20 +38,35 @@ NODES_MAX = 50
 
 REAL_SCENARIOS: dict[str, RealScenario] = {
     module.SCENARIO.name: module.SCENARIO
-    for module in (kill_and_return, rolling_restart, partition_heal, lossy_network, paused_process, full_disk)
+    for module in (
+        kill_and_return,
+        rolling_restart,
+        partition_heal,
+        lossy_network,
+        connection_resets,
+        paused_process,
+        full_disk,
+    )
 }
 
 
 def run_real(
-    name: str, *, nodes: int | None = None, seed: int = 1, duration_s: float | None = None, as_json: bool = False
+    name: str,
+    *,
+    nodes: int | None = None,
+    seed: int = 1,
+    duration_s: float | None = None,
+    restart_grace_s: float | None = None,
+    as_json: bool = False,
 ) -> int:
     """Run a scenario over real processes and print the result; return the exit code.
 
     0 all promises held, 1 one was broken, 2 a wrong name or number, 3 it cannot run here; the last two with one
     sentence on standard error. Without `nodes` and `duration_s` (of the fault, in seconds) the scenario's defaults
-    apply. SIGTERM and SIGHUP take everything down as Ctrl-C does, and are raised as KeyboardInterrupt.
+    apply. `restart_grace_s` is passed to every agent. SIGTERM and SIGHUP take everything down as Ctrl-C does, and are
+    raised as KeyboardInterrupt.
     """
-    wrong = _what_is_wrong(name, nodes, duration_s)
+    wrong = _what_is_wrong(name, nodes, duration_s, restart_grace_s)
     if wrong:
         return _refuse(wrong, EXIT_USAGE)
     scenario = REAL_SCENARIOS[name]
@@ -56,12 +74,16 @@ def run_real(
     run_log = RunLog(quiet=as_json)
     count = scenario.nodes if nodes is None else nodes
     duration = scenario.duration_s if duration_s is None else duration_s
+    options = () if restart_grace_s is None else ("--restart-grace", f"{restart_grace_s:g}")
     with signals_interrupt():
         if missing := why_not(scenario, directory):
             directory.rmdir()
             return _refuse(f"{name} cannot run here: {missing}", EXIT_CANNOT_RUN)
-        _play(scenario, directory, count, duration, seed, run_log)
-    _print_end(scenario, count, duration, seed, run_log, directory, as_json=as_json)
+        _play(scenario, directory, count, duration, seed, run_log, options)
+    command = f"{PROGRAM} real {name} --nodes {count} --seed {seed}"
+    if scenario.duration_s:
+        command += f" --duration {duration:g}"
+    _print_end(scenario, count, seed, run_log, directory, " ".join((command, *options)), as_json=as_json)
     return EXIT_VIOLATED if run_log.violations else EXIT_HELD
 
 
@@ -70,13 +92,15 @@ def why_not(scenario: RealScenario, directory: Path) -> str:
     match scenario.needs:
         case "network":
             return network.why_not()
+        case "resets":
+            return private_network.why_no_resets()
         case "disk":
             return disk.why_not(directory)
         case "":
             return ""
 
 
-def _what_is_wrong(name: str, nodes: int | None, duration_s: float | None) -> str:
+def _what_is_wrong(name: str, nodes: int | None, duration_s: float | None, restart_grace_s: float | None) -> str:
     if name not in REAL_SCENARIOS:
         return f"{describe_unknown('scenario', name, REAL_SCENARIOS)}; there are {', '.join(REAL_SCENARIOS)}"
     nodes_min = REAL_SCENARIOS[name].nodes_min
@@ -84,6 +108,8 @@ def _what_is_wrong(name: str, nodes: int | None, duration_s: float | None) -> st
         return f"{nodes} nodes: {name} takes {nodes_min} to {NODES_MAX}"
     if duration_s is not None and not 0 <= duration_s < float("inf"):
         return f"the duration must be 0 or more seconds, not {duration_s:g}"
+    if restart_grace_s is not None and not 0 <= restart_grace_s <= GRACE_MAX_S:
+        return f"the restart grace period must be 0 to {GRACE_MAX_S:g} seconds, not {restart_grace_s:g}"
     return ""
 
 
@@ -92,9 +118,18 @@ def _refuse(sentence: str, code: int) -> int:
     return code
 
 
-def _play(scenario: RealScenario, directory: Path, nodes: int, duration_s: float, seed: int, run_log: RunLog) -> None:
+def _play(
+    scenario: RealScenario,
+    directory: Path,
+    nodes: int,
+    duration_s: float,
+    seed: int,
+    run_log: RunLog,
+    options: tuple[str, ...],
+) -> None:
     """Run the scenario, and count what it reached; whatever stops it half-way is a violation."""
     with open_environment(directory, nodes, duration_s, seed, run_log) as environment:
+        environment.cluster.options += options
         try:
             scenario.play(environment)
         except PromiseBroken:
@@ -105,11 +140,8 @@ def _play(scenario: RealScenario, directory: Path, nodes: int, duration_s: float
 
 
 def _print_end(
-    scenario: RealScenario, nodes: int, duration_s: float, seed: int, run_log: RunLog, directory: Path, *, as_json: bool
+    scenario: RealScenario, nodes: int, seed: int, run_log: RunLog, directory: Path, command: str, *, as_json: bool
 ) -> None:
-    command = f"{PROGRAM} real {scenario.name} --nodes {nodes} --seed {seed}"
-    if scenario.duration_s:
-        command += f" --duration {duration_s:g}"
     if as_json:
         print(json.dumps(_answer(scenario, nodes, seed, run_log, command)))
         return

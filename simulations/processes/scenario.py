@@ -26,10 +26,11 @@ from shoal.simulations.processes.checker import (
 from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.disk import SmallDisk
 from shoal.simulations.processes.network import NamespaceNetwork, address_of, inside
+from shoal.simulations.processes.private_network import PrivateNetwork
 from shoal.simulations.processes.run_log import RunLog
 
-Need = Literal["", "network", "disk"]
-"""Beyond processes: network namespaces, or a separate file system; both need root."""
+Need = Literal["", "network", "resets", "disk"]
+"""Beyond processes: network namespaces, `ss --kill` in one, or a separate file system. All need root."""
 
 FAILED_WITHIN_S = 8.0
 """From a kill until all others show the member failed, in a cluster of up to ten under the local profile."""
@@ -96,6 +97,16 @@ class Environment:
             agent.ask_from = partial(inside, network.switch)
         self.cluster.start_made()
         self._started("each in its own network namespace")
+        return network
+
+    def start_private_cluster(self) -> PrivateNetwork:
+        """Start the agents on the loopback interface of one new namespace; return when all see all."""
+        network = self.closing.enter_context(PrivateNetwork())
+        for number in range(1, self.nodes + 1):
+            agent = self.cluster.make(f"n{number}")
+            agent.run_in = agent.ask_from = network.inside
+        self.cluster.start_made()
+        self._started("in a private network namespace")
         return network
 
     def start_cluster_with_disk(self, size_kib: int) -> tuple[AgentProcess, SmallDisk]:

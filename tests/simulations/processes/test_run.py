@@ -37,9 +37,10 @@ def run_for_json(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> RunForJs
 @pytest.mark.end_to_end
 def test_killed_member_returns_as_itself(run_for_json: RunForJson) -> None:
     """Three agents, one killed: both others declare it failed, and list it again with its id."""
-    answer = run_for_json("kill_and_return", nodes=3, seed=2)
+    answer = run_for_json("kill_and_return", nodes=3, seed=2, restart_grace_s=0)
     assert (answer["scenario"], answer["nodes"], answer["seed"]) == ("kill_and_return", 3, 2)
     assert answer["counts"]["member-failed"] == 2
+    assert answer["command"].endswith(" --restart-grace 0")
     assert answer["steps"][-1]["kind"] == "held"
 
 
@@ -54,7 +55,7 @@ def test_paused_process_accuses_nobody(run_for_json: RunForJson) -> None:
 @pytest.mark.end_to_end
 def test_rolling_restart_fails_nobody(run_for_json: RunForJson) -> None:
     """Each of three is restarted: two leave and join again, one is ended and started."""
-    answer = run_for_json("rolling_restart", nodes=3, seed=1)
+    answer = run_for_json("rolling_restart", nodes=3, seed=1, duration_s=0.2, restart_grace_s=60)
     assert (answer["counts"]["member-failed"], answer["counts"]["member-leave"]) == (0, 4)
 
 
@@ -71,6 +72,14 @@ def test_loss_is_felt_and_fails_nobody(run_for_json: RunForJson) -> None:
     assert run_for_json("lossy_network", nodes=3, seed=1, duration_s=8)["counts"]["packets lost"] > 0
 
 
+@pytest.mark.end_to_end
+@pytest.mark.long
+def test_resets_fail_nobody(run_for_json: RunForJson) -> None:
+    """Reset watch connections cause no verdict, even without a restart grace period."""
+    counts = run_for_json("connection_resets", nodes=3, seed=1, duration_s=5, restart_grace_s=0)["counts"]
+    assert counts["connections reset"] >= counts["watches closed"] > 0
+
+
 def test_scenarios_are_listed_with_what_they_need() -> None:
     """The command line lists each scenario, and which need root."""
     assert {name: scenario.needs for name, scenario in REAL_SCENARIOS.items()} == {
@@ -78,6 +87,7 @@ def test_scenarios_are_listed_with_what_they_need() -> None:
         "rolling_restart": "",
         "partition_heal": "network",
         "lossy_network": "network",
+        "connection_resets": "resets",
         "paused_process": "",
         "full_disk": "disk",
     }
@@ -92,8 +102,9 @@ def test_scenarios_are_listed_with_what_they_need() -> None:
         ("kill_and_return", {"nodes": 51}, "51 nodes: kill_and_return takes 3 to 50"),
         ("lossy_network", {"duration_s": -1.0}, "the duration must be 0 or more seconds, not -1"),
         ("lossy_network", {"duration_s": float("nan")}, "the duration must be 0 or more seconds, not nan"),
+        ("kill_and_return", {"restart_grace_s": -1.0}, "the restart grace period must be 0 to 600 seconds, not -1"),
     ],
-    ids=["name", "few", "many", "negative", "nan"],
+    ids=["name", "few", "many", "negative", "nan", "grace"],
 )
 def test_wrong_arguments_are_a_usage_error(
     name: str, options: dict[str, Any], sentence: str, capsys: pytest.CaptureFixture[str]
@@ -105,7 +116,7 @@ def test_wrong_arguments_are_a_usage_error(
     assert (captured.err.count("\n"), captured.out) == (1, "")
 
 
-@pytest.mark.parametrize("name", ["partition_heal", "lossy_network", "full_disk"])
+@pytest.mark.parametrize("name", ["partition_heal", "lossy_network", "connection_resets", "full_disk"])
 def test_scenario_without_its_needs_names_what_is_missing(
     name: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -114,7 +125,7 @@ def test_scenario_without_its_needs_names_what_is_missing(
     assert run_real(name) == EXIT_CANNOT_RUN
     captured = capsys.readouterr()
     assert captured.err.startswith(f"{name} cannot run here: ")
-    assert captured.err.endswith("root\n")
+    assert "root" in captured.err
     assert captured.out == ""
 
 
