@@ -18,8 +18,10 @@ FAILED_WITHIN_S = 8.0
 """The promise for the local profile: the time from kill -9 until all others show the member failed."""
 RETURNED_WITHIN_S = 3.0
 """The promise: the time from the start of the process until all show the member alive again."""
-RESTART_S = 2.0
+RESTART_S = 1.0
 """RestartSec in the shipped unit."""
+GRACE_S = 2.0
+"""The promise: a member that is back within this time is not declared failed."""
 WOKEN_WITHIN_S = 5.0
 """The promise: the time from SIGCONT until all show those members alive that they had failed."""
 
@@ -87,26 +89,46 @@ def test_failed_node_that_is_started_again_is_alive_everywhere(five: Cluster) ->
     assert all(agent.rows()["n4"]["address"] == victim.gossip for agent in five.agents)
 
 
-def test_restart_faster_than_detection_is_a_restart(five: Cluster) -> None:
-    """A node killed and started at once is never failed, and the others log a restart."""
-    victim = five.agent("n3")
-    victim.kill()
-    victim.start()
-    wait_until("n1 logs the restart", lambda: five.seed.logged("member-restart", name="n3"))
-    five.wait_all_alive()
-    assert not five.seed.logged("member-failed", name="n3")
+def test_restart_within_the_grace_period_is_a_restart(tmp_path: Path) -> None:
+    """A killed node is suspected but never failed if it returns in time, and the others log a restart."""
+    with running_cluster(tmp_path, 3, "--restart-grace", "1m") as cluster:
+        victim = cluster.agent("n3")
+        victim.kill()
+        cluster.wait_seen("n3", "suspect")
+        victim.start()
+        wait_until("n1 logs the restart", lambda: cluster.seed.logged("member-restart", name="n3"))
+        cluster.wait_all_alive()
+        assert not [entry for agent in cluster.agents for entry in agent.history("member-failed")]
 
 
 def test_restart_as_systemd_does_it_is_no_failure(tmp_path: Path) -> None:
-    """In the profile lan an agent that is killed, and started again after RestartSec=2, is failed for nobody."""
+    """With default settings, an agent that is killed and started again after RestartSec is not declared failed.
+
+    A restart that overruns the grace period on a busy machine shows nothing, so it is repeated.
+    """
     with running_cluster(tmp_path, 4, "--profile", "lan") as cluster:
-        for name in ("n2", "n4", "n3"):
-            victim = cluster.agent(name)
+
+        def count_verdicts() -> int:
+            return sum(len(agent.history("member-failed")) for agent in cluster.agents)
+
+        def restart_in_time(victim: AgentProcess) -> bool:
+            verdicts, killed_at = count_verdicts(), time.monotonic()
             victim.kill()
             time.sleep(RESTART_S)
             victim.start()
-            wait_until("n1 logs the restart", partial(cluster.seed.logged, "member-restart", name=name))
-        assert not [entry for agent in cluster.agents for entry in agent.history("member-failed")]
+            is_in_time = time.monotonic() - killed_at < GRACE_S
+            others = [agent for agent in cluster.agents if agent is not victim]
+            incarnation = victim.rows()[victim.name]["incarnation"]
+            wait_until(
+                "all show the new process",
+                lambda: all(agent.rows()[victim.name]["incarnation"] >= incarnation for agent in others),
+            )
+            cluster.wait_all_alive()
+            assert not is_in_time or count_verdicts() == verdicts
+            return is_in_time
+
+        for name in ("n2", "n4", "n3"):
+            wait_until(f"{name} restarts in time", partial(restart_in_time, cluster.agent(name)), 60)
 
 
 def test_sigint_leaves_and_never_fails(five: Cluster) -> None:
