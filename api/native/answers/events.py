@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Literal, NotRequired, TypedDict
 
-from shoal.api.facade.event_fields import CheckFields, ServiceFields
+from shoal.api.event_types import CheckFields, ServiceFields
 from shoal.api.native.answers.members import InMaintenanceAnswer
 from shoal.api.native.answers.times import Moment, UnixTime
 from shoal.protocol.status import Status
