@@ -17,6 +17,7 @@ port without a relay's nack cannot shorten the timeout, but it does extend it to
 from dataclasses import dataclass, field
 from math import log, log10
 
+from shoal.protocol.swim.detector.evidence import PathTried
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 
@@ -77,6 +78,8 @@ class Suspicion:
     """Whether this node has first-hand evidence that the process exited."""
     seen_refused: bool = False
     """Whether this node found the port closed, with or without a relay's nack."""
+    gone_paths: tuple[PathTried, ...] = ()
+    """The probe results behind `seen_gone`, which the verdict cites."""
 
     @classmethod
     def begin(cls, now: float, incarnation: int, live_count: int, settings: Settings) -> "Suspicion":

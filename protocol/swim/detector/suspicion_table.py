@@ -90,6 +90,7 @@ class SuspicionTable:
         suspicion = self._suspicions.get(id)
         if suspicion is not None and not suspicion.seen_gone and _is_refused(paths):
             suspicion.seen_refused, suspicion.seen_gone = True, is_gone(paths)
+            suspicion.gone_paths = paths if suspicion.seen_gone else ()
             self._arm(now, id, suspicion)
 
     def evict(self, now: float, member: Member, *, prune: bool) -> Claim:
@@ -221,6 +222,8 @@ class SuspicionTable:
         context.membership.mark_failed(now, member)
         context.counters.failures += 1
         paths = self._paths.pop(id, ())
+        if suspicion.seen_gone:
+            paths = suspicion.gone_paths
         kind = ChangeKind.LEAVE if member.entry.eviction else ChangeKind.FAILED
         by = member.entry.eviction.issuer if member.entry.eviction else None
         note = GONE if suspicion.seen_gone else LISTED_ACCUSED if was_listed_accused else ""

@@ -115,6 +115,21 @@ def test_refused_connection_shortens_the_suspicion() -> None:
     assert list(member.evidence)[-1].note == "its port refuses connections: the process is gone"
 
 
+@pytest.mark.parametrize("own_probe_first", [True, False])
+def test_verdict_cites_the_probe_that_showed_the_exit(own_probe_first: bool) -> None:
+    """An inconclusive probe, earlier or later, does not replace the evidence for the shorter timeout."""
+    engine, _ = accused()
+    member, silence = engine.membership.get(SUBJECT.id), (PathTried(PathKind.DIRECT, PathResult.SILENCE),)
+    if own_probe_first:
+        engine.suspicions.accuse(0.0, member, silence)
+    run_corroboration(engine, nacks=True, refused=True)
+    advance(engine, 1.0)
+    if not own_probe_first:
+        engine.suspicions.accuse(1.0, member, silence)
+    assert verdict_at(engine) == pytest.approx(GONE_S)
+    assert is_gone(list(engine.membership.get(SUBJECT.id).evidence)[-1].paths)
+
+
 def test_refused_connection_counts_as_all_confirmations() -> None:
     """Such evidence of this node counts as all confirmations, even with a single accuser."""
     engine, _ = accused(accusers=1)
