@@ -6,14 +6,13 @@ from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
 from ipaddress import ip_address
-from typing import cast
 
 import trio
 
-from shoal.api.app import HttpSettings, build_consul_app, build_http_app, build_http_pipeline
+from shoal.api.app import HttpSettings, as_quart_app, build_consul_pipeline, build_http_pipeline
 from shoal.api.facade import Facade
 from shoal.api.http.libraries import load_all_libraries
-from shoal.api.http.pipeline import RequestCounter
+from shoal.api.http.pipeline import Pipeline, RequestCounter
 from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, ListenFailed, TlsSlot, serve
 from shoal.node.agent.offering import offer_metrics
 from shoal.node.agent.reload import PrepareTls
@@ -38,13 +37,8 @@ def load_libraries(config: Config) -> None:
     """Import what the listeners need from the start. Call this before the node runs, which it would stall."""
     if config.consul_http is not None:
         import_module("shoal.api.consul.routes")
-    if _needs_quart(config):
+    if config.consul_http is not None or config.http_server == "hypercorn":  # both need Quart for most requests
         load_all_libraries()
-
-
-def _needs_quart(config: Config) -> bool:
-    """Hypercorn sends lifespan events, and most of Consul's routes have path parameters."""
-    return config.http_server == "hypercorn" or config.consul_http is not None
 
 
 async def start_http(
@@ -66,24 +60,25 @@ async def start_http(
         tls = None if context is None else TlsSlot(context)
         facade.certificate_expires_at = certificate_expiry(config)
 
-        async def listen(address: Address | None, build: Callable[..., object]) -> Address | None:
+        async def listen(address: Address | None, build: Callable[..., Pipeline]) -> Address | None:
             if address is None:
                 return None
-            app = cast(App, build(facade, settings, counter))
+            pipeline, uses_hypercorn = build(facade, settings, counter), config.http_server == "hypercorn"
+            app: App = as_quart_app(pipeline) if uses_hypercorn else pipeline  # Hypercorn sends lifespan events
             wanted = ListenConfig(
                 address,
                 tls,
                 beyond_loopback=config.acl or config.http_allow_open,
                 connections_max=connections_max,
-                uses_hypercorn=config.http_server == "hypercorn",
+                uses_hypercorn=uses_hypercorn,
             )
             bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
             if tls is None and config.acl and not ip_address(bound.host).is_loopback:
                 _log.warning("HTTP listens on %s without TLS: tokens can be read on their way (http_tls_cert)", bound)
             return bound
 
-        facade.http = await listen(config.http, build_http_app if _needs_quart(config) else build_http_pipeline)
-        consul_http = await listen(config.consul_http, build_consul_app)
+        facade.http = await listen(config.http, build_http_pipeline)
+        consul_http = await listen(config.consul_http, build_consul_pipeline)
     except ListenFailed as error:
         raise InvalidRequest(str(error)) from None
 

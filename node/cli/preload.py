@@ -14,6 +14,7 @@ if __name__ == "__main__":
     from shoal.node.up.fork_server import serve, show_command_line
 
     import_module("shoal.node.agent.http")
+    import_module("shoal.node.agent.dns")
     import_module("shoal.api.consul.routes")
     load_all_libraries()
     for location, _ in COMMANDS.values():

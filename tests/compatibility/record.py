@@ -357,6 +357,8 @@ class Agent:
 
     def routes(self) -> Iterator[tuple[str, str, str]]:
         """Yield the listener, method and rule of each route."""
+        for listener in ("http", "consul"):  # a URL map is built when a request first needs it
+            self.request(listener, "GET", "/v1/unknown")
         added = [json.loads(line) for line in self._log.with_suffix(".routes").read_text().splitlines()]
         consul = next(app for app, rule, _ in added if rule == "/v1/catalog/nodes")
         for app, rule, methods in added:
