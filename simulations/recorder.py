@@ -3,6 +3,7 @@
 from collections import Counter
 from statistics import median_low
 
+from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.effects import (
     Changed,
     ChangeKind,
@@ -17,6 +18,7 @@ from shoal.protocol.swim.effects import (
     Send,
     SteppedDown,
 )
+from shoal.protocol.ulid import MemberId
 from shoal.simulations.faults import Fault
 from shoal.simulations.plan import Plan
 from shoal.simulations.result import Detection, Moment, NodeTraffic, Result, ViewSizes, Violation
@@ -49,6 +51,8 @@ class Recorder:
         self.detections: list[Detection] = []
         self.slowest_fact_s: dict[int, float] = {}
         """By node, the longest time from the publication of a fact until the node merged it."""
+        self.watch_dials: Counter[tuple[int, MemberId | None]] = Counter()
+        """By the index of the dialing node and the ID of the dialed member."""
         self._published_at: dict[bytes, float] = {}
         self._moments: list[Moment] = []
         self._views: list[ViewSizes] = []
@@ -79,6 +83,8 @@ class Recorder:
                 self._see_change(step, effect)
             elif isinstance(effect, Dial):
                 self.counts[f"dials_{effect.purpose.name.lower()}"] += 1
+                if effect.purpose is Purpose.WATCH:
+                    self.watch_dials[step.node.index, effect.to] += 1
             elif isinstance(effect, FactMerged):
                 self._see_fact(step, effect)
             elif isinstance(effect, RevocationMerged):
@@ -149,6 +155,7 @@ class Recorder:
             counters = node.engine.counters
             for name in ("probes", "probe_failures", "refutations", "syncs", "stalls", "corrections", "retries"):
                 self.counts[name] += getattr(counters, name)
+            self.counts["watches_closed"] += counters.watches_closed
             self.counts["dropped_arrivals"] += node.dropped
             self.counts["datagrams"] += node.sent
         self.counts.update(world.network.counts)

@@ -16,6 +16,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Revocation
 from shoal.simulations.checkers import ALL_CHECKERS, Checker, Watch
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy, FalsePositives
+from shoal.simulations.checkers.watch_ring import WatchRing, ring_bound_s, ring_defects
 from shoal.simulations.faults import Fault
 from shoal.simulations.plan import Plan
 from shoal.simulations.recorder import Recorder
@@ -111,10 +112,10 @@ class Run:
         self._begin()
         self._trouble()
         self._calm_down()
-        violations = self.watch.finish()
-        if self._promises.judge is not None:
-            now = self.world.now
-            violations += [Violation("promise", now, "", text) for text in self._promises.judge(self)]
+        judge, now = self._promises.judge, self.world.now
+        broken = [Violation("promise", now, "", text) for text in (judge(self) if judge else ())]
+        self._await_watch_ring()
+        violations = self.watch.finish() + broken
         self.recorder.finish()
         return self.result(violations, time.perf_counter() - began, command)
 
@@ -189,6 +190,18 @@ class Run:
         self.converged_s = world.run_until(self.is_settled, bound_s, CALM_STEP_S)
         if self.converged_s is None:
             self.watch.report("convergence", world.now, None, f"after {bound_s:.0f} s of calm: {self.disagreement()}")
+
+    def _await_watch_ring(self) -> None:
+        """Wait until every member is watched. With backoff, that can take much longer than the views need to agree."""
+        if self.converged_s is None or not any(isinstance(checker, WatchRing) for checker in self.watch.checkers):
+            return
+        world, bound_s = self.world, ring_bound_s(self.settings)
+
+        def defect() -> str | None:
+            return next(ring_defects(world, self.members), None)
+
+        if world.run_until(lambda: defect() is None, bound_s, CALM_STEP_S) is None:
+            self.watch.report(WatchRing.name, world.now, None, f"{bound_s:.0f} s after the views agreed: {defect()}")
 
     # --- what must hold in the end --------------------------------------------------------------
 

@@ -12,6 +12,7 @@ from shoal.simulations.attackers.flooder import Flooder
 from shoal.simulations.attackers.forger import Forger
 from shoal.simulations.attackers.impact import Impact
 from shoal.simulations.attackers.lying_member import LyingMember
+from shoal.simulations.attackers.malicious_watcher import MaliciousWatcher
 from shoal.simulations.attackers.replayer import Replayer
 from shoal.simulations.attackers.revocation_evader import RevocationEvader
 from shoal.simulations.attackers.slow_stream import SlowStream
@@ -25,6 +26,7 @@ ATTACKERS: dict[str, type[Attacker]] = {
         Flooder,
         Forger,
         LyingMember,
+        MaliciousWatcher,
         Replayer,
         SlowStream,
         RevocationEvader,

@@ -5,7 +5,7 @@
 node's own record), `verdict` (when a member may be declared failed), `events` (what subscribers get), `consistency`
 (one engine's parts agree), `bound` (every bound holds), `silence` (who has left, and who is dead), `revocation`,
 `removal` (why members leave a list), `license_seats`, `fact`, `user_events`, `transfers` (direct messages and
-queries), `capability`. `false_positives` differs from scenario to scenario.
+queries), `capability`, `watch_ring`. `false_positives` differs from scenario to scenario.
 """
 
 from shoal.simulations.checkers.bound import Bounds
@@ -25,6 +25,7 @@ from shoal.simulations.checkers.transfers import MessagesOnce, QueriesExact
 from shoal.simulations.checkers.user_events import EventsGenuine, EventsInOrder, NoOldEvents
 from shoal.simulations.checkers.verdict import StalledJudge, VerdictInTime
 from shoal.simulations.checkers.watch import Watch
+from shoal.simulations.checkers.watch_ring import WatchRing
 
 ALL_CHECKERS: tuple[type[Checker], ...] = (
     IncarnationGrows,
@@ -54,6 +55,7 @@ ALL_CHECKERS: tuple[type[Checker], ...] = (
     MessagesOnce,
     QueriesExact,
     CapabilityRespected,
+    WatchRing,
 )
 
 __all__ = ["ALL_CHECKERS", "Checker", "Watch"]

@@ -6,11 +6,9 @@ from enum import Enum
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.simulations.checkers.checker import Checker, Report
+from shoal.simulations.checkers.verdict import grace_s
 from shoal.simulations.faults import Fault
 from shoal.simulations.world import Node, Step, World
-
-RESTART_S = 2.0
-"""Who is back within this is held failed by nobody: the shipped systemd unit restarts after as long (RestartSec)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,12 +17,13 @@ class Outage:
 
     incarnation: int
     """The last of the process that ended."""
-    lasted_s: float
+    exceeded_grace: bool
+    """Whether it outlasted the restart grace period. A shorter outage must not be a failure anywhere."""
     over_at: float
 
     def explains(self, change: Change, at: float, news_s: float) -> bool:
         """Return whether a verdict is right: it is about the process that ended, and comes before news of the next."""
-        return change.incarnation <= self.incarnation and self.lasted_s > RESTART_S and at < self.over_at + news_s
+        return change.incarnation <= self.incarnation and self.exceeded_grace and at < self.over_at + news_s
 
 
 class FalsePositivePolicy(Enum):
@@ -58,7 +57,7 @@ class FalsePositives(Checker):
             self._down_since[node.index] = at
         elif kind == "restart" and node is not None:  # its engine is still the one that ended
             lasted_s = at - self._down_since.get(node.index, at)
-            self._outages[node.index] = Outage(node.engine.local.incarnation, lasted_s, at)
+            self._outages[node.index] = Outage(node.engine.local.incarnation, lasted_s > grace_s(node.settings), at)
 
     def see_fault(self, fault: Fault) -> None:
         """Mark the nodes of a fault as harmed: until it is over, and as long as a suspicion that it caused may run."""

@@ -14,8 +14,6 @@ from shoal.simulations.checkers.checker import Checker, Report, signs_accusation
 from shoal.simulations.world import Node, Step, World
 
 ROUNDING_S = 1e-6
-GONE_SHARE = 0.55
-"""Of the shortest suspicion in the smallest cluster, for a process that an observer has seen to be gone."""
 LATENCY_SHARE_MAX = 0.25
 """Of the probe timeout: with delays beyond it, silence may be the network's."""
 
@@ -39,8 +37,8 @@ class OpenSuspicion:
 class VerdictInTime(Checker):
     """No member is declared failed before the minimum suspicion timeout; no dead one is suspect past the maximum.
 
-    For a process that has ended 0.55 alpha probe intervals are enough. The formulas are written out here again, so that
-    a slip in the engine's shows.
+    A process that has exited gets the restart grace period instead, but a silent host does not. The formulas are
+    written out here again, so that a mistake in the engine's shows.
     """
 
     name = "verdict-in-time"
@@ -82,15 +80,17 @@ class VerdictInTime(Checker):
                 return
             waited_s, least_s = change.at - opened.at, opened.least_s
             if step.node.settings.corroborate and self._was_down(change.id, opened.since):
-                settings = step.node.settings
-                least_s = min(least_s, GONE_SHARE * settings.suspicion_alpha * settings.probe_interval_s)
+                least_s = min(least_s, gone_s(step.node.settings))
             if waited_s < least_s - ROUNDING_S:
                 text = f"{change.name} failed {waited_s:.3f} s after it was suspected, at least {least_s:.3f} s"
                 self.violate(step.at, step.node, text)
 
     def _was_down(self, id: MemberId, since: float) -> bool:
-        """Return whether a member's process was gone at any time since then, or there is none: it is made up."""
-        return self.world.find(id) is None or id in self._died_at or self._returned_at.get(id, float("-inf")) >= since
+        """Return whether a member's port may have been closed at any time since then, or its identity is fake."""
+        subject = self.world.find(id)
+        if subject is None or self._returned_at.get(id, float("-inf")) >= since:
+            return True
+        return id in self._died_at and not subject.is_host_down
 
     def _open(self, step: Step, change: Change) -> OpenSuspicion:
         engine, settings = step.node.engine, step.node.settings
@@ -143,7 +143,7 @@ class VerdictInTime(Checker):
         if died_at is None:
             return
         looks_s = 2 * settings.awareness_max * settings.probe_timeout_s + 2 * settings.probe_interval_s
-        bound_s = suspicion.longest_s + looks_s
+        bound_s = max(suspicion.longest_s, gone_s(settings)) + looks_s
         waited_s = min(now - suspicion.running_from, self.world.now - died_at)
         if waited_s > bound_s:
             subject = self.world.find(id)
@@ -215,6 +215,18 @@ class StalledJudge(Checker):
 def shortest_s(settings: Settings, live_count: int) -> float:
     """Return alpha * max(1, log10 n) * probe interval (Lifeguard section 4.2, memberlist)."""
     return settings.suspicion_alpha * max(1.0, log10(max(1, live_count))) * settings.probe_interval_s
+
+
+def grace_s(settings: Settings) -> float:
+    """Return the restart grace period: the setting, or else max(2, alpha / 2) probe intervals."""
+    if settings.restart_grace_s is not None:
+        return settings.restart_grace_s
+    return max(2.0, settings.suspicion_alpha / 2) * settings.probe_interval_s
+
+
+def gone_s(settings: Settings) -> float:
+    """Return the timeout for a process that has exited: the grace period plus a tenth, at most one probe timeout."""
+    return min(1.1 * grace_s(settings), grace_s(settings) + settings.probe_timeout_s)
 
 
 def _longest_probe_s(node: Node) -> float:

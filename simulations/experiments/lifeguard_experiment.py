@@ -42,7 +42,7 @@ class Configuration:
             final_probe=self.extensions,
             corroborate=self.corroborate,
             piggyback_probe=self.piggyback_probe,
-            watch=self.watch,
+            watch_connections=self.watch,
         )
 
 

@@ -8,7 +8,7 @@ from shoal.simulations.faults.attack import Attack
 from shoal.simulations.faults.fact import PutFact, PutFacts, RemoveFact, RemoveFacts
 from shoal.simulations.faults.fault import Fault
 from shoal.simulations.faults.key import AddKey, ReplaceKey, RetireKeys, UseKey
-from shoal.simulations.faults.link import BlockDatagrams, Cut, Disorder, Flap, Lose
+from shoal.simulations.faults.link import BlockDatagrams, Cut, Disorder, Flap, Lose, ResetStreams
 from shoal.simulations.faults.messaging import Ask, Fire, ForgeEvents, SendMessage
 from shoal.simulations.faults.process import (
     Block,
@@ -54,6 +54,7 @@ AnyFault = (
     | RemoveFacts
     | Renew
     | ReplaceKey
+    | ResetStreams
     | Restart
     | Retag
     | RetireKeys
@@ -94,6 +95,7 @@ __all__ = [
     "RemoveFacts",
     "Renew",
     "ReplaceKey",
+    "ResetStreams",
     "Restart",
     "Retag",
     "RetireKeys",

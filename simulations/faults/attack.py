@@ -9,7 +9,7 @@ from shoal.simulations.faults.process import NodeFault
 from shoal.simulations.world import Node, World
 
 AttackKind = Literal[
-    "boaster", "crowd", "equivocator", "flooder", "forger", "liar", "replayer", "slow_stream", "stubborn"
+    "boaster", "crowd", "equivocator", "flooder", "forger", "liar", "replayer", "slow_stream", "stubborn", "watcher"
 ]
 
 

@@ -1,4 +1,6 @@
-"""What is done to the network: cuts, losses, disorder, and links that come and go."""
+"""What is done to the network: cuts, losses, disorder, resets, and links that come and go."""
+
+from typing import ClassVar
 
 from shoal.simulations.faults.fault import Fault, names
 from shoal.simulations.world import World
@@ -39,6 +41,25 @@ class Cut(NetworkFault, frozen=True):
         others = names(self.targets) or "all others"
         way = "and" if self.both_ways else "to"
         return f"nothing gets from {names(self.sources)} {way} {others} for {self.for_s:g} s"
+
+
+class ResetStreams(Fault, frozen=True):
+    """Reset both ends of some nodes' TCP connections, as a NAT or a proxy can."""
+
+    can_cause_false_positives: ClassVar[bool] = False
+    nodes: tuple[int, ...]
+    """Empty means all nodes."""
+
+    def apply(self, world: World) -> None:
+        for node in _known(world, self.nodes) if self.nodes else world.nodes:
+            world.transport.reset_streams(node)
+
+    @property
+    def concerns(self) -> tuple[int, ...]:
+        return self.nodes
+
+    def text(self) -> str:
+        return f"the connections of {names(self.nodes) or 'all nodes'} are reset"
 
 
 class Flap(NetworkFault, frozen=True):

@@ -63,6 +63,8 @@ class Restart(NodeFault, frozen=True):
     """Whether it runs the next protocol version from now on; None: the one that it ran."""
     messaging: bool | None = None
     """Whether it supports events, queries and direct messages from now on. None leaves that unchanged."""
+    watch: bool | None = None
+    """Whether it opens and accepts watch connections from now on. None leaves that unchanged."""
 
     def apply_to(self, world: World, node: Node) -> None:
         """Start it, if it does not run, and its address is free to be bound."""
@@ -73,6 +75,8 @@ class Restart(NodeFault, frozen=True):
             change_version(node, later=self.later)
         if self.messaging is not None:
             node.profile = replace(node.profile, capabilities=CAPABILITIES if self.messaging else 0)
+        if self.watch is not None:
+            node.settings = replace(node.settings, watch_connections=self.watch)
         world.restart(node, keep_disk=self.keep_disk, address=where)
         if self.seed is not None:
             keep_joining(world, node, self.seed)
@@ -82,6 +86,8 @@ class Restart(NodeFault, frozen=True):
         version = "" if self.later is None else f" with the {'next' if self.later else 'old'} protocol version"
         if self.messaging is not None:
             version += f" {'with' if self.messaging else 'without'} support for messaging"
+        if self.watch is not None:
+            version += f" {'with' if self.watch else 'without'} watch connections"
         return f"n{self.node} starts again{disk}{version}" + (f" at {self.address}" if self.address else "")
 
 

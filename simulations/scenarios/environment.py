@@ -12,6 +12,7 @@ INTERVALS: dict[ProfileName, float] = {"lan": 1.0, "wan": 5.0, "local": 1.0}
 """Probe intervals, seconds: the unit of a plan's durations."""
 DRIFTS = (0.0, 0.00002, 0.0002)
 """Of a clock without NTP: up to 20 in a million; ten times that is a bad one."""
+GRACE_OPTION = {"grace": "the restart grace period: default or 0 (drawn)"}
 
 
 def settle(draft: Draft, least: int = 2) -> float:
@@ -38,6 +39,13 @@ def settle_in(draft: Draft, profile: ProfileName) -> float:
     draft.drift = rng.choice(DRIFTS)
     draft.beginning = "settled" if rng.random() < 0.5 else "joined"
     return INTERVALS[profile]
+
+
+def choose_grace(draft: Draft) -> None:
+    """Draw the restart grace period: the profile's default, or zero."""
+    choices = ("default", "0")
+    if draft.choice("grace", draft.rng.choice(choices), choices) == "0":
+        draft.settings["restart_grace_s"] = 0.0
 
 
 def need(draft: Draft, least: int) -> None:

@@ -1,4 +1,4 @@
-"""crash: one member's process ends without a leave, and all others detect it.
+"""crash: one member's process ends without a leave, or its host goes silent, and all others detect it.
 
 The first of them within SWIM's worst case: its turn on all rings, and the shortest suspicion. With nothing else wrong
 no other member is even suspected.
@@ -17,9 +17,9 @@ from shoal.simulations.scenarios.observations import changes_of, first_detection
 
 
 def draw(draft: Draft) -> None:
-    """Draw the death of one node within ten seconds."""
+    """Draw the death of one process, or of its whole host, within ten seconds."""
     settle(draft, 2)
-    draft.at(draft.between(0.0, 10.0), Crash(draft.one()))
+    draft.at(draft.between(0.0, 10.0), Crash(draft.one(), host=draft.rng.random() < 0.5))
     draft.lasts_s = 10.0
 
 
@@ -43,7 +43,7 @@ def judge(run: Run) -> Iterator[str]:
 
 SCENARIO = Scenario(
     name="crash",
-    summary="one process ends without a leave",
+    summary="one process ends without a leave, or its host goes silent",
     promises=(
         "every other member holds it failed",
         "the first within 2n probe intervals, the shortest suspicion and log2 n + 1 gossip rounds",
@@ -52,5 +52,5 @@ SCENARIO = Scenario(
     draw=draw,
     judge=judge,
     false_positives=FalsePositivePolicy.ALL,
-    reached=("crash", "suspicions", "failures", "probe_failures"),
+    reached=("crash", "suspicions", "failures"),
 )

@@ -19,12 +19,13 @@ RETRIED_S = 30.0
 
 
 def draw(draft: Draft) -> None:
-    """Draw some deaths in one instant, or within a second."""
+    """Draw the deaths of some processes, or of their whole hosts, in one instant or within a second."""
     interval_s = settle(draft, 4)
     share = draft.between(0.1, 0.4)
     at, spread = draft.between(0.0, 5.0), draft.rng.choice((0.0, 1.0))
+    hosts = draft.rng.random() < 0.5
     for node in draft.choose(max(2, round(draft.nodes * share))):
-        draft.at(at + draft.between(0.0, spread), Crash(node))
+        draft.at(at + draft.between(0.0, spread), Crash(node, host=hosts))
     draft.lasts_s = RETRIED_S * interval_s
 
 
@@ -44,5 +45,5 @@ SCENARIO = Scenario(
     draw=draw,
     judge=judge,
     false_positives=FalsePositivePolicy.ALL,
-    reached=("crash", "suspicions", "failures", "probe_failures", "retries"),
+    reached=("crash", "suspicions", "failures", "retries"),
 )

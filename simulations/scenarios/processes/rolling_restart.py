@@ -1,6 +1,6 @@
 """rolling_restart: one process after the other ends and starts again, as in an upgrade, with a leave or without.
 
-Each is back before any suspicion can run out, so no member is declared failed. A restart faster than detection must not
+Each is back within the restart grace period, so no member is declared failed. A restart faster than detection must not
 be invisible (scalecube#132), one at a new address must keep its name (consul#733), and a leave is a leave, not a
 failure.
 """
@@ -17,6 +17,8 @@ from shoal.simulations.scenarios.observations import STEP_S, changes_of, faults_
 
 LEAVE_S = 6.0
 """A leave takes 5 s at most."""
+GRACE_S = 2.0
+"""The shortest default restart grace period of any profile."""
 LEARN_S = 5.0
 """Who has just started may meet a member only after it has left and come back."""
 
@@ -37,7 +39,7 @@ def draw(draft: Draft) -> None:
             draft.at(at, Restart(node, address=address, seed=seed))
         else:
             draft.at(at, Crash(node))
-            at += draft.between(0.1, 2.5)
+            at += draft.between(0.1, GRACE_S)
             draft.at(at, Restart(node, address=address, seed=seed if draft.rng.random() < 0.5 else None))
         at += pause_s
     draft.lasts_s = at
