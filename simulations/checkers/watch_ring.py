@@ -16,7 +16,7 @@ ID_TIME_SIZE = 6
 
 
 class WatchRing(Checker):
-    """A node has a bounded number of watch connections. In a calm cluster, each is watched by its two predecessors.
+    """Watch connections are bounded, and in a calm cluster each capable member is watched by its two predecessors.
 
     The limits and the ring's order are written out here again, so that a mistake in the engine's shows. A run waits for
     the ring after its views have converged, and reports what `ring_defects` still finds.

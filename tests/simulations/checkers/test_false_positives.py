@@ -4,18 +4,20 @@ import pytest
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
-from shoal.simulations.checkers.false_positives import RESTART_S, FalsePositivePolicy, FalsePositives
+from shoal.simulations.checkers.false_positives import FalsePositivePolicy, FalsePositives
 from shoal.simulations.world import Step
 from tests.simulations.checkers.checker_harness import CheckerHarness
+
+GRACE_S = 2.0
 
 
 @pytest.mark.parametrize(
     ("down_s", "later_s", "is_former", "is_right"),
     [
-        pytest.param(RESTART_S + 0.4, 0.1, True, True, id="the former process ended, and no news can have come"),
-        pytest.param(RESTART_S - 0.1, 0.1, True, False, id="back as soon as a service is"),
-        pytest.param(RESTART_S + 0.4, 1.1, True, False, id="news should have come"),
-        pytest.param(RESTART_S + 0.4, 0.1, False, False, id="the new process is meant"),
+        pytest.param(GRACE_S + 0.4, 0.1, True, True, id="the former process ended, and no news can have come"),
+        pytest.param(GRACE_S - 0.1, 0.1, True, False, id="back as soon as a service is"),
+        pytest.param(GRACE_S + 0.4, 1.1, True, False, id="news should have come"),
+        pytest.param(GRACE_S + 0.4, 0.1, False, False, id="the new process is meant"),
     ],
 )
 def test_verdict_after_an_outage_is_right_if_the_former_process_is_meant(

@@ -30,6 +30,14 @@ def test_verdict_in_time_reports_a_suspicion_that_does_not_end(monkeypatch: pyte
     assert harness.complainers() == {"verdict-in-time"}
 
 
+def test_verdict_in_time_reports_a_silent_host_that_gets_only_the_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Suspicion, "timeout_s", property(lambda self: self.gone_s))
+    harness = CheckerHarness()
+    harness.world.crash(harness.nodes[4], host=True)
+    harness.world.run(15.0)
+    assert harness.complainers() == {"verdict-in-time"}
+
+
 def test_stalled_judge_reports_an_engine_that_blames_others_for_its_own_stall(monkeypatch: pytest.MonkeyPatch) -> None:
     """The checker reports an engine that does not notice that it was stopped, and accuses others."""
     handle_ack = Prober.handle_ack
