@@ -129,8 +129,7 @@ def test_first_process_reaps_orphans_and_keeps_exit_codes(tmp_path: Path) -> Non
     if not shutil.which("unshare") or subprocess.run([*PID_NAMESPACE, "true"], check=False).returncode:
         pytest.skip("needs a PID namespace")
     pod = make_pod(tmp_path)
-    pod.launcher = PID_NAMESPACE
-    pod.environ["SHOAL_DIE_WITH_PARENT"] = ""  # the parent is outside the namespace
+    pod.launcher = (*PID_NAMESPACE, "env", "-u", "SHOAL_DIE_WITH_PARENT")  # the parent is outside the namespace
     runs = tmp_path / "runs"
     runs.touch()
     scripts = {"passing": "exit 0", "warning": "exit 1", "critical": "sleep 60 & sleep 60"}
