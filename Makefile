@@ -129,7 +129,7 @@ docs: setup
 release: test test-long docs
 	$(BIN)/python -m simulations campaign --seeds 1..10
 	$(BIN)/python -m benchmarks check
-	rm -rf dist && mkdir dist
+	rm -rf build dist && mkdir dist
 	$(PIP) wheel --quiet --no-deps --no-build-isolation --wheel-dir dist .
 	$(BIN)/python -c "from setuptools.build_meta import build_sdist; build_sdist('dist')"
 	tar czf dist/shoal-docs.tar.gz site
