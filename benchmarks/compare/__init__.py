@@ -4,6 +4,6 @@
 
 Reading order: `events` (what nodes log about each other, whatever the product), `products` (`product`, a file for each,
 and `node_process`), `log_reader`, `network`, `cluster`, `lifecycle` and `cpu_load` (what is done to a cluster, and
-measured), `messaging` (user events and queries), `plan` (in which order), `row` (the figures and their aims),
-`summary`, `comparison`, and what is shown: `table`, `page`, `plot`.
+measured), `watch` (Shoal with other settings), `messaging` (user events and queries), `plan` (in which order), `row`
+(the figures and their aims), `summary`, `comparison`, and what is shown: `table`, `page`, `plot`.
 """

@@ -49,6 +49,10 @@ class ProductCluster:
         """Return whether a node serves HTTP."""
         return self.product.has_http(self._specs[name].number)
 
+    def data_dir(self, name: str) -> Path:
+        """Return where a Shoal node keeps its files."""
+        return self._specs[name].directory / name
+
     def api_address(self, name: str) -> tuple[str, int]:
         """Return the host and port of a node's HTTP or RPC listener, inside the cluster's network."""
         return "127.0.0.1", self._specs[name].side_port

@@ -18,7 +18,7 @@ from shoal.benchmarks.compare.products.kinship import Kinship
 from shoal.benchmarks.compare.products.product import Product
 from shoal.benchmarks.compare.products.serf import Serf
 from shoal.benchmarks.compare.products.shoal import Shoal
-from shoal.benchmarks.compare.row import EVENTS
+from shoal.benchmarks.compare.row import EVENTS, NO_GRACE, WATCH
 from shoal.benchmarks.compare.table import format_table
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.processes.child import signals_interrupt
@@ -55,8 +55,8 @@ def read_peers(text: str) -> list[Product]:
 @click.option("--nodes", type=NodeCounts(NODES_MIN, NODES_MAX), metavar="COUNTS",
               help="Cluster sizes (default: 5,20,50).")  # fmt: skip
 @click.option("--repetitions", type=COUNT, metavar="R", help="Clusters per product and size (default: 3).")
-@click.option("--only", multiple=True, type=click.Choice([*STAGES, EVENTS]), metavar="STAGE",
-              help=f"Measure only {', '.join(STAGES)} or {EVENTS}. Repeatable.")  # fmt: skip
+@click.option("--only", multiple=True, type=click.Choice([*STAGES, NO_GRACE, WATCH, EVENTS]), metavar="STAGE",
+              help=f"Measure only {', '.join(STAGES)}, {NO_GRACE}, {WATCH} or {EVENTS}. Repeatable.")  # fmt: skip
 @click.option("--starts", type=COUNT, metavar="K", help="Time K starts of the largest cluster.")
 @click.option("--hog-s", type=Seconds(), metavar="S", help="Run for S seconds with one busy loop per core.")
 @click.option("--idle-s", type=Seconds(), metavar="S", help="Seconds to measure idle cost for (default: 30).")
@@ -83,6 +83,9 @@ def command(
 
     The events stage (user events and queries, Shoal and Serf) runs only with --only events. On its own it defaults to
     one cluster of 10 nodes per product.
+
+    Two more stages run only when named, and only for Shoal: no-grace times a crash with --restart-grace 0, and watch
+    compares the idle cost with and without watch connections, for 120 seconds by default.
 
     --starts and --hog-s replace the usual stages unless --only is also given. Counting packets and bytes needs root,
     because each cluster gets its own network namespace. A missed target does not change the exit code.

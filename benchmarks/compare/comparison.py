@@ -40,6 +40,7 @@ class Comparison:
         self.is_complete = False
         self._selection = selection
         self._scale = scale
+        self._planned_count = 0
         self._turns: list[dict[str, Any]] = []
 
     def introduction(self) -> Iterator[str]:
@@ -50,6 +51,7 @@ class Comparison:
 
     def carry_out(self, plan: Sequence[ProductTurn], out: TextIO) -> None:
         """Run all turns, and print the readings of each; one whose cluster breaks has none, and a note instead."""
+        self._planned_count = len(plan)
         for number, turn in enumerate(plan, 1):
             try:
                 result = turn.carry_out(
@@ -85,6 +87,7 @@ class Comparison:
             "wish": asdict(self._selection),
             "scale": asdict(self._scale),
             "lines": [line.as_json() for node_count in summary.node_counts for line in summary.lines(node_count)],
+            "planned_turns": self._planned_count,
             "turns": self._turns,
             "notes": self.notes,
         }

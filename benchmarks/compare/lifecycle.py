@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from random import Random
 from statistics import mean
@@ -9,13 +10,20 @@ from typing import Self
 
 from shoal.benchmarks.compare.cluster import ProductCluster, open_cluster
 from shoal.benchmarks.compare.events import ObservedStatus
+from shoal.benchmarks.compare.log_reader import ClusterBroke
 from shoal.benchmarks.compare.products.product import Product
 from shoal.benchmarks.process_cost import read_memory_mib, read_used
+from shoal.node.client.error import ClientError
+from shoal.node.client.http import Client
+from shoal.node.client.token_file import find_token
+from shoal.node.transport.tcp import KEEPALIVE_S
 
 Report = Callable[[str], None]
 """Prints what is being done."""
 STAGES = ("start", "idle", "plain", "kill", "restart", "leave")
 """What can be chosen; `plain` is a start and an idle window of a cluster without encryption."""
+READS = ("/v1/cluster/members", "/v1/agent/members", "/v1/agent/health", "/v1/agent/self", "/metrics")
+"""What a node with HTTP serves, along with one tag change, before its memory is measured."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +37,8 @@ class ComparisonScale:
     that opens sooner sees none and counts 60 B/s too few."""
     idle_s: float = 30.0
     """One period of Serf's push-pulls (below 32 nodes), so that each node does one in it."""
+    watch_s: float = float(KEEPALIVE_S)
+    """The idle window in which each watch connection sends exactly one TCP keepalive."""
     pause_s: float = 3.0
     """Between a restart and the leave that follows, and before the first user event."""
     hog_nodes: int = 20
@@ -55,6 +65,7 @@ class ComparisonScale:
             settle_s=1.0,
             rest_s=1.0,
             idle_s=2.5,
+            watch_s=2.5,
             pause_s=0.5,
             hog_nodes=3,
             slice_s=2.0,
@@ -70,6 +81,7 @@ class ComparisonScale:
             self,
             rest_s=self.rest_s if rest_s is None else rest_s,
             idle_s=self.idle_s if idle_s is None else idle_s,
+            watch_s=self.watch_s if idle_s is None else idle_s,
         )
 
 
@@ -118,13 +130,34 @@ class Lifecycle:
         self._report(f"settling for {duration_s:g} s")
         self._cluster.log_reader.read_for(duration_s)
 
+    def use_http(self) -> None:
+        """Send ordinary requests to the nodes that serve HTTP, so that they load the code that these need."""
+        cluster = self._cluster
+        for name in filter(cluster.has_http, cluster.up):
+            url = "http://{}:{}".format(*cluster.api_address(name))
+            try:
+                with cluster.network.inside():
+                    Client(url).wait()
+                    client = Client(url, find_token(url, None, cluster.data_dir(name))[0])
+                    for path in READS:
+                        client.call("GET", path)
+                    client.call("PUT", "/v1/cluster/tags", body={"set": {"role": "web"}})
+            except ClientError as error:
+                raise ClusterBroke(f"a request to {name} failed: {error}") from None
+
     def idle(self) -> None:
         """Measure it while nothing happens: CPU, context switches, memory, packets."""
-        cluster = self._cluster
         self._report(f"idle for {self._scale.idle_s:g} s")
+        with self.measuring_idle():
+            self._cluster.log_reader.read_for(self._scale.idle_s)
+
+    @contextmanager
+    def measuring_idle(self) -> Iterator[None]:
+        """Add the readings of `idle` for the duration of the block."""
+        cluster = self._cluster
         carried, began_at = cluster.read_carried(), time.monotonic()
         before = {name: (time.monotonic(), read_used(cluster.nodes[name].pid)) for name in cluster.up}
-        cluster.log_reader.read_for(self._scale.idle_s)
+        yield
         cpu, switches = {}, {}
         for name, (then, used_then) in before.items():
             used, passed_s = read_used(cluster.nodes[name].pid), time.monotonic() - then
@@ -235,7 +268,9 @@ def run_lifecycle(
     with open_cluster(product, node_count) as cluster:
         lifecycle = Lifecycle(cluster, scale, report)
         lifecycle.start()
-        if {*stages} - {"start", "plain", "events"}:
+        if "idle" in stages:
+            lifecycle.use_http()
+        if {*stages} & {"idle", "kill", "restart", "leave"}:
             lifecycle.settle(scale.rest_s if "idle" in stages else scale.settle_s)
         if "idle" in stages:
             lifecycle.idle()

@@ -15,7 +15,9 @@ from shoal.benchmarks.compare.lifecycle import (
 )
 from shoal.benchmarks.compare.messaging.stage import CLIENTS, run_events
 from shoal.benchmarks.compare.products.product import Product
-from shoal.benchmarks.compare.row import EVENTS, HOG, STARTS
+from shoal.benchmarks.compare.row import EVENTS, HOG, NO_GRACE, STARTS, WATCH
+from shoal.benchmarks.compare.summary import OURS
+from shoal.benchmarks.compare.watch import run_watch_cost, run_without_grace
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +41,7 @@ class ProductTurn:
     """One cluster of one product."""
 
     kind: str
-    """`cycle`, `plain`, `events`, `starts` or `hog`."""
+    """`cycle`, `plain`, `events`, `no-grace`, `watch`, `starts` or `hog`."""
     product: Product
     node_count: int
     number: int
@@ -55,7 +57,13 @@ class ProductTurn:
 
     def carry_out(self, selection: ComparisonOptions, scale: ComparisonScale, report: Report) -> LifecycleResult:
         """Run the cluster. Raises ClusterBroke as `lifecycle.run_lifecycle`."""
+        # the same nodes die in every product's cluster of this repetition
+        rng = Random(f"{selection.seed}/{self.node_count}/{self.number}")
         match self.kind:
+            case "no-grace":
+                return run_without_grace(self.node_count, scale, rng, report)
+            case "watch":
+                return run_watch_cost(self.node_count, scale, report)
             case "plain":
                 return run_plain(self.product, self.node_count, scale, report)
             case "events":
@@ -65,8 +73,6 @@ class ProductTurn:
             case "hog":
                 return run_under_load(self.product, self.node_count, self.duration_s, scale, report)
             case _:
-                # the same nodes die in every product's cluster of this repetition
-                rng = Random(f"{selection.seed}/{self.node_count}/{self.number}")
                 return run_lifecycle(self.product, self.node_count, selection.stages, scale, rng, report)
 
 
@@ -76,7 +82,7 @@ def make_plan(products: Sequence[Product], selection: ComparisonOptions, scale: 
 
 
 def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterator[ProductTurn]:
-    stages = {*selection.stages} - {EVENTS}
+    stages = {*selection.stages} - {EVENTS, NO_GRACE, WATCH}
     for number in range(1, selection.repetitions + 1):
         for node_count in selection.node_counts:
             for product in _in_turn(products, number):
@@ -86,6 +92,9 @@ def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterat
                     yield ProductTurn("plain", product, node_count, number)
                 if EVENTS in selection.stages and product.name in CLIENTS:
                     yield ProductTurn(EVENTS, product, node_count, number)
+                for kind in (NO_GRACE, WATCH):
+                    if kind in selection.stages and product.name == OURS:
+                        yield ProductTurn(kind, product, node_count, number)
 
 
 def _starts(products: Sequence[Product], selection: ComparisonOptions) -> Iterator[ProductTurn]:

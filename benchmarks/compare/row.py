@@ -72,7 +72,9 @@ ROWS = (
     Row("plain_bytes", "idle IP bytes per node, only ours encrypted", "B/s", "plain", "bytes"),
     Row("kill_suspect", "kill -9 to the first suspicion", "s", "kill"),
     Row("kill_first", "kill -9 to the first observer", "s", "kill", at_most=_against(0.8, 0.8), node_counts=(20,)),
-    Row("kill_last", "kill -9 to the last observer", "s", "kill", at_most=_against(0.8, 0.8)),
+    Row("kill_last", "kill -9 to the last observer", "s", "kill", at_most=_against(0.36, 0.8)),
+    Row("kill_last", "kill -9 to the last observer, our restart grace 0", "s", "no-grace", "no_grace_last",
+        {"serf": 0.05}),
     Row("kill_agree", "kill -9: first suspicion to the last observer", "s", "kill", is_guarded=True),
     Row("restart", "restart: it listens to alive everywhere", "s", "restart"),
     Row("restart_exec", "restart: exec to alive everywhere", "s", "restart"),
@@ -90,6 +92,12 @@ ROWS = (
     Row("hog_failed", "under the hogs: nodes held failed", "", "hog", is_count=True, is_to_be_none=True),
     Row("hog_suspect_lines", "under the hogs: suspicions, each node that logs one", "", "hog", is_count=True),
     Row("hog_failed_lines", "under the hogs: verdicts, each node's", "", "hog", is_count=True),
+    Row("watch_cpu", "idle CPU per node, with watch connections", "ms/s", "watch"),
+    Row("no_watch_cpu", "idle CPU per node, without watch connections", "ms/s", "watch"),
+    Row("watch_cpu_ratio", "idle CPU, with / without watch connections", "", "watch"),
+    Row("watch_bytes", "idle IP bytes per node, with watch connections", "B/s", "watch"),
+    Row("no_watch_bytes", "idle IP bytes per node, without watch connections", "B/s", "watch"),
+    Row("watch_bytes_ratio", "idle IP bytes, with / without watch connections", "", "watch"),
     Row("event_last", "one event to the last member, median", "s", "events", at_most={"serf": 0.1}),
     Row("query_all", "all responses to a query, median", "s", "events", at_most={"serf": 0.2}),
     Row("burst_delivered", "burst: delivered", "%", "events", limit=100),
@@ -100,5 +108,7 @@ ROWS = (
 )  # fmt: skip
 EVENTS = "events"
 """The stage of user events and queries. It runs only when `--only` names it."""
+NO_GRACE, WATCH = "no-grace", "watch"
+"""The stages that only Shoal runs, and only when `--only` names them."""
 STARTS, HOG = "starts", "hog"
 """The stages that are asked for by options of their own."""

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from shoal.benchmarks.compare.row import ROWS, Row
+from shoal.benchmarks.compare.row import NO_GRACE, ROWS, Row
 from shoal.benchmarks.figure import Figure, figure
 
 OURS = "shoal"
@@ -80,7 +80,7 @@ class ComparisonSummary:
             for product in self._products
             if (values := self._values(product, node_count, row.our_key if product == OURS else row.key))
         }
-        if row.stage == "plain" and {*samples} == {OURS}:
+        if (row.stage == "plain" and {*samples} == {OURS}) or (row.stage == NO_GRACE and OURS not in samples):
             samples = {}  # nothing to compare with
         figures = {product: _figure(row, values) for product, values in samples.items()}
         aims = {

@@ -1,4 +1,4 @@
-"""`python -m benchmarks http [--only routes|turns|alarm] [--rounds N] [--alarm-s SECONDS] [--tiny] [--json]`."""
+"""`python -m benchmarks http [--only routes|turns|alarm] [--rounds N] [--alarm-s SECONDS] ...`."""
 
 import json
 from dataclasses import replace
@@ -21,11 +21,20 @@ TINY_ALARM_S = 3.0
 @click.option("--only", type=click.Choice(["routes", "turns", "alarm"]), help="Run only this part.")
 @click.option("--rounds", type=click.IntRange(1, 1_000), metavar="N",
               help=f"How many times to load each route (default: {RouteScale.full().rounds}).")  # fmt: skip
+@click.option("--connections", multiple=True, type=click.IntRange(1, 256), metavar="N",
+              help="Load the routes over N connections. Repeatable (default: 1, 16 and 256).")  # fmt: skip
 @click.option("--alarm-s", type=Seconds(), metavar="SECONDS",
               help=f"Duration of each load in the alarm part (default: {ALARM_S:g}).")  # fmt: skip
 @tiny_option
 @json_option
-def command(only: str | None, rounds: int | None, alarm_s: float | None, is_tiny: bool, as_json: bool) -> int:
+def command(
+    only: str | None,
+    rounds: int | None,
+    connections: tuple[int, ...],
+    alarm_s: float | None,
+    is_tiny: bool,
+    as_json: bool,
+) -> int:
     """Measure HTTP throughput and failure detection under load.
 
     \b
@@ -41,6 +50,7 @@ def command(only: str | None, rounds: int | None, alarm_s: float | None, is_tiny
     client, comparisons = best_client()[0], list[RouteComparison]()
     if only in (None, "routes"):
         routes = RouteScale.tiny() if is_tiny else RouteScale.full()
+        routes = replace(routes, connection_counts=connections or routes.connection_counts)
         client, comparisons = compare_routes(replace(routes, rounds=rounds or routes.rounds))
         if not as_json:
             print(f"\nroutes, loaded by {client}\n{format_comparisons(comparisons)}", flush=True)

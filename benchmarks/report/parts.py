@@ -76,7 +76,7 @@ def _reading(figure: Output) -> Reading:
 
 
 def _read_comparison(output: Output) -> Readings:
-    if len(output["turns"]) < len(output["versions"]) * output["wish"]["repetitions"]:
+    if len(output["turns"]) < output["planned_turns"]:
         raise PartFailed(" ".join(output["notes"]))
     return {
         f"{product}: {line['our_key']}": _reading(figure)
@@ -110,7 +110,7 @@ def _read_alarms(output: Output) -> Readings:
     return {f"{load}: {figure['name']}": _reading(figure) for load, alarm in loads for figure in alarm["figures"]}
 
 
-def _read_dns(output: Output) -> Readings:
+def _read_figures(output: Output) -> Readings:
     return {figure["name"]: _reading(figure) for figure in output["figures"]}
 
 
@@ -121,17 +121,22 @@ def _read_micro(output: Output) -> Readings:
 
 PARTS = {
     "events": Part(
-        "compare --only start --only kill --only restart --only leave",
+        "compare --only start --only kill --only no-grace --only restart --only leave",
         f"--nodes {NODE_COUNT}",
         _read_comparison,
         peers=USUAL_PEERS,
     ),
     "idle": Part("compare --only idle --repetitions 1", f"--nodes {NODE_COUNT}", _read_comparison, peers=USUAL_PEERS),
+    "hogs": Part("compare --peers= --hog-s 30", "", _read_comparison, is_optional=True),
+    "watch": Part(
+        "compare --peers= --only watch --repetitions 1", f"--nodes {NODE_COUNT}", _read_comparison, is_optional=True
+    ),
+    "startup": Part("startup", "", _read_figures, is_optional=True),
     "messaging": Part("compare --only events", "", _read_comparison, peers="serf", is_optional=True),
     "scale": Part("scale", "--nodes 200 --simulated 1000", _read_scale),
-    "routes": Part("http --only routes", "--rounds 1", _read_routes),
+    "routes": Part("http --only routes", "--rounds 1 --connections 16 --connections 256", _read_routes),
     "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
-    "dns": Part("dns", "", _read_dns, is_optional=True),
+    "dns": Part("dns", "", _read_figures, is_optional=True),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
-"""Sized so that all of them together take about 19 minutes on two cores."""
+"""Sized so that all of them together take about 24 minutes on two cores."""

@@ -1,10 +1,12 @@
 """The saved results as Markdown tables, each reading checked against its target."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from textwrap import fill
 
+from shoal.benchmarks import startup
 from shoal.benchmarks.compare.row import ROWS
 from shoal.benchmarks.dns import measure as dns
 from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS
@@ -20,9 +22,18 @@ EVENTS = (
     ("start_exec", "Launching the processes, until the last one listens", "s"),
     ("kill_suspect", "Crash, until the first node suspects it", "s"),
     ("kill_last", "Crash, until every node has declared it failed", "s"),
+    ("no_grace_last", "Crash, until every node has declared it failed, with `--restart-grace 0`", "s"),
     ("restart", "Restart, until every node lists it as alive", "s"),
     ("leave_last", "Graceful leave, until every node has seen it", "s"),
     ("false_failed", "Healthy nodes declared failed", ""),
+)
+HOGS = (
+    ("hog_suspect", "Healthy nodes suspected", ""),
+    ("hog_failed", "Healthy nodes declared failed", ""),
+)
+STARTUP = (
+    ("agent", "CPU time of `shoal agent` until its first HTTP response", "s"),
+    ("members", "`shoal members`, from exec to exit", "s"),
 )
 IDLE = (
     ("cpu", "Idle CPU", "ms/s"),
@@ -50,6 +61,7 @@ SCALE = (
     ("change", "Tag change, until every node has seen it", "s"),
     ("first", "Crash, until the first node declares it failed", "s"),
     ("last", "Crash, until every node has declared it failed", "s"),
+    ("last-no-grace", "Crash, until every node has declared it failed, with `--restart-grace 0`", "s"),
 )
 LOAD = (
     ("requests meanwhile, each node", "Requests served per loaded node", "/s"),
@@ -68,13 +80,25 @@ MICRO = (  # the keys are patterns, because the names of these figures contain t
 )
 HEADLINES = (
     ("events", "kill_last", "Time until all nodes detect a `kill -9`", "s"),
+    ("events", "no_grace_last", "The same, Shoal with `--restart-grace 0`", "s"),
     ("events", "leave_last", "Time until all nodes see a graceful leave", "s"),
     ("idle", "cpu", "Idle CPU per node", "ms/s"),
     ("idle", "pss_off", "Memory per node (PSS), HTTP off", "MiB"),
     ("idle", "pss_http", "Memory per node (PSS), HTTP on", "MiB"),
 )
 LOADS = {"none": "No load", "one": "One node loaded", "all": "All nodes loaded", "readers": "Event streams"}
-TARGETS = {"shoal: kill_last": 4.0, "200 real: cpu": 0.7, "200 real: bytes": 300.0, "1,000 simulated: last": 11.0}
+TARGETS = {
+    "shoal: kill_suspect": 0.05,
+    "shoal: false_failed": 0.0,
+    "shoal: hog_failed": 0.0,
+    "shoal: pss_http": 38.0,
+    "shoal: watch_cpu_ratio": 1.05,
+    "shoal: watch_bytes_ratio": 1.05,
+    "200 real: cpu": 0.7,
+    "200 real: bytes": 300.0,
+    "1,000 simulated: last": 4.0,
+    "1,000 simulated: last-no-grace": 2.0,
+}
 """Upper bounds for readings whose benchmark has no absolute target of its own."""
 COMPARED = {row.our_key: row for row in ROWS}
 NOT_MEASURED = "Run `python -m benchmarks report --only {}` to measure this table.\n"
@@ -99,7 +123,9 @@ class Table:
             return text
         target = TARGETS.get(key, reading.at_most)
         if target is not None and reading.median > target:
-            self.misses.append(f"{label}: the target is {_with_unit(f'{target:,g}', unit)}.")
+            self.misses.append(
+                f"{label}: the target is {_with_unit(f'{target:,.3g}' if target < 1 else f'{target:,g}', unit)}."
+            )
             text = f"**{text}**"
         if with_range and reading.low is not None and reading.high is not None:
             text += f" ({figure(reading.low)} to {figure(reading.high)})"
@@ -128,8 +154,10 @@ def _markdown(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 def _comparison(part: PartResult, rows: Rows) -> Table:
     products = {name: title for name, title in PRODUCTS.items() if name in part.groups()}
-    table = Table(part, ["", *products.values()])
+    table = Table(part, ["", *products.values(), "Target"])
     for key, label, unit in rows:
+        if not any(f"{name}: {key}" in part.readings for name in products):
+            continue
         cells = {name: table.cell(f"{name}: {key}", label, unit, with_range=True) for name in products}
         row, ours, miss_count = COMPARED[key], part.readings.get(f"shoal: {key}"), len(table.misses)
         if ours and not row.is_within_limit(ours.median):
@@ -141,19 +169,38 @@ def _comparison(part: PartResult, rows: Rows) -> Table:
                 table.misses.append(f"{label}: {ratio} times {PRODUCTS[peer]}'s; the target ratio is {target:g}.")
         if len(table.misses) > miss_count:
             cells["shoal"] = re.sub(r"^[^*(]*[^*( ]", r"**\g<0>**", cells["shoal"])
-        table.rows.append([label, *cells.values()])
+        table.rows.append([label, *cells.values(), _describe_targets(key, unit)])
     return table
 
 
-def _messaging(part: PartResult) -> Table:
-    """Make the comparison with Serf, with a column for Shoal's targets."""
-    table = _comparison(part, MESSAGING)
-    targets = [
-        f"{row.at_most['serf']:g} times Serf's" if row.limit is None else f"{row.limit:g} {row.unit}"
-        for row in (COMPARED[key] for key, _, _ in MESSAGING)
-    ]
-    table.head = [*table.head, "Target"]
-    table.rows = [[*cells, target] for cells, target in zip(table.rows, targets, strict=True)]
+def _describe_targets(key: str, unit: str) -> str:
+    """List Shoal's targets for one row of a comparison."""
+    row = COMPARED[key]
+    limit = TARGETS.get(f"shoal: {key}", row.limit)
+    absolute = [] if limit is None else [_with_unit(f"{limit:g}", unit)]
+    ratios = [f"{ratio:g} times {PRODUCTS[peer]}'s" for peer, ratio in row.at_most.items() if peer in PRODUCTS]
+    return ", ".join(absolute + ratios)
+
+
+def _watch(part: PartResult) -> Table:
+    table = Table(part, ["", "Default", "`--no-watch-connections`", "Ratio", "Target"])
+    for key, label, unit in (("cpu", "Idle CPU", "ms/s"), ("bytes", "Bytes sent", "B/s")):
+        cells = [table.cell(f"shoal: {prefix}_{key}", label, unit) for prefix in ("watch", "no_watch")]
+        ratio = table.cell(f"shoal: watch_{key}_ratio", f"{label} with watch connections", "times")
+        table.rows.append([label, *cells, ratio, _describe_targets(f"watch_{key}_ratio", "times")])
+    return table
+
+
+def _startup(part: PartResult) -> Table:
+    """Make the comparison with the release, or list this tree's figures alone if the release was not measured."""
+    has_release = startup.RELEASE in part.groups()
+    table = Table(part, ["", "Shoal", *([f"Release {startup.RELEASE}", "Target"] if has_release else [])])
+    for key, label, unit in STARTUP:
+        cells = [table.cell(f"shoal: {key}", label, unit, with_range=True)]
+        if has_release:
+            cells.append(table.cell(f"{startup.RELEASE}: {key}", label, unit, with_range=True))
+            cells.append(f"{startup.TARGETS[key]:.2g} times the release's")
+        table.rows.append([label, *cells])
     return table
 
 
@@ -168,7 +215,18 @@ def _by_group(part: PartResult, columns: dict[str, str], rows: Rows) -> Table:
 
 
 def _scale(part: PartResult) -> Table:
-    return _by_group(part, {size: f"{size} nodes" for size in part.groups()}, SCALE)
+    table = _by_group(part, {size: f"{size} nodes" for size in part.groups()}, SCALE)
+    targets = {
+        label: ", ".join(
+            f"{limit:g} {unit} ({size.split()[-1]})"
+            for size in part.groups()
+            if (limit := TARGETS.get(f"{size}: {key}"))
+        )
+        for key, label, unit in SCALE
+    }
+    table.head = [*table.head, "Target"]
+    table.rows = [[*cells, targets[cells[0]]] for cells in table.rows]
+    return table
 
 
 def _routes(part: PartResult) -> Table:
@@ -213,6 +271,7 @@ def _headlines(results: Results) -> str:
     rows = [
         [label, *(format_reading(results[part].readings.get(f"{name}: {key}"), unit) for name in PRODUCTS)]
         for part, key, label, unit in HEADLINES
+        if f"shoal: {key}" in results[part].readings
     ]
     return _markdown([f"{NODE_COUNT} nodes, encrypted, `lan` profile", *products], rows)
 
@@ -236,21 +295,23 @@ def _bullets(lines: Iterable[str]) -> str:
 
 def render_blocks(results: Results) -> dict[str, str]:
     """Return the text of every generated block, by the name in its marker."""
-    tables = {
-        "events": _comparison(results["events"], EVENTS),
-        "idle": _comparison(results["idle"], IDLE),
-        "scale": _scale(results["scale"]),
-        "routes": _routes(results["routes"]),
-        "load": _by_group(results["load"], {key: LOADS[key] for key in results["load"].groups()}, LOAD),
-        "micro": _micro(results["micro"]),
+    makers: dict[str, Callable[[PartResult], Table]] = {
+        "events": partial(_comparison, rows=EVENTS),
+        "hogs": partial(_comparison, rows=HOGS),
+        "idle": partial(_comparison, rows=IDLE),
+        "watch": _watch,
+        "startup": _startup,
+        "messaging": partial(_comparison, rows=MESSAGING),
+        "scale": _scale,
+        "routes": _routes,
+        "load": lambda part: _by_group(part, {key: LOADS[key] for key in part.groups()}, LOAD),
+        "dns": _dns,
+        "micro": _micro,
     }
-    if "messaging" in results:
-        tables["messaging"] = _messaging(results["messaging"])
-    if "dns" in results:
-        tables["dns"] = _dns(results["dns"])
+    tables = {name: make(results[name]) for name, make in makers.items() if name in results}
     misses = [miss for table in tables.values() for miss in table.misses]
     return (
-        {name: NOT_MEASURED.format(name) for name in ("messaging", "dns")}
+        {name: NOT_MEASURED.format(name) for name in makers}
         | {name: table.render(name) for name, table in tables.items()}
         | {
             "headlines": _headlines(results),

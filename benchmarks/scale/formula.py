@@ -5,7 +5,8 @@
     dissemination     2 ln n / fan-out rounds of gossip (SWIM, section 4.1)
     idle              a ping and an ack per member and probe interval, a sync per member and ten sync periods
 
-Times are seconds on average over many deaths or changes; one alone may take twice as long, or next to nothing.
+Times are seconds on average over many deaths or changes; one alone may take twice as long, or next to nothing. The
+detection times are those of plain SWIM. Watch connections beat them for a process that exits, not for a silent host.
 """
 
 from math import log

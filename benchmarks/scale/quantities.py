@@ -146,6 +146,13 @@ CURVES = (
     ),
     Curve("last", "kill -9 to the last verdict", "s", "first verdict + dissemination", formula.last_verdict_s),
     Curve(
+        "last-no-grace",
+        "kill -9 to the last verdict, restart grace 0",
+        "s",
+        "dissemination",
+        formula.dissemination_s,
+    ),
+    Curve(
         "change",
         "a change of tags to all",
         "s",

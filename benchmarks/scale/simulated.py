@@ -5,8 +5,10 @@ all, n facts at n members, which is a cost of its start (at 1,000 members 20 tim
 bytes for each node and member) and hides what an idle cluster costs.
 """
 
+import gc
 import os
 import time
+from dataclasses import replace
 from pathlib import Path
 
 from shoal.benchmarks.figure import figure
@@ -19,7 +21,9 @@ from shoal.benchmarks.scale.formula import (
     last_verdict_s,
 )
 from shoal.benchmarks.scale.quantities import SETTINGS, Extent, Found, Founds
+from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.effects import Changed, ChangeKind, Dial, Send, StreamSend
+from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.streams import sync_period_s
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.stream import encode_stream_message
@@ -35,6 +39,7 @@ FRAME_OVERHEAD = 21
 HANDSHAKE_SIZE = 672
 """Both sides: `python -m benchmarks micro --only handshake`."""
 SETTLE_S = 5.0
+"""Watch connections open within the first second."""
 QUIET_S = 5.0
 """Between two changes, until broadcasts of the first have ended."""
 STEP_S = 1.0
@@ -58,7 +63,7 @@ class WireCounter:
                 self.bytes += datagram_size(effect.packet)
             elif type(effect) is StreamSend:
                 self.bytes += len(encode_stream_message(effect.message)) + FRAME_OVERHEAD
-            elif type(effect) is Dial:
+            elif type(effect) is Dial and effect.purpose is not Purpose.WATCH:  # opened once, so not an idle cost
                 self.packets += SYNC_SEGMENTS
                 self.bytes += HANDSHAKE_SIZE + SYNC_SEGMENTS * SEGMENT_HEADERS_SIZE
 
@@ -101,16 +106,17 @@ class Notices:
 class SimulatedCluster:
     """A settled world."""
 
-    def __init__(self, nodes: int, progress: Progress) -> None:
+    def __init__(self, nodes: int, progress: Progress, settings: Settings = SETTINGS) -> None:
         self.world = World(
             SEED,
-            SETTINGS,
+            settings,
             latency=Latency.tail(TYPICAL_S, LONGEST_S),
             transport=ObjectTransport,
             lazy_probes=LazyProbes,
         )
         self.nodes = self.world.settled(nodes)
         self._progress = progress
+        self.run(SETTLE_S, "settling")
 
     def run(self, for_s: float, what: str) -> None:
         """Run for some virtual seconds, and report how many are left."""
@@ -131,11 +137,11 @@ class SimulatedCluster:
 def measure(nodes: int, extent: Extent, progress: Progress) -> Founds:
     """Simulate a cluster in this process and return figures as they come.
 
-    A sync period of idle time, the first half not measured; then the changes and the kills.
+    A sync period of idle time, the first half not measured; then the changes and the kills. The kills are then
+    repeated in a new cluster with no restart grace.
     """
     bytes_before = _resident_bytes()
     cluster = SimulatedCluster(nodes, progress)
-    cluster.run(SETTLE_S, "settling")
     half_s = sync_period_s(SETTINGS.sync_interval_s, nodes) / 2
     yield _cpu(cluster, half_s - SETTLE_S)
     yield from _wire(cluster, half_s)
@@ -146,6 +152,13 @@ def measure(nodes: int, extent: Extent, progress: Progress) -> Founds:
     cluster.world.watch(notices)
     yield from _changes(cluster, notices, extent.changes, progress)
     yield from _kills(cluster, notices, extent.kills_of(nodes), progress)
+    del cluster  # two worlds need not fit in memory
+    gc.collect()
+    cluster = SimulatedCluster(nodes, progress, replace(SETTINGS, restart_grace_s=0.0))
+    cluster.world.watch(notices)
+    for key, found in _kills(cluster, notices, extent.kills_of(nodes), progress):
+        if key == "last":
+            yield "last-no-grace", replace(found, name="last-no-grace")
     if notices.false_suspicions:
         progress.report(f"{notices.false_suspicions} false suspicions")
 
@@ -199,7 +212,7 @@ def _kills(cluster: SimulatedCluster, notices: Notices, count: int, progress: Pr
         longest_s = PATIENCE * last_verdict_s(observers + 1, SETTINGS) + PATIENCE_S
         times = cluster.wait_noticed(notices, ChangeKind.FAILED, observers, longest_s)
         if len(times) == observers:
-            suspected.append(min(notices.times(ChangeKind.SUSPECT)) - since)
+            suspected.append(min(notices.times(ChangeKind.SUSPECT) + times) - since)
             first.append(min(times) - since)
             last.append(max(times) - since)
         else:

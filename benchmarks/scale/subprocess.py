@@ -31,7 +31,7 @@ LIMIT_PER_ESTIMATE = 10.0
 
 def estimate_s(nodes: int, extent: Extent) -> float:
     """Return about how long a size takes to compute."""
-    events = extent.changes + extent.kills_of(nodes)
+    events = extent.changes + 2 * extent.kills_of(nodes)
     idle_s = sync_period_s(SETTINGS.sync_interval_s, nodes) + events * 2 * QUIET_S
     return nodes * (idle_s * IDLE_S + events * EVENT_S * sqrt(nodes / 1_000)) + 1.0
 

@@ -63,6 +63,27 @@ def test_absolute_target_of_the_events_stage_applies_to_shoal_only(key, value, i
     assert ("Burst" in blocks["misses"]) == is_missed
 
 
+@pytest.mark.parametrize(
+    ("part", "ours", "theirs", "is_missed"),
+    [
+        ("events", {"shoal: no_grace_last": 0.3}, {"serf: no_grace_last": 7}, False),
+        ("events", {"shoal: no_grace_last": 0.4}, {"serf: no_grace_last": 7}, True),
+        ("events", {"shoal: kill_suspect": 0.06}, {}, True),
+        ("hogs", {"shoal: hog_failed": 0}, {}, False),
+        ("hogs", {"shoal: hog_failed": 1}, {}, True),
+        ("watch", {"shoal: watch_bytes_ratio": 1.04}, {}, False),
+        ("watch", {"shoal: watch_bytes_ratio": 1.06}, {}, True),
+        ("scale", {"1,000 simulated: last-no-grace": 2.1}, {}, True),
+        ("startup", {"shoal: agent": 0.4}, {}, False),
+    ],
+)
+def test_detection_and_watch_targets(part, ours, theirs, is_missed):
+    results = read_results(ROOT)
+    readings = {key: Reading(value) for key, value in (ours | theirs).items()}
+    results[part] = PartResult("command", "machine", "commit", {}, readings)
+    assert render_blocks(results)[part].count("**") == 2 * is_missed
+
+
 def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monkeypatch, capsys):
     def run(words):
         if "scale" in words:  # it ended before the crash was detected

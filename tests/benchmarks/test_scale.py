@@ -25,7 +25,7 @@ from shoal.simulations.world.object_transport import ObjectTransport
 from tests.effort import long_cases
 
 SIZES = NodeCounts(3, 500, may_be_none=True)
-SIMULATED_ONLY = {"simulator-cpu", "simulator-memory"}
+SIMULATED_ONLY = {"simulator-cpu", "simulator-memory", "last-no-grace"}
 REAL_ONLY = {"cpu", "rss", "pss"}
 
 
@@ -230,6 +230,7 @@ def test_simulated_cluster_gives_every_curve_it_has() -> None:
     del found["simulator-memory"]  # eight nodes may fit into pages that were there before
     assert all(one.median > 0 for one in found.values())
     assert found["suspicion"].median < found["first"].median <= found["last"].median
+    assert found["last-no-grace"].median < found["first"].median
 
 
 @pytest.mark.end_to_end

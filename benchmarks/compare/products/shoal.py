@@ -27,7 +27,8 @@ class Shoal(Product):
     name = "shoal"
     may_be_plain = False
 
-    def __init__(self, *, all_serve_http: bool = False) -> None:
+    def __init__(self, *flags: str, all_serve_http: bool = False) -> None:
+        self._flags = flags
         self._all_serve_http = all_serve_http
 
     def why_not(self) -> str:
@@ -47,6 +48,7 @@ class Shoal(Product):
             *(sys.executable, "-m", "shoal", "agent", "--name", node.name, "--bind", node.address, "--log-json"),
             *("--http", f"127.0.0.1:{node.side_port}" if self.has_http(node.number) else "off"),
             *("--data-dir", str(node.directory / node.name), "--key-file", str(node.directory / KEY_FILE)),
+            *self._flags,
         ]
         for seed in node.seeds:
             command += ["--join", seed]
@@ -63,7 +65,7 @@ class Shoal(Product):
         return Observation(status, name) if status is not None and isinstance(name, str) else None
 
     def with_api(self) -> Product:
-        return Shoal(all_serve_http=True)
+        return Shoal(*self._flags, all_serve_http=True)
 
     def has_http(self, number: int) -> bool:
         return self._all_serve_http or number % 2 == 1

@@ -159,5 +159,15 @@ def test_compare_events(capsys: pytest.CaptureFixture[str]) -> None:
     assert [readings["shoal"][key] for key in ("steady_delivered", "burst_delivered", "burst_ordered")] == [100] * 3
 
 
+@pytest.mark.end_to_end
+@LINUX
+@pytest.mark.long
+def test_compare_shoal_with_other_settings(capsys: pytest.CaptureFixture[str]) -> None:
+    readings = _compare(capsys, "--peers", "", "--only", "no-grace", "--only", "watch")["shoal"]
+    assert 0 < readings["no_grace_last"] < 60
+    assert readings["watch_cpu_ratio"] == readings["watch_cpu"] / readings["no_watch_cpu"]
+    assert "kill_last" not in readings
+
+
 def _children(pid: int) -> list[int]:
     return [int(word) for word in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]

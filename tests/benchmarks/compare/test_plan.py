@@ -29,6 +29,11 @@ def test_plan_has_plain_clusters_of_peers_only() -> None:
     assert plain == ["serf", "kinship"] * 4
 
 
+def test_plan_runs_the_stages_with_other_settings_for_shoal_only() -> None:
+    turns = [(turn.kind, turn.product.name) for turn in _plan("no-grace", "watch", repetitions=1)]
+    assert turns == [("no-grace", "shoal"), ("watch", "shoal")] * 2
+
+
 def test_plan_of_starts_and_load_comes_without_cycles() -> None:
     """Starts are of the largest cluster; the time under load is cut into slices that all products take in turn."""
     plan = _plan(starts=2, hog_s=90.0)

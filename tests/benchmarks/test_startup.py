@@ -1,0 +1,20 @@
+"""`python -m benchmarks startup`."""
+
+import json
+import sys
+
+import pytest
+
+from shoal.benchmarks import startup
+from shoal.benchmarks.command import main
+
+
+@pytest.mark.end_to_end
+@pytest.mark.long
+@pytest.mark.skipif(sys.platform != "linux", reason="CPU time is read from Linux's /proc")
+def test_release_that_git_does_not_have_is_left_out(capsys, monkeypatch):
+    monkeypatch.setattr(startup, "RELEASE", "0" * 40)
+    assert main(["startup", "--tiny", "--json"]) == 0
+    figures = json.loads(capsys.readouterr().out)["figures"]
+    assert [one["name"] for one in figures] == ["shoal: agent", "shoal: members"]
+    assert all(one["median"] > 0 and one["at_most"] is None for one in figures)
