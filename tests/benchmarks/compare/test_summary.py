@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.benchmarks.compare.lifecycle import STAGES
-from shoal.benchmarks.compare.row import EVENTS, HOG, ROWS, STARTS, Row
+from shoal.benchmarks.compare.row import EVENTS, HOG, NO_GRACE, ROWS, STARTS, WATCH, Row
 from shoal.benchmarks.compare.summary import ComparisonSummary, Line, compare
 from shoal.benchmarks.compare.table import format_table
 from shoal.benchmarks.figure import figure
@@ -67,7 +67,7 @@ def test_plain_rows_take_our_sealed_traffic_and_need_a_peer() -> None:
 
 def test_rows_belong_to_stages_that_there_are() -> None:
     """Each row belongs to a stage that can be measured, and no two have one title."""
-    assert {row.stage for row in ROWS} == {*STAGES, EVENTS, STARTS, HOG}
+    assert {row.stage for row in ROWS} == {*STAGES, EVENTS, NO_GRACE, WATCH, STARTS, HOG}
     assert len({row.title for row in ROWS}) == len(ROWS)
 
 
