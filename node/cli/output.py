@@ -2,7 +2,6 @@
 
 import os
 import re
-import shutil
 import sys
 import time
 from collections.abc import Iterable, Sequence
@@ -53,7 +52,11 @@ def is_terminal() -> bool:
 def print_text(text: str, hanging: int = HANGING, *, err: bool = False) -> None:
     """Print a line that is already escaped, wrapping it on a terminal."""
     stream = sys.stderr if err else sys.stdout
-    lines = fold(text, shutil.get_terminal_size().columns, hanging) if stream.isatty() else [text]
+    lines = [text]
+    if stream.isatty():
+        from shutil import get_terminal_size  # shutil loads three compression libraries
+
+        lines = fold(text, get_terminal_size().columns, hanging)
     for line in lines:
         click.echo(line, err=err)
 

@@ -1,7 +1,6 @@
 """The top-level command: the command table and error reporting."""
 
 import os
-import platform
 import sys
 from collections.abc import Sequence
 from typing import Any, NoReturn
@@ -17,6 +16,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 
 EXIT_FAILED = 1
+PYTHON_VERSION = sys.version.split()[0]
 
 COMMANDS: dict[str, tuple[str, str]] = {
     "agent": ("shoal.node.cli.agent:agent", "Run a node in the foreground."),
@@ -107,7 +107,7 @@ class Commands(LazyGroup):
 
 
 def _version_line() -> str:
-    return f"shoal {VERSION} (Python {platform.python_version()})"
+    return f"shoal {VERSION} (Python {PYTHON_VERSION})"
 
 
 def _print_version(ctx: click.Context, _parameter: click.Parameter, is_asked: bool) -> None:
@@ -138,7 +138,7 @@ def version(as_json: bool) -> None:
       shoal version --json
     """
     if as_json:
-        print_json({"version": VERSION, "python": platform.python_version()})
+        print_json({"version": VERSION, "python": PYTHON_VERSION})
     else:
         click.echo(_version_line())
 
