@@ -38,7 +38,7 @@ def run_watch_cost(node_count: int, scale: ComparisonScale, report: Report) -> L
         with on.measuring_idle(), off.measuring_idle():
             for cluster in (watching, plain):
                 cluster.log_reader.read_for(scale.watch_s / 2)
-    readings = {}
+    readings: dict[str, float] = {}
     for key in {"cpu", "bytes"} & on.result.readings.keys():
         with_watch, without = on.result.readings[key], off.result.readings[key]
         readings |= {f"watch_{key}": with_watch, f"no_watch_{key}": without, f"watch_{key}_ratio": with_watch / without}
