@@ -78,7 +78,8 @@ def up(node_count: int, profile: str, base_dir: Path | None, keep: bool, once: b
     their data, unless you pass --base-dir or --keep. If the output is not a terminal, each change is printed as a line.
 
     Every node also serves the Consul API and DNS. The first node uses ports 8500 and 8600 if they are free. The
-    commands below the table show the actual ports, and a file to source that points `shoal` at the cluster.
+    commands below the table show the actual ports, and a file to source that points `shoal` at the cluster. The nodes
+    do not inherit your SHOAL_* environment variables.
 
     \b
     Examples:
