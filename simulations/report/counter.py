@@ -39,6 +39,7 @@ MEANINGS = {
     "suspicions": "times that a node suspected a member",
     "syncs": "syncs begun",
     "updates": "times that a node saw a member's record change",
+    "watches_closed": "open watch connections that the watched member or the network closed",
     "words_in": "reinstatements taken by nodes",
     "words_out": "revocations taken by nodes",
 }

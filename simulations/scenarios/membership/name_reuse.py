@@ -37,7 +37,7 @@ def draw(draft: Draft) -> None:
     _draw_apart(draft, nodes)
     at = CUT_S + HEALED_S * interval_s
     seed, dead, long_dead, holder = nodes[0], *draft.choose(3, nodes[0])
-    draft.at(at, Crash(dead))
+    draft.at(at, Crash(dead, host=True))  # an exited process might be failed before the newcomer asks
     draft.at(at + draft.between(0.1, 2.0), Start(seed, name=f"n{dead}"))
     draft.at(at + draft.between(0.0, 3.0), Start(draft.rng.choice((seed, seed, holder)), name=f"n{holder}"))
     draft.at(at, Crash(long_dead))

@@ -35,7 +35,7 @@ def draw(draft: Draft) -> None:
             keep_disk = draft.rng.random() < 0.8
             draft.at(at + 1.0, Crash(node))
             seed = None if keep_disk else draft.one(node)
-            draft.at(at + 1.0 + draft.between(0.1, 2.5), Restart(node, keep_disk=keep_disk, seed=seed))
+            draft.at(at + 1.0 + draft.between(0.1, 2.0), Restart(node, keep_disk=keep_disk, seed=seed))
     draft.lasts_s = 25.0
 
 

@@ -39,9 +39,11 @@ def test_forger_and_its_kin_harm_nobody(kind: str) -> None:
 
 
 def test_attackers_of_every_kind_come_in_each_seeds_plans() -> None:
-    """Four scenarios together have attackers of every kind, the loud ones last; their plans survive JSON."""
+    """Five scenarios together have attackers of every kind, the loud ones last; their plans survive JSON."""
     for seed in range(20):
-        plans = [SCENARIOS[name].plan(seed, 9) for name in ("forger", "liar", "revocation", "crowd")]
+        plans = [
+            SCENARIOS[name].plan(seed, 9) for name in ("forger", "liar", "revocation", "crowd", "malicious_watcher")
+        ]
         attacks = [[p.fault for p in plan.faults if isinstance(p.fault, Attack)] for plan in plans]
         assert {fault.kind for faults in attacks for fault in faults} == set(ATTACKERS)
         assert {fault.kind for fault in attacks[0][-len(LOUD) :]} == set(LOUD)

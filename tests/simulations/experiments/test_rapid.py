@@ -18,12 +18,12 @@ def test_bootstrap_is_complete() -> None:
 
 
 def test_crash_is_found_by_all() -> None:
-    """One in a hundred dies; all others know it, after 0.6 of the shortest suspicion, and nobody else is removed."""
+    """One in a hundred dies; all others know it, after the restart grace period, and nobody else is removed."""
     found = run_setup(SETUPS["crash"], 100, 1, 40.0)
     assert found.faulty == 1
     assert found.first_seen_s is not None
     assert found.all_seen_s is not None
-    assert 4.8 < found.first_seen_s <= found.all_seen_s
+    assert 2.2 <= found.first_seen_s <= found.all_seen_s
     assert (found.healthy_removed, found.faulty_removed) == (0, 99)
 
 
