@@ -45,7 +45,8 @@ class CrowdTransport(ObjectTransport):
 
 def crowded(size: int, seed: int) -> tuple[World, list[Node]]:
     """Return a settled cluster of five, into whose lists a crowd was gossiped a few seconds ago."""
-    world = World(seed, Settings.lan(), transport=CrowdTransport)
+    # Watch connections would reveal the crash without any probe.
+    world = World(seed, Settings.lan(watch_connections=False), transport=CrowdTransport)
     nodes = world.cluster(5)
     world.run(BEFORE_S)
     signers = [made_up_signer(world, nodes[4], number) for number in range(size)]

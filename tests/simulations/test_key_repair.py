@@ -109,7 +109,7 @@ def test_idle_cluster_sends_nothing_about_keys(monkeypatch):
 
 
 def test_revoked_and_excluded_members_are_sent_no_key(monkeypatch):
-    """Both keep showing the old key while a paused member holds the rotation open."""
+    """Both keep showing the old key while a member that rejects the new one holds the rotation open."""
     world, transport, nodes = cluster(5, Settings.lan())
     revoked = nodes[4]
     world.revoke(nodes[0], revoked.id)
@@ -117,7 +117,8 @@ def test_revoked_and_excluded_members_are_sent_no_key(monkeypatch):
     latecomer = world.add()
     world.join(latecomer, nodes[1])
     world.run(3.0)
-    sent = watch_sends(world, monkeypatch, lambda _, send: send.to != nodes[3].id or not key_changes(send.packet))
+    sent = watch_sends(world, monkeypatch)
+    monkeypatch.setattr(nodes[3].engine.keys, "accepts", lambda *_: False)
     transport.keys.rotate(nodes[0])
     world.run(45.0)
     key_id = transport.keyring(nodes[0]).primary

@@ -32,6 +32,7 @@ def draw(draft: Draft) -> None:
     """Draw ten quiet minutes, and then the crowd, a change and a death."""
     need(draft, 5)
     settle_in(draft, "lan")
+    draft.settings["watch_connections"] = draft.seed % 2 == 1  # without them, only probes can find the death
     size = round(positive(draft, "size", SIZE))
     attacker, changed, dead = draft.choose(3)
     share = max(1.0, size / SIZE)

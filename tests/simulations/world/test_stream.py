@@ -32,6 +32,7 @@ def test_stream_given_up_is_reported_closed_and_never_open(
         events.append((stream, reason))
         return []
 
+    one.engine.prober.stop()  # with the handlers replaced, nothing would close the stream of a probe
     monkeypatch.setattr(one.engine, "handle_stream_opened", opened)
     monkeypatch.setattr(one.engine, "handle_stream_closed", closed)
     world.pause(other, paused_s)
