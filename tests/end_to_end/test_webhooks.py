@@ -91,7 +91,7 @@ def test_kills_between_event_and_delivery_lose_nothing(cluster, receiver):
     Half of the kills come just after the agent has shown the event to a reader, when its cursor is certainly stored.
     The others come at a random moment while the event arrives.
     """
-    sender = cluster.make("n1")
+    sender = cluster.make("n1", "--restart-grace", "1m")  # n2 stays a member, however slowly it restarts
     agent = cluster.make("n2", "--event-handler", f"user=http://127.0.0.1:{receiver.server_port}/")
     cluster.start_made()
     rng, names = random.Random(1), [f"event-{number}" for number in range(KILLS)]
