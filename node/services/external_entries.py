@@ -43,6 +43,8 @@ class ExternalEntries:
         """Digests of the winning checks, by node."""
         self.changed = trio.Event()
         """Set when an entry changes, or a member joins, fails or leaves. The external registry resets it."""
+        self.holder_lost = trio.Event()
+        """Set when a member that holds entries fails or leaves. The external registry resets it."""
 
     def __bool__(self) -> bool:
         """Return whether any member publishes an entry."""

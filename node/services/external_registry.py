@@ -146,10 +146,11 @@ class ExternalRegistry:
         """Reconcile after each change of an entry or of a member's status, until canceled."""
         while True:
             await self._entries.changed.wait()
-            self._entries.changed = trio.Event()
+            self._entries.changed, self._entries.holder_lost = trio.Event(), trio.Event()
             if self._entries:
                 await self.reconcile()
-                await trio.sleep(RECONCILE_INTERVAL_S)
+                with trio.move_on_after(RECONCILE_INTERVAL_S):
+                    await self._entries.holder_lost.wait()  # its entries are lost if it is pruned before a takeover
                 async with self._lock:  # the entries of a removed member go over several loop iterations
                     await self._refresh_manifests()
 

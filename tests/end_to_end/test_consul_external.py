@@ -25,7 +25,7 @@ DB: dict[str, Any] = {
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Run three nodes."""
-    with running_consul_cluster(tmp_path_factory.mktemp("external"), 3) as trio:
+    with running_consul_cluster(tmp_path_factory.mktemp("external"), 3, "--restart-grace", "0") as trio:
         yield trio
 
 
@@ -53,7 +53,8 @@ def test_external_node_belongs_to_all_agents(cluster: Cluster) -> None:
     wait_catalog("by its name in any case", first, "catalog/node/db1", lambda found: found["Node"]["Node"] == "Db1")
 
     write(second, "register", {**DB, "Service": {"Service": "pg", "Port": 5433}})
-    wait_catalog("the later one counts", third, path, lambda found: ports(found) == [5433], SEEN_TIMEOUT_S)
+    for agent in (first, third):
+        wait_catalog("the later one counts", agent, path, lambda found: ports(found) == [5433], SEEN_TIMEOUT_S)
 
     second.kill()
     wait_catalog("n2 has failed", first, "health/state/critical", bool, SEEN_TIMEOUT_S)
