@@ -126,8 +126,9 @@ class Gossiper:
     ) -> None:
         """Send a request, or a size-limited response, to an unverified address. A ping in it verifies the address."""
         context, proofs = self._context, self.proofs
-        asked = next((message for message in messages if isinstance(message, Ping | PingReq | TwinPing)), None)
-        if asked is not None or any(type(message) in (ShowKeys, RecordReq) for message in messages):
+        # A ping-req is no challenge: later pings would reuse its number, and their acks would pass for relayed ones.
+        asked = next((message for message in messages if isinstance(message, Ping | TwinPing)), None)
+        if asked is not None or any(type(message) in (PingReq, ShowKeys, RecordReq) for message in messages):
             packed = self._pack(now, to, len(messages), claims, introduce=introduce, piggyback=False) if claims else ()
             if asked is not None:
                 proofs.record_challenge(to, asked.number, address)

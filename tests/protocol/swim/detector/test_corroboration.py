@@ -375,3 +375,18 @@ REFUSED = PathTried(PathKind.STREAM, PathResult.REFUSED)
 def test_member_is_gone_if_its_port_refuses_and_relays_get_no_answer(paths: tuple[PathTried, ...], gone: bool) -> None:
     """A member is gone if its port refuses connections, a relay (if there is one) sent a nack, and nothing answered."""
     assert is_gone(paths) is gone
+
+
+def test_a_relays_ack_to_an_address_challenge_does_not_vouch_for_the_suspect():
+    engine, _ = accused()
+    engine.gossip.proofs.credit = lambda _: 1_000  # no address is proven, as on a node that has just joined
+    now, stream = dial_out(engine)
+    asked = engine.handle_port_refused(now, stream, "connection refused")
+    relay = next(who for who in CROWD if who.id in requests(asked))
+
+    (challenge,) = pings(deliver_message(engine, now, Ping(7), sender=relay), relay)
+    deliver_message(engine, now, Ack(challenge.number, None), sender=relay)
+    nack_all(engine, now, asked)
+    advance(engine, GONE_S + 0.01)
+
+    assert status(engine, SUBJECT) is Status.FAILED
