@@ -77,7 +77,7 @@ def test_plan_concerns_nodes_that_there_are(name: str) -> None:
 @pytest.mark.parametrize("name", long_except(OWN, "crash", "facts", "key_rotation", "partition_heal"))
 def test_same_plan_has_the_same_digest(name: str) -> None:
     """A plan that is carried out twice has the same digest."""
-    plan = SCENARIOS[name].plan(2, 6 if name == "user_events" else 5)
+    plan = SCENARIOS[name].plan(2, 6 if name in ("user_events", "process_exit") else 5)
     one, other = (Run(plan, SCENARIOS[name]).carry_out("") for _ in range(2))
     assert (one.digest, one.events, one.counts) == (other.digest, other.events, other.counts)
 
