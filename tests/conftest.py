@@ -119,3 +119,9 @@ def _no_settings_from_the_shell(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in list(os.environ):
         if name.startswith("SHOAL_") or name in NOT_FOR_TESTS:
             monkeypatch.delenv(name)
+
+
+@pytest.fixture(autouse=True)
+def _no_data_directory_of_the_user(monkeypatch, tmp_path_factory):
+    """Keep commands from reading the token or database of an agent that the developer has run."""
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path_factory.getbasetemp() / "data-home"))
