@@ -176,14 +176,17 @@ class DatagramCipher:
     ) -> bytes:
         """Return the datagram that carries `payload` to a peer.
 
-        It is an introduction until the peer has responded, unless `is_plain` is set.
+        It is an introduction until the peer has responded, unless `is_plain` is set or the payload leaves no room for
+        the record. That happens when `forget_answer` is called between packing and sealing a payload.
 
         Raises:
-            InvalidRequest: the payload is longer than `payload_max` allows.
+            InvalidRequest: the payload does not fit a datagram, or is too long for a peer that only introduced itself.
             MalformedMessage: the peer's key is invalid.
         """
         session = self._session(peer_id, peer_public_key)
         capacity, introduces = (PAYLOAD_MAX, False) if is_plain else self._capacity(session, len(own_record_raw))
+        if len(payload) > capacity and not session.introduction_size:
+            capacity, introduces = PAYLOAD_MAX, False
         if len(payload) > capacity:
             raise InvalidRequest(f"a payload of {len(payload)} bytes, here at most {capacity}")
         key_id, key = session.send_key()

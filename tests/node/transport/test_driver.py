@@ -250,3 +250,25 @@ async def test_driver_answers_a_peer_of_a_later_version() -> None:
     assert b.engine.context.counters.unknown_messages == {200: 2}
     assert not any(b.driver.drops.values())
     assert b.deliver(a) >= 2
+
+
+@pytest.mark.parametrize("is_full_first", [True, False])
+async def test_full_packet_is_sent_in_the_same_step_as_an_introduction(is_full_first: bool) -> None:
+    """One step may fill a datagram for a peer and also go back to introductions. Neither datagram is dropped."""
+    a = NodeHarness("a", 1)
+    b = NodeHarness("b", 2, a.keyring)
+    a.meet(b)
+    to = b.identity.id
+    a.driver.perform([Send(to, b.address, Packet((Ping(1),)))])
+    while a.deliver(b) + b.deliver(a):
+        pass
+    claim, room = Claim(a.engine.local.record), a.engine.gossip.room(to, False)
+    full = Packet((), (claim,))
+    while len(encode_packet(larger := Packet((), (*full.claims, claim)))) <= room:
+        full = larger
+    assert len(encode_packet(full)) > a.engine.gossip.room(to, True)
+
+    sends = [Send(to, b.address, full), Send(to, b.address, Packet((Ping(2),)), introduce=True)]
+    a.driver.perform(sends if is_full_first else sends[::-1])
+    assert a.deliver(b) == 2
+    assert not any(b.driver.drops.values())

@@ -116,18 +116,19 @@ def test_datagram_answer_is_never_longer_than_the_introduction() -> None:
 
 @given(st.integers(0, PAYLOAD_MAX), st.booleans(), st.sampled_from([0, 100, 200]))
 def test_datagram_room_is_exact(size: int, answered: bool, padding: int) -> None:
-    """A payload of `payload_max` bytes fits a datagram of 1,400 bytes, and a larger one raises InvalidRequest."""
+    """A payload of `payload_max` bytes fits a datagram of 1,400 bytes, and a larger one goes without the record."""
     one, other = make_pair() if answered else (Node("one"), Node("other"))
     one.learn(other)
     one.record = make_record(one.identity, one.keyring.cluster_id, "one", padding=padding)
     room = one.gate.payload_max(other.id, len(one.record.raw))
     overhead = SEALED_OVERHEAD if answered else INTRODUCTION_OVERHEAD + len(one.record.raw)
     assert room == DATAGRAM_SIZE_MAX - overhead
-    if size > room:
-        with pytest.raises(InvalidRequest):
-            one.seal(other, bytes(size))
-        return
+    with pytest.raises(InvalidRequest):
+        one.seal(other, bytes(PAYLOAD_MAX + 1))
     datagram = one.seal(other, bytes(size))
+    if size > room:
+        assert (datagram[1], len(datagram)) == (KIND_SEALED, SEALED_OVERHEAD + size)
+        return
     assert len(datagram) == max(overhead + size, 0 if answered else INTRODUCTION_SIZE_MIN)
     assert opened(other, datagram).payload == bytes(size)
 
