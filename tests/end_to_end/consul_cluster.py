@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
+from shoal.protocol.catalog.check import is_pending_id
 from tests.end_to_end.agent_process import SEEN_TIMEOUT_S, AgentProcess, wait_until
 from tests.end_to_end.cluster import Cluster
 
@@ -91,3 +92,8 @@ def running_consul_cluster(directory: Path, count: int, *options: str) -> Iterat
         yield cluster
     finally:
         cluster.take_down()
+
+
+def has_all_checks(entries: list[dict[str, Any]]) -> bool:
+    """Return whether a health response lists an instance, and no placeholder for a check that is still on its way."""
+    return bool(entries) and not any(is_pending_id(check["CheckID"]) for entry in entries for check in entry["Checks"])

@@ -12,7 +12,7 @@ import pytest
 from tests.clients.client_process import ClientError, ClientProcess, running_client
 from tests.end_to_end.agent_process import AgentProcess, wait_until
 from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import consul_port, get, put, running_consul_cluster
+from tests.end_to_end.consul_cluster import consul_port, get, has_all_checks, put, running_consul_cluster
 
 pytestmark = pytest.mark.end_to_end
 
@@ -112,7 +112,8 @@ def test_services(name: str, client: ClientProcess, reader: ClientProcess) -> No
     assert held["Meta"] == meta.get("meta", {})
     assert client.call("agent.checks")[f"service:{id}"]["Status"] == "critical"
 
-    index, (entry,) = wait_for("node 3 has it", lambda: reader.call("health.service", "web"), lambda found: found[1])
+    wait_for("node 3 has it", lambda: reader.call("health.service", "web")[1], has_all_checks)
+    index, (entry,) = reader.call("health.service", "web")
     assert int(index) > 0
     assert (entry["Node"]["Node"], entry["Service"]["ID"]) == ("n1", id)
     assert checks_of(entry) == {f"service:{id}": "critical", "serfHealth": "passing"}
@@ -175,7 +176,7 @@ def test_checks_of_each_kind(client: ClientProcess, cluster: Cluster, name: str)
 def test_maintenance(client: ClientProcess, reader: ClientProcess) -> None:
     """Maintenance of a service and of the node is switched with Python's True and False; its notes are the reason."""
     client.call("agent.service.register", "shop", service_id="shop-1")
-    wait_for("node 3 has it", lambda: reader.call("health.service", "shop")[1], bool)
+    wait_for("node 3 has it", lambda: reader.call("health.service", "shop")[1], has_all_checks)
     for ask, id in (
         (("agent.service.maintenance", "shop-1"), "_service_maintenance:shop-1"),
         (("agent.maintenance",), "_node_maintenance"),
@@ -244,22 +245,26 @@ def test_external_node_is_registered_by_clients(client: ClientProcess, reader: C
 
 def test_watch_loop_sees_every_change(client: ClientProcess, reader: ClientProcess, name: str) -> None:
     """The loop of index and wait that these clients are written for gets each change, with a growing index above 0."""
-    client.call("agent.service.register", "clock", check={"$check": ["ttl", "60s"]})
-    index, _ = wait_for("it is there", lambda: reader.call("health.service", "clock"), lambda found: found[1])
-    indexes = [int(index)]
-    for status in ("passing", "warning", "critical", "passing"):
-        reader.begin("health.service", "clock", index=index, wait="10s")
-        verb = {"passing": "pass", "warning": "warn", "critical": "fail"}[status]
-        client.call(f"agent.check.ttl_{verb}", "service:clock", notes=f"{name} {len(indexes)}")
-        index, (entry,) = reader.finish()
-        assert checks_of(entry)["service:clock"] == status
-        indexes.append(int(index))
-    reader.begin("health.service", "clock", index=index, wait="10s")
-    client.call("agent.service.deregister", "clock")
-    indexes.append(int(reader.finish()[0]))
+    indexes = [int(reader.call("health.service", "clock")[0])]
+
+    def change(call: str, *args: Any, shows: str | None, **options: Any) -> None:
+        """Make a change and watch until it shows. A service and its check may reach the reader one at a time."""
+        expected = [] if shows is None else [{"service:clock": shows, "serfHealth": "passing"}]
+        reader.begin("health.service", "clock", index=indexes[-1], wait="10s")
+        client.call(call, *args, **options)
+        while True:
+            index, entries = reader.finish()
+            assert int(index) > indexes[-1], f"{call} did not wake the query: {entries}"
+            indexes.append(int(index))
+            if [checks_of(entry) for entry in entries] == expected:
+                return
+            reader.begin("health.service", "clock", index=index, wait="10s")
+
+    change("agent.service.register", "clock", check={"$check": ["ttl", "60s"]}, shows="critical")
+    for verb, status in (("pass", "passing"), ("warn", "warning"), ("fail", "critical"), ("pass", "passing")):
+        change(f"agent.check.ttl_{verb}", "service:clock", notes=f"{name} {len(indexes)}", shows=status)
+    change("agent.service.deregister", "clock", shows=None)
     assert indexes[0] > 0
-    assert indexes == sorted(set(indexes))
-    assert reader.call("health.service", "clock")[1] == []
     unchanged, _ = reader.call("health.service", "clock", index=indexes[-1], wait="50ms")
     assert int(unchanged) == indexes[-1]
 

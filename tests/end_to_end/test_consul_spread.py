@@ -15,6 +15,7 @@ from tests.end_to_end.consul_cluster import (
     Reply,
     consul,
     get,
+    has_all_checks,
     print_figure,
     put,
     running_consul_cluster,
@@ -44,6 +45,11 @@ def first(cluster: Cluster) -> AgentProcess:
 def third(cluster: Cluster) -> AgentProcess:
     """Return the node where the catalog is read."""
     return cluster.agent("n3")
+
+
+def statuses(entries: list[dict[str, Any]]) -> dict[str, str]:
+    """Return the status of each check in a health response."""
+    return {check["CheckID"]: check["Status"] for entry in entries for check in entry["Checks"]}
 
 
 class Blocked:
@@ -85,10 +91,8 @@ def test_registration_reaches_a_third_node_within_a_second(first: AgentProcess, 
         put(first, path, body, **params)
         took[what] = wait_catalog(what, third, "health/service/web", is_so, SEEN_WITHIN_S)
 
-    def statuses(entries: list[dict[str, Any]]) -> dict[str, str]:
-        return {check["CheckID"]: check["Status"] for entry in entries for check in entry["Checks"]}
-
-    change("service", "agent/service/register", service("web", Tags=["v1"], Meta={"a": "b"}), lambda found: found)
+    web = service("web", Tags=["v1"], Meta={"a": "b"})
+    change("service", "agent/service/register", web, has_all_checks)
     (entry,) = get(third, "health/service/web")
     assert entry["Node"]["Node"] == "n1"
     assert (entry["Service"]["Tags"], entry["Service"]["Meta"], entry["Service"]["Port"]) == (["v1"], {"a": "b"}, 8000)
@@ -117,16 +121,18 @@ def test_blocked_queries_wake_for_every_change(first: AgentProcess, third: Agent
     """A blocking query on node 3 is answered for each change of a service on node 1, with a larger index each time."""
     path = "health/service/clock"
     indexes = [consul(third, "GET", path).index]
-    changes: list[tuple[str, Any]] = [
-        ("agent/service/register", service("clock")),
-        ("agent/check/fail/service:clock", None),
-        ("agent/check/pass/service:clock", None),
-        ("agent/check/register", {"Name": "second", "ServiceID": "clock", "TTL": "9s"}),
-        ("agent/check/deregister/second", None),
-        ("agent/service/deregister/clock", None),
+    passing = {"serfHealth": "passing", "service:clock": "passing"}
+    second = {"Name": "second", "ServiceID": "clock", "TTL": "9s"}
+    changes: list[tuple[str, Any, dict[str, str]]] = [
+        ("agent/service/register", service("clock"), passing),
+        ("agent/check/fail/service:clock", None, passing | {"service:clock": "critical"}),
+        ("agent/check/pass/service:clock", None, passing),
+        ("agent/check/register", second, passing | {"second": "critical"}),
+        ("agent/check/deregister/second", None, passing),
+        ("agent/service/deregister/clock", None, {}),
     ]
     delays = []
-    for change, body in changes:
+    for change, body, expected in changes:
         blocked = Blocked(third, path, indexes[-1])
         time.sleep(0.1)  # a query that is sent before the change, not after it
         assert blocked.waits, f"before {change}: {blocked.answer()}"
@@ -135,6 +141,10 @@ def test_blocked_queries_wake_for_every_change(first: AgentProcess, third: Agent
         reply = blocked.answer()
         delays.append(round(blocked.ended_at - began, 3))
         indexes.append(reply.index)
+        while statuses(reply.json()) != expected:  # a service and its checks may arrive one at a time
+            reply = Blocked(third, path, indexes[-1]).answer()
+            assert reply.index > indexes[-1], f"{change} did not arrive: {reply.json()}"
+            indexes.append(reply.index)
     assert indexes[0] > 0
     assert indexes == sorted(set(indexes)), "the index grows with each change"
     assert reply.json() == []
@@ -148,7 +158,7 @@ def test_blocked_query_without_news_ends_after_its_wait(first: AgentProcess, thi
     Changes of other services do not end it.
     """
     put(first, "agent/service/register", service("still"))
-    wait_catalog("it is there", third, "health/service/still", bool)
+    wait_catalog("it is there", third, "health/service/still", has_all_checks)
     index = consul(third, "GET", "health/service/still").index
     began = time.monotonic()
     blocked = Blocked(third, "health/service/still", index, "1s")
@@ -176,7 +186,7 @@ def test_kill_and_leave_are_in_the_catalog(cluster: Cluster, first: AgentProcess
     """
     second = cluster.agent("n2")
     put(second, "agent/service/register", service("mortal"))
-    wait_catalog("it is there", first, "health/service/mortal", bool)
+    wait_catalog("it is there", first, "health/service/mortal", has_all_checks)
     index = consul(first, "GET", "health/service/mortal").index
     second.kill()
     began = time.monotonic()
