@@ -1,13 +1,14 @@
 """A cluster of real processes: what idle members cost, how a change spreads, how a death is detected.
 
-Only the first agent serves HTTP, as the way to change its tags: the HTTP stack is 20 MiB of each process that has
-it, whatever the cluster's size. All times are from the agents' logs, which have one clock.
+Only the first agent serves HTTP, as the way to change its tags: the HTTP stack adds the same memory to a process
+whatever the cluster's size. All times are from the agents' logs, which have one clock.
 
 Measure on a machine with nothing else to do: long waits for a core move coordinates until members have found each other
 near, and a moved coordinate is published to all.
 """
 
 import math
+import os
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -28,6 +29,13 @@ from shoal.simulations.processes.private_network import PrivateNetwork, why_no_n
 
 BATCH = 10
 """Started together; more only wait for each other's imports."""
+BATCH_WORK_MAX = 500
+"""New agents times running agents, each of which handles every join. Larger bursts saturate a small machine: probes
+time out, and gossiping the suspicions keeps it overloaded."""
+BUSY_SHARE_MAX = 0.5
+"""The next batch waits until the agents use less than this share of the cores."""
+BUSY_WINDOW_S = 0.5
+BUSY_WAIT_MAX_S = 15.0
 POLL_S = 0.1
 """Times come from the logs, so a look may be late."""
 KNOWN_MAX_S = 60.0
@@ -35,8 +43,8 @@ MAX_PER_NODE_S = 0.5
 """Each that starts is work for all that are there."""
 QUIET_S = 3.0
 """Between two changes, until broadcasts of the first have ended."""
-START_S = 0.25
-"""Wall time per agent, ten at once on two cores."""
+START_S = 0.9
+"""Wall time per agent on two cores, including the pauses between batches."""
 PATIENCE = 4.0
 """Times the formula's value, and then some seconds: what takes longer is reported as missing."""
 PATIENCE_S = 20.0
@@ -69,13 +77,24 @@ class RealCluster:
     def _start(self, nodes: int) -> None:
         agents = self.cluster.agents
         while len(agents) < nodes:
-            for _ in range(min(BATCH if agents else 1, nodes - len(agents))):
+            if len(agents) > BATCH:
+                self._wait_calm()
+            batch = max(1, min(BATCH, BATCH_WORK_MAX // len(agents))) if agents else 1
+            for _ in range(min(batch, nodes - len(agents))):
                 self.cluster.spawn(has_http=not agents)
             self._wait_all("listening", lambda agent: bool(agent.logged("listening")), START_TIMEOUT_S, nodes)
         self.witness.wait_listening()
         others = len(agents) - 1
         took_s = self._wait_all("aware of each other", lambda agent: _joined_count(agent) >= others, KNOWN_MAX_S, nodes)
         self._progress.report(f"converged {took_s:.1f} s after the last start")
+
+    def _wait_calm(self) -> None:
+        """Wait until the agents have absorbed the last batch, for `BUSY_WAIT_MAX_S` at most."""
+        until = time.monotonic() + BUSY_WAIT_MAX_S
+        while time.monotonic() < until:
+            self.cluster.check_running()
+            if sum(_cpu_shares(self.cluster.agents, BUSY_WINDOW_S)) < BUSY_SHARE_MAX * len(os.sched_getaffinity(0)):
+                return
 
     def _wait_all(self, what: str, is_ready: Callable[[AgentProcess], bool], least_s: float, nodes: int) -> float:
         """Wait until all agents are ready, `least_s` and half a second per node at most; return the seconds it took."""
@@ -169,14 +188,8 @@ def _idle(cluster: RealCluster, for_s: float, progress: Progress, *, is_counted:
     quiet = cluster.cluster.agents[1:]
     read = partial(read_carried, quiet[0].pid) if is_counted else partial(_read_own, cluster.witness)
     sent_at, sent = time.monotonic(), read()
-    before = [_stamped(agent) for agent in quiet]
-    time.sleep(for_s)
-    after = [_stamped(agent) for agent in quiet]
+    cpu = [share * 1e3 for share in _cpu_shares(quiet, for_s)]
     passed_s, sent_after = time.monotonic() - sent_at, read()
-    cpu = [
-        used.cpu_s_since(used_then) * 1e3 / (now - then)
-        for (then, used_then), (now, used) in zip(before, after, strict=True)
-    ]
     memory = [read_memory_mib(agent.pid) for agent in quiet]
     yield "cpu", figure("cpu", "ms/s", cpu)
     yield "rss", figure("rss", "MiB", [rss for rss, _ in memory])
@@ -230,6 +243,16 @@ def _kills(cluster: RealCluster, count: int, progress: Progress) -> Founds:
     if last:
         for key, times in (("suspicion", suspected), ("first", first), ("last", last)):
             yield key, figure(key, "s", times)
+
+
+def _cpu_shares(agents: list[AgentProcess], for_s: float) -> list[float]:
+    """Wait for `for_s` seconds, and return the share of one core that each agent used meanwhile."""
+    before = [_stamped(agent) for agent in agents]
+    time.sleep(for_s)
+    after = [_stamped(agent) for agent in agents]
+    return [
+        used.cpu_s_since(used_then) / (now - then) for (then, used_then), (now, used) in zip(before, after, strict=True)
+    ]
 
 
 def _stamped(agent: AgentProcess) -> tuple[float, Used]:
