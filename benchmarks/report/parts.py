@@ -139,4 +139,4 @@ PARTS = {
     "dns": Part("dns", "", _read_figures, is_optional=True),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
-"""Sized so that all of them together take about 24 minutes on two cores."""
+"""Sized so that all of them together take about half an hour on two cores."""
