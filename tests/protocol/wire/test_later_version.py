@@ -5,7 +5,7 @@ from typing import Any
 
 import msgpack
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import MalformedMessage
@@ -27,7 +27,7 @@ from shoal.protocol.wire.message import (
     Unknown,
 )
 from shoal.protocol.wire.packet import decode_packet, encode_message, encode_packet
-from shoal.protocol.wire.statement import SIGNATURE_SIZE, Statement, decode_statement
+from shoal.protocol.wire.statement import CAPABILITIES, SIGNATURE_SIZE, Statement, decode_statement
 from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from tests.effort import examples
 from tests.protocol.swim.bench import ME, PEER, SUBJECT, started
@@ -46,8 +46,8 @@ values = st.recursive(
 more_fields = st.lists(values, max_size=8)
 statements = st.sampled_from(
     [
-        ME.record(7, tags={"role": "web"}),
-        ME.record(7, has_left=True),
+        ME.record(7, tags={"role": "web"}, capabilities=CAPABILITIES),  # or the first added field would be read as them
+        ME.record(7, has_left=True, capabilities=CAPABILITIES),
         ME.accuse(SUBJECT.id, 3),
         ME.evict(SUBJECT.id, 3, prune=True),
         ME.revoke(SUBJECT.id, 9),
@@ -77,6 +77,7 @@ def test_more_fields_of_a_stream_message_are_ignored(message: StreamMessage, mor
 
 
 @given(statements, more_fields)
+@example(ME.record(7, capabilities=CAPABILITIES), [1])
 def test_more_fields_of_a_statement_are_carried(statement: Statement, more: list[Any]) -> None:
     """A statement with more fields has the values of the one without them, and keeps its bytes."""
     raw = extend(ME, statement, more)
@@ -123,7 +124,7 @@ def test_engine_counts_an_unknown_message_and_answers_the_ping_beside_it() -> No
 @given(more_fields)
 def test_record_with_more_fields_is_relayed_and_hashed_by_its_bytes(more: list[Any]) -> None:
     """A node gossips an extended record unchanged, and two that hold it have equal views, in whatever order it came."""
-    later = decode_statement(extend(PEER, PEER.record(9), more))
+    later = decode_statement(extend(PEER, PEER.record(9, capabilities=CAPABILITIES), more))
     nodes = [started(ME, None, PEER.record(8)), started(ME, None)]
     for node in nodes:
         node.handle_packet(1.0, SUBJECT.id, Packet((), (Claim(later),)))
