@@ -44,9 +44,10 @@ values = st.recursive(
     max_leaves=6,
 )  # fmt: skip
 more_fields = st.lists(values, max_size=8)
+# The records have capabilities, because a record's first optional field is decoded as its capability set.
 statements = st.sampled_from(
     [
-        ME.record(7, tags={"role": "web"}, capabilities=CAPABILITIES),  # or the first added field would be read as them
+        ME.record(7, tags={"role": "web"}, capabilities=CAPABILITIES),
         ME.record(7, has_left=True, capabilities=CAPABILITIES),
         ME.accuse(SUBJECT.id, 3),
         ME.evict(SUBJECT.id, 3, prune=True),
