@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import click
 
-from shoal.node.cli.lazy_group import LazyGroup
+from shoal.cli.lazy_group import LazyGroup
 
 INTERRUPTED = 130
 """128 + SIGINT, as shells report it."""

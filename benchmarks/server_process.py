@@ -5,7 +5,7 @@ import subprocess
 import sys
 from typing import Self
 
-from shoal.node.client.http import Client
+from shoal.client.http import Client
 from shoal.simulations.processes.child import start_child
 
 START_MAX_S = 60.0

@@ -19,8 +19,8 @@ from shoal.benchmarks.arguments import json_option, tiny_option
 from shoal.benchmarks.compare.products.node_process import NodeProcess
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.benchmarks.process_cost import read_used
-from shoal.node.client.error import ClientError
-from shoal.node.client.http import Client
+from shoal.client.error import ClientError
+from shoal.client.http import Client
 from shoal.node.storage.key_file import write_key_file
 from shoal.simulations.machine import ROOT, this_machine
 from shoal.simulations.processes.child import child_environ, signals_interrupt

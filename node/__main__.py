@@ -1,6 +1,6 @@
 """Run the command line: `python -m shoal.node` is `shoal`."""
 
-from shoal.node.cli import main
+from shoal.cli import main
 
 if __name__ == "__main__":
     main()

@@ -21,14 +21,14 @@ import os.path
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from shoal.node.client.async_client import AsyncClient as AsyncClient
-    from shoal.node.client.error import ClientError as ClientError
-    from shoal.node.client.http import Client as Client
+    from shoal.client.async_client import AsyncClient as AsyncClient
+    from shoal.client.error import ClientError as ClientError
+    from shoal.client.http import Client as Client
+    from shoal.embedding.trio_node import Node as Node
+    from shoal.embedding.trio_node import open_node as open_node
     from shoal.node.cluster.seeds import JoinRefused as JoinRefused
     from shoal.node.config.config import Config as Config
     from shoal.node.config.parse import ConfigError as ConfigError
-    from shoal.node.embedding.trio_node import Node as Node
-    from shoal.node.embedding.trio_node import open_node as open_node
     from shoal.node.events.event import CheckChange as CheckChange
     from shoal.node.events.event import ServiceChange as ServiceChange
     from shoal.node.events.event import ServiceChangeKind as ServiceChangeKind
@@ -63,15 +63,15 @@ if not os.path.isdir(f"{__path__[0]}/node"):  # noqa: PTH112 (pathlib is slow to
     __path__.append(os.path.dirname(__path__[0]))  # noqa: PTH120
 
 _MODULES = {
-    "AsyncClient": "shoal.node.client.async_client",
+    "AsyncClient": "shoal.client.async_client",
     "Backpressure": "shoal.node.messaging.values",
     "Change": "shoal.protocol.swim.effects",
     "ChangeKind": "shoal.protocol.swim.effects",
     "CheckChange": "shoal.node.events.event",
     "CheckDefinition": "shoal.protocol.catalog.definition",
     "CheckStatus": "shoal.protocol.catalog.check",
-    "Client": "shoal.node.client.http",
-    "ClientError": "shoal.node.client.error",
+    "Client": "shoal.client.http",
+    "ClientError": "shoal.client.error",
     "Config": "shoal.node.config.config",
     "ConfigError": "shoal.node.config.parse",
     "EventFilter": "shoal.node.messaging.values",
@@ -80,7 +80,7 @@ _MODULES = {
     "JoinRefused": "shoal.node.cluster.seeds",
     "Member": "shoal.protocol.swim.members.member",
     "Message": "shoal.node.messaging.values",
-    "Node": "shoal.node.embedding.trio_node",
+    "Node": "shoal.embedding.trio_node",
     "NodeEnded": "shoal.node.node",
     "Query": "shoal.node.messaging.responding",
     "QueryAck": "shoal.node.messaging.values",
@@ -97,7 +97,7 @@ _MODULES = {
     "UnknownMember": "shoal.node.messaging.values",
     "UnsupportedMember": "shoal.node.messaging.values",
     "UserEvent": "shoal.node.messaging.values",
-    "open_node": "shoal.node.embedding.trio_node",
+    "open_node": "shoal.embedding.trio_node",
 }
 
 __all__ = [

@@ -5,10 +5,10 @@ async with shoal.aio.Cluster(config) as cluster:
         print(change)
 """
 
-from shoal.node.embedding.aio import Changes, Cluster, Query, Stream
-from shoal.node.embedding.change import Lost, MemberChange
-from shoal.node.embedding.instance import Instance
-from shoal.node.embedding.member import Member
+from shoal.embedding.aio import Changes, Cluster, Query, Stream
+from shoal.embedding.change import Lost, MemberChange
+from shoal.embedding.instance import Instance
+from shoal.embedding.member import Member
 from shoal.node.events.event import CheckChange, ServiceChange
 from shoal.node.messaging.values import (
     EventsLost,

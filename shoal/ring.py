@@ -4,6 +4,6 @@ Nodes with the same member list agree on every key's owner. A ring is not a lock
 during a partition, a key can have two owners.
 """
 
-from shoal.node.embedding.ring import Ring, RingChange, owners
+from shoal.embedding.ring import Ring, RingChange, owners
 
 __all__ = ["Ring", "RingChange", "owners"]

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 import trio
 
-from shoal import scheduler
+from shoal.node.runtime import scheduler
 
 
 class RoundCounter(trio.abc.Instrument):

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from shoal.benchmarks.command import benchmarks
-from shoal.node.cli.root import shoal
+from shoal.cli.root import shoal
 from shoal.simulations.cli.root import simulations
 
 

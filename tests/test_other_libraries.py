@@ -13,10 +13,10 @@ import trio
 from quart.routing import QuartRule
 
 import shoal
+from shoal.agent.tls import certificate_expiry
 from shoal.api.http.responses import Response
 from shoal.api.http.server.transport import Disconnected, TlsTransport
-from shoal.node.agent.tls import certificate_expiry
-from shoal.node.embedding import process_exit
+from shoal.embedding import process_exit
 from shoal.node.process import inherited_loop
 from shoal.node.transport import idle_loop
 from shoal.protocol.security import aead
@@ -35,7 +35,7 @@ def snapshot():
 
 def work():
     before = snapshot()
-    import shoal.blocking, shoal.node.agent.http, shoal.node.cli.root, shoal.node.services.checks.http
+    import shoal.blocking, shoal.agent.http, shoal.cli.root, shoal.node.services.checks.http
     with shoal.blocking.Cluster(shoal.Config.local(bind="127.0.0.1:0", http="127.0.0.1:0"), is_temporary=True,
                                 serve_http=True):
         after = snapshot()

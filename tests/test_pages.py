@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 import pytest
 
-from shoal.node.cli.root import COMMANDS, shoal
+from shoal.cli.root import COMMANDS, shoal
 from tests import drawings
 from tests.pages.diagram import DIAGRAMS
 from tests.pages.reference import PAGES

@@ -12,12 +12,12 @@ import pytest
 from click.testing import CliRunner
 
 from shoal.benchmarks.check.baseline import BadBaseline, read_baseline
-from shoal.node.cli.root import shoal
-from shoal.node.cli.up_screen import ClusterLines
+from shoal.cli.root import shoal
+from shoal.cli.up_screen import ClusterLines
 from shoal.node.storage.file_access import explain_exposure
-from shoal.node.up.child import ChildAgent
-from shoal.node.up.cluster import LocalCluster, _write_environment
 from shoal.simulations.cli.root import simulations
+from shoal.up.child import ChildAgent
+from shoal.up.cluster import LocalCluster, _write_environment
 
 AWKWARD = "it's my --dir $HOME (1)"
 

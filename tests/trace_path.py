@@ -24,8 +24,8 @@ import trio
 
 import shoal
 from shoal import Config
+from shoal.agent.http import start_http
 from shoal.api.facade import Facade
-from shoal.node.agent.http import start_http
 from shoal.node.node import Node
 from shoal.node.startup import bring_up
 from shoal.protocol.address import Address

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any, TypeVar
 
-from shoal.scheduler import Steps
+from shoal.node.runtime.scheduler import Steps
 
 T = TypeVar("T")
 

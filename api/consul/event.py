@@ -22,9 +22,9 @@ from shoal.api.http.pipeline import MustWait
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.openapi.parameters import BLOCKING, DC, EVENT_FILTERS, EVENT_NAME, PRETTY
+from shoal.node.runtime.regexp import BadRegexp, Regexp, TimeSpent
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.error import InvalidRequest
-from shoal.regexp import BadRegexp, Regexp, TimeSpent
-from shoal.scheduler import Steps
 
 LISTED_MAX: Final = 256
 """As in Consul, `?name` selects among these."""

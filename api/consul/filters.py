@@ -9,7 +9,7 @@ from shoal.api.consul.handlers import failed
 from shoal.api.filter.expression import BadFilter
 from shoal.api.filter.filter import Filter, bind_filter, keep_all, read_expression
 from shoal.api.filter.schema import BOOL, INTEGER, TEXT, TEXT_MAP, Schema, schema_of, struct, structs
-from shoal.regexp import SlowRegexp
+from shoal.node.runtime.regexp import SlowRegexp
 
 # Consul 1.8 can filter by the service mesh fields, so they are valid here, although no entry has them.
 _CONNECT: Final = struct({"Native": BOOL})

@@ -17,7 +17,7 @@ import msgspec
 from shoal.api.consul.handlers import failed
 from shoal.api.http.request import Request, find_bad_escape
 from shoal.api.http.responses import is_native
-from shoal.decoding import EncodingError, decode_text
+from shoal.node.runtime.decoding import EncodingError, decode_text
 from shoal.protocol.catalog.fields import Fields, Undecoded, kind_of
 from shoal.protocol.catalog.registration import NAMESPACE, PARTITION, PEER, SAMENESS_GROUP, Unsupported
 from shoal.protocol.catalog.text import quote

@@ -18,7 +18,7 @@ from shoal.api.dns.response import AA, TCP_SIZE_MAX, pack_response, udp_size
 from shoal.api.dns.zone import Options, Sources, Zone
 from shoal.api.facade import Facade
 from shoal.api.facade.metrics import DnsStats
-from shoal.scheduler import Steps, run_job
+from shoal.node.runtime.scheduler import Steps, run_job
 
 CACHE_SIZE_MAX: Final = 8 * 1024 * 1024
 """Approximate bytes of memory. The least recently used answers are evicted first."""

@@ -6,7 +6,7 @@ from typing import Final
 from shoal.api.dns.hosts import node_host, service_host
 from shoal.api.dns.records import Labels, encode_name
 from shoal.api.facade.catalog import CatalogView, TopicWatch
-from shoal.scheduler import Steps
+from shoal.node.runtime.scheduler import Steps
 
 REVERSE_ZONES: Final = (("in-addr", "arpa"), ("ip6", "arpa"))
 REVERSE_WATCHES: Final = (TopicWatch("nodes"), TopicWatch("services"))

@@ -18,9 +18,9 @@ import trio
 
 from shoal.api.dns.query import QUERY_SIZE_MAX, Query, parse_query
 from shoal.api.dns.responder import Responder
+from shoal.node.runtime.scheduler import yield_if_busy, yield_now
+from shoal.node.runtime.sockets import bound_address, listen_tcp, socket_address
 from shoal.protocol.address import Address
-from shoal.scheduler import yield_if_busy, yield_now
-from shoal.sockets import bound_address, listen_tcp, socket_address
 
 BATCH_S: Final = 0.002
 PENDING_MAX: Final = 256

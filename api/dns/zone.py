@@ -23,9 +23,9 @@ from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, ReverseIndex
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, Offer, TopicWatch, own_service
 from shoal.api.facade.service_health import Instance, read_instances
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.registration import OWN_SERVICE
-from shoal.scheduler import Steps
 
 ALIASES_MAX: Final = 4
 """CNAME records in one answer. This also ends a loop."""

@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, Self
 
 from shoal.api.facade.catalog import CatalogNode, Offer
+from shoal.node.runtime.scheduler import Steps, sort
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
-from shoal.scheduler import Steps, sort
 
 SEVERITIES: Final = (CheckStatus.PASSING, CheckStatus.WARNING, CheckStatus.CRITICAL)
 """From the best to the worst."""

@@ -17,8 +17,8 @@ from shoal.api.filter.grammar import parse_filter
 from shoal.api.filter.literal import INVALID, parse_integer
 from shoal.api.filter.schema import Field, FieldKind, Schema
 from shoal.api.http.request import parse_bool
+from shoal.node.runtime.regexp import BadRegexp, Regexp, TimeSpent
 from shoal.protocol.catalog.text import quote
-from shoal.regexp import BadRegexp, Regexp, TimeSpent
 
 FILTER_LENGTH_MAX: Final = 1_024
 

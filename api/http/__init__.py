@@ -3,5 +3,6 @@
 Reading order: `pipeline` takes a request from `validation` to its handler. A handler reads a `request`, checks its
 token with `auth` and returns one of the `responses`, or raises one of the `errors`. `encoding` writes JSON, `body`
 reads it, `cache` keeps responses, and `blocking` implements blocking queries. `not_found` explains a 404.
-`operation` describes a route for the reference. `server/` has the servers. Load control is in `shoal.scheduler`.
+`operation` describes a route for the reference. `server/` has the servers. Load control is in
+`shoal.node.runtime.scheduler`.
 """

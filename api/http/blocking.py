@@ -16,7 +16,7 @@ from shoal.api.facade.catalog import CatalogView, TopicWatch
 from shoal.api.http.pipeline import MustWait
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, is_native
-from shoal.scheduler import Backoff, Steps
+from shoal.node.runtime.scheduler import Backoff, Steps
 
 WAIT_DEFAULT_S: Final = 300.0
 WAIT_MAX_S: Final = 600.0

@@ -8,7 +8,7 @@ import msgspec
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
-from shoal.decoding import EncodingError, decode_text
+from shoal.node.runtime.decoding import EncodingError, decode_text
 from shoal.protocol.error import InvalidRequest
 
 T = TypeVar("T", bound=msgspec.Struct)

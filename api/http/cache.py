@@ -7,7 +7,7 @@ from typing import Final, Generic, TypeVar
 import trio
 
 from shoal.api.http.responses import Response, write_response
-from shoal.scheduler import Steps
+from shoal.node.runtime.scheduler import Steps
 
 ENTRIES_MAX: Final = 512
 """A monitoring system repeats one request per service."""

@@ -1,4 +1,4 @@
-"""JSON encoding: whole values, large lists in steps (see `shoal.scheduler`), and RFC 3339 timestamps."""
+"""JSON encoding: whole values, large lists in steps (see `shoal.node.runtime.scheduler`), and RFC 3339 timestamps."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 import msgspec
 from msgspec import Meta
 
-from shoal.scheduler import Steps
+from shoal.node.runtime.scheduler import Steps
 
 PRETTY_INDENT: Final = 4
 

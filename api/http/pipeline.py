@@ -5,7 +5,7 @@ path parameters in a table, and any other in the URL map of its Quart-Trio app (
 `Request` and the path parameters, and is one of two kinds:
 
 * A **read** is a plain function that returns a `Response`, or the `Steps` that build one. It runs as a job of
-  `shoal.scheduler`, except for the health probes, which never queue.
+  `shoal.node.runtime.scheduler`, except for the health probes, which never queue.
 * An **async** handler writes or opens a stream. At most `CONCURRENCY_MAX` run at once.
 
 A blocking query raises `MustWait`. The pipeline waits, holding neither a slot nor a place in the scheduler's queue, and
@@ -36,8 +36,8 @@ from shoal.api.http.quart_app import Match, Miss, Router
 from shoal.api.http.request import Receive, Request, Send
 from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Problem, Response, StreamingResponse, quote_input
 from shoal.api.http.validation import RequestValidator, discard_body, read_body
+from shoal.node.runtime.scheduler import Abandoned, Steps, Trigger, cancel_when, run_job, yield_if_busy
 from shoal.protocol.distribution import Distribution
-from shoal.scheduler import Abandoned, Steps, Trigger, cancel_when, run_job, yield_if_busy
 
 GET: Final = ("GET",)
 GET_HEAD: Final = ("GET", "HEAD")

@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final
 
 from shoal.api.http.encoding import encode_json, write_json
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
-from shoal.scheduler import Steps
 
 JSON_TYPE: Final = "application/json"
 TEXT_TYPE: Final = "text/plain; charset=utf-8"

@@ -30,9 +30,9 @@ from shoal.api.native.lookup import reference_answer
 from shoal.api.native.member import MemberTexts
 from shoal.api.native.member_filter import read_filter
 from shoal.api.openapi.parameters import MEMBER_TAG, NAME, PRETTY, STATUS, STAY
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-from shoal.scheduler import Steps
 
 NODE_TEXT_MAX: Final = 160
 """Long enough for a 64-character name with its suffix, a dot and a 64-character region."""

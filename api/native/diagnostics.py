@@ -23,9 +23,9 @@ from shoal.api.native.event import EVENTS_TYPE, HEARTBEAT_S, event_answer
 from shoal.api.native.handlers import Handlers
 from shoal.api.native.member import member_answer
 from shoal.api.openapi.parameters import PRETTY
+from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-from shoal.scheduler import Steps, gather
 
 EXPLAINED_MAX: Final = 64
 """Suspect and failed members whose evidence is included in a bundle."""

@@ -49,10 +49,10 @@ from shoal.api.native.answers import AnyEventAnswer, CheckEventAnswer, EventAnsw
 from shoal.api.native.handlers import Handlers
 from shoal.api.native.service import maintenance_answer
 from shoal.api.openapi.parameters import EVENT_KIND, EVENT_NAME, EVENTS_INDEX, PRETTY, REPLAY, SINCE
+from shoal.node.runtime.scheduler import Steps, yield_if_busy
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import format_ulid
-from shoal.scheduler import Steps, yield_if_busy
 
 EVENTS_TYPE: Final = "text/event-stream"
 STREAMS_MAX: Final = 256

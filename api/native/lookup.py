@@ -15,9 +15,9 @@ from shoal.api.native.handlers import Handlers
 from shoal.api.native.member import member_answer
 from shoal.api.native.member_filter import FILTERS_MAX
 from shoal.api.openapi.parameters import PRETTY
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-from shoal.scheduler import Steps
 
 LIVE: Final = (Status.ALIVE, Status.SUSPECT)
 TO: Final = Parameter("to", "A member's name, name.region or ID.", is_required=True)

@@ -13,8 +13,8 @@ from shoal.api.facade.members import MemberView
 from shoal.api.http.encoding import JsonList, encode_json, format_moment
 from shoal.api.native.answers import CoordinateAnswer, MemberAnswer
 from shoal.api.native.service import maintenance_answer
+from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.catalog.check import Check
-from shoal.scheduler import Steps, gather
 
 AGE_MAX_S: Final = 1.0
 """The cache lifetime. Round-trip times and the count of agreeing members change without a new generation."""

@@ -32,9 +32,9 @@ from shoal.api.native import answers
 from shoal.api.native.event import END_TEXT, EVENTS_TYPE, HEARTBEAT_S, event_answer
 from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import EVENT_LIMIT, EVENT_NAME, PRETTY, QUERY_NAME
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
-from shoal.scheduler import Steps
 
 STREAMS_MAX: Final = 128
 """Running queries, responders and message readers together: a quarter of a listener's connections."""

@@ -18,10 +18,10 @@ from shoal.api.native.cluster import MaintenanceChange
 from shoal.api.native.handlers import Handlers
 from shoal.api.native.service import check_answer, maintenance_answer
 from shoal.api.openapi.parameters import PRETTY
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.check import CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import NotTtl
 from shoal.protocol.catalog.service import NoSuchService, Service
-from shoal.scheduler import Steps
 
 
 class ServiceRegistration(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):

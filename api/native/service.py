@@ -37,11 +37,11 @@ from shoal.api.native.answers import (
 )
 from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
+from shoal.node.runtime.scheduler import Backoff, Steps, gather
 from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_reason
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.listed import ListedCheck
 from shoal.protocol.error import InvalidRequest
-from shoal.scheduler import Backoff, Steps, gather
 
 LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 """What the list shows: the instances, and the status of all checks."""

@@ -37,8 +37,8 @@ from shoal.api.openapi.parameters import (
     PRUNE,
     REGION,
 )
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.error import InvalidRequest
-from shoal.scheduler import Steps
 
 ADDRESS_COUNT_MAX: Final = 64
 """Addresses per request. All are dialed at the same time."""

@@ -28,8 +28,8 @@ from shoal.api.nomad.event_buffer import NODE, SERVICE, Batch, Entry, EventBuffe
 from shoal.api.nomad.region import check_region
 from shoal.api.nomad.service import NAMESPACE, NAMESPACE_ANY
 from shoal.api.openapi.parameters import OF_REGION, ONE_NAMESPACE, Index
+from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.protocol.error import InvalidRequest
-from shoal.scheduler import yield_if_busy
 
 STREAMS_MAX: Final = 256
 """Open streams. Each holds a connection and a task that wakes at every change."""

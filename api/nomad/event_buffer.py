@@ -21,8 +21,8 @@ from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.http.blocking import index_of, wait_for_any
 from shoal.api.nomad.answers import NomadEvent, NomadNode, NomadRegistration
 from shoal.api.nomad.service import NAMESPACE, available, registration
+from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID
-from shoal.scheduler import yield_if_busy
 
 SERVICE: Final = "Service"
 NODE: Final = "Node"

@@ -8,8 +8,8 @@ from shoal.api.facade.members import MemberView
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.nomad.answers import NomadMember, NomadMembers
 from shoal.api.nomad.config import API_VERSION
+from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.status import Status
-from shoal.scheduler import Steps, gather
 
 RESERVED_TAGS: Final = frozenset(
     {

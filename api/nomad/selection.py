@@ -14,9 +14,9 @@ from shoal.api.filter.filter import bind_filter, keep_all, read_expression
 from shoal.api.filter.schema import schema_of
 from shoal.api.http.request import Query
 from shoal.api.nomad.answers import NomadRegistration
+from shoal.node.runtime.regexp import SlowRegexp
+from shoal.node.runtime.scheduler import Steps, gather, sort
 from shoal.protocol.error import InvalidRequest
-from shoal.regexp import SlowRegexp
-from shoal.scheduler import Steps, gather, sort
 
 PER_PAGE_MAX: Final = (1 << 31) - 1
 """Go's int32."""

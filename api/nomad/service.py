@@ -31,11 +31,11 @@ from shoal.api.nomad.answers import (
 from shoal.api.nomad.region import check_region
 from shoal.api.nomad.selection import Selection
 from shoal.api.openapi.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
+from shoal.node.runtime.scheduler import Backoff, Steps, gather
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
-from shoal.scheduler import Backoff, Steps, gather
 
 NAMESPACE: Final = "default"
 NAMESPACE_ANY: Final = "*"

@@ -21,8 +21,8 @@ from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, Pipeline
 from shoal.api.http.request import Request, parse_bool
 from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi.parameters import IS_LOCAL, PRETTY
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.error import InvalidRequest
-from shoal.scheduler import Steps
 
 
 def add_peer_routes(app: Pipeline, facade: Facade, access: Access) -> None:

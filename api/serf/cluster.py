@@ -12,10 +12,10 @@ from shoal.api.facade.messaging import compile_pattern
 from shoal.api.facade.serf_events import handler_specs, serf_tags
 from shoal.api.metrics.runtime import runtime_group, serf_group
 from shoal.api.serf.framing import Fields, Record
+from shoal.node.runtime.regexp import SlowRegexp, TimeSpent
+from shoal.node.runtime.scheduler import Steps, run_job
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-from shoal.regexp import SlowRegexp, TimeSpent
-from shoal.scheduler import Steps, run_job
 
 JOIN_TIMEOUT_S: Final = 8.0
 FIRE_WAIT_S: Final = 8.0

@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from shoal.api.serf.framing import FEED_SIZE_MAX, Decoder, Fields, Record, encode_response
-from shoal.scheduler import yield_if_busy
+from shoal.node.runtime.scheduler import yield_if_busy
 
 BUFFER_SIZE_MAX: Final = 1 << 16
 """Senders wait while this many bytes are unsent. Each sender can exceed it by one response."""

@@ -11,7 +11,7 @@ from shoal.api.facade.messaging import RESERVED_QUERY_PREFIX, QueryAck, QueryRes
 from shoal.api.serf.cluster import Rejected
 from shoal.api.serf.connection import Connection
 from shoal.api.serf.framing import Fields, Record
-from shoal.regexp import TimeSpent
+from shoal.node.runtime.regexp import TimeSpent
 
 PING: Final = "_serf_ping"
 """The query behind `serf reachability`. Members only acknowledge it."""

@@ -13,9 +13,9 @@ from shoal.benchmarks.compare.events import ObservedStatus
 from shoal.benchmarks.compare.log_reader import ClusterBroke
 from shoal.benchmarks.compare.products.product import Product
 from shoal.benchmarks.process_cost import read_memory_mib, read_used
-from shoal.node.client.error import ClientError
-from shoal.node.client.http import Client
-from shoal.node.client.token_file import find_token
+from shoal.client.error import ClientError
+from shoal.client.http import Client
+from shoal.client.token_file import find_token
 from shoal.node.transport.tcp import KEEPALIVE_S
 
 Report = Callable[[str], None]

@@ -13,8 +13,8 @@ import dns.message
 import dns.query
 
 from shoal.benchmarks.dns.dnsperf import EDNS_PAYLOAD
-from shoal.node.client.error import ClientError
-from shoal.node.client.http import Client
+from shoal.client.error import ClientError
+from shoal.client.http import Client
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import ROOT
 from shoal.simulations.processes.agent_process import wait_until

@@ -22,7 +22,7 @@ from shoal.benchmarks.http_load import Load, best_client
 from shoal.benchmarks.lateness import lateness_figures
 from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.server_process import ServerProcess
-from shoal.node.client.http import Client
+from shoal.client.http import Client
 from shoal.simulations.processes.agent_process import wait_until
 from shoal.simulations.processes.cluster import Cluster, measured_cluster
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from threading import Thread
 
-from shoal.node.client.http import Client
+from shoal.client.http import Client
 
 READ_SIZE = 1 << 16
 PAGE_PAUSE_S = 10.0

@@ -13,10 +13,10 @@ import msgspec
 import trio
 
 from shoal import Config, open_node
+from shoal.agent.http import start_http
 from shoal.api.facade import Facade
 from shoal.benchmarks.http.server import bare_asgi, serve_bare
 from shoal.benchmarks.lateness import RecordingLateness
-from shoal.node.agent.http import start_http
 from shoal.node.process import parent_death
 from shoal.node.transport.driver import LATENESS_BUCKETS_S
 

@@ -16,7 +16,7 @@ from shoal.benchmarks.scale.memory_check import explain_refusal, free_memory_mib
 from shoal.benchmarks.scale.page import write_page
 from shoal.benchmarks.scale.quantities import BY_KEY, Extent, Growth, Point, Source
 from shoal.benchmarks.scale.table import format_growth, format_row
-from shoal.node.client.error import ClientError
+from shoal.client.error import ClientError
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import Machine, this_machine
 from shoal.simulations.processes.agent_process import ExpectationFailed

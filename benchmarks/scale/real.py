@@ -22,10 +22,10 @@ from shoal.benchmarks.process_cost import Carried, Used, read_carried, read_memo
 from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.scale.formula import DATAGRAM_HEADERS_SIZE, dissemination_s, last_verdict_s
 from shoal.benchmarks.scale.quantities import SETTINGS, Extent, Founds
-from shoal.node.up.agent_log import LogEntry
 from shoal.simulations.processes.agent_process import START_TIMEOUT_S, AgentProcess, ExpectationFailed
 from shoal.simulations.processes.cluster import Cluster, measured_cluster
 from shoal.simulations.processes.private_network import PrivateNetwork, why_no_network
+from shoal.up.agent_log import LogEntry
 
 BATCH = 10
 """Started together; more only wait for each other's imports."""

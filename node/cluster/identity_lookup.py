@@ -6,7 +6,7 @@ Certificates are not verified. Only the address is used, and the gossip handshak
 import msgspec
 import trio
 
-from shoal.http_parser import h11, make_client_parser
+from shoal.node.runtime.http_parser import h11, make_client_parser
 from shoal.node.transport.tcp import connect
 from shoal.node.version import VERSION
 from shoal.protocol.address import PORT_MAX, Address, parse_address

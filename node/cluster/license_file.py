@@ -3,8 +3,8 @@
 from collections.abc import Collection
 from pathlib import Path
 
-from shoal.decoding import decode_text
 from shoal.node.process.regular_file import open_file
+from shoal.node.runtime.decoding import decode_text
 from shoal.node.storage.error import describe_os_error
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.license import LICENSE_SIZE_MAX, License, open_license

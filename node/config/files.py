@@ -13,7 +13,6 @@ from pathlib import Path
 from textwrap import dedent
 from typing import TYPE_CHECKING, Any
 
-from shoal.decoding import decode_text
 from shoal.node.config.config import ALIASES, BY_KEY, SETTINGS, merge_aliases
 from shoal.node.config.definitions import CONSUL_SUFFIXES, KEYS, DefinitionReader, read_consul_file
 from shoal.node.config.parse import ConfigError, read_value
@@ -21,6 +20,7 @@ from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.toml import read_toml
 from shoal.node.process.regular_file import open_file
+from shoal.node.runtime.decoding import decode_text
 
 if TYPE_CHECKING:
     from shoal.node.config.handlers import HandlerSpec

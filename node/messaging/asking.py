@@ -17,6 +17,7 @@ from shoal.node.messaging.values import (
     check_seconds,
     identify,
 )
+from shoal.node.runtime.regexp import SlowRegexp
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.messaging.delivery import QueryAcked, QueryEnded, QueryResponded
@@ -24,7 +25,6 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import CAN_TRANSFERS
 from shoal.protocol.wire.transfer import TIMEOUT_S_MAX
 from shoal.protocol.wire.user_event import EventFilter
-from shoal.regexp import SlowRegexp
 
 OPEN_QUERIES_MAX = 256
 TIMEOUT_MULTIPLIER = 16

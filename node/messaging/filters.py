@@ -7,13 +7,13 @@ Without it, `pattern` evaluates all but the rarely used parts of the syntax.
 from collections.abc import Callable, Iterable, Mapping
 
 from shoal.node.messaging.pattern import Pattern
+from shoal.node.runtime.regexp import BadRegexp, MissingRe2, Regexp, TimeSpent
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import format_ulid
 from shoal.protocol.wire.user_event import EventFilter
-from shoal.regexp import BadRegexp, MissingRe2, Regexp, TimeSpent
 
 TAG_PATTERNS_MAX = 32
 

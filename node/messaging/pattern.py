@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable
 from time import perf_counter
 
-from shoal.regexp import LISTING_S_MAX, TOO_SLOW, BadRegexp, SlowRegexp, TimeSpent
+from shoal.node.runtime.regexp import LISTING_S_MAX, TOO_SLOW, BadRegexp, SlowRegexp, TimeSpent
 
 LENGTH_MAX = 1_024
 DEPTH_MAX = 16

@@ -24,6 +24,7 @@ from shoal.node.events.event import EventKind, EventsLost, UserEvent
 from shoal.node.messaging.coalescer import Coalescer
 from shoal.node.messaging.filters import Matcher
 from shoal.node.messaging.values import check_name, identify
+from shoal.node.runtime.regexp import SlowRegexp
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.state import State
@@ -32,7 +33,6 @@ from shoal.node.transport.driver import Driver
 from shoal.protocol.error import Backpressure, InvalidRequest
 from shoal.protocol.swim.messaging import event as engine
 from shoal.protocol.wire.user_event import NO_FILTER, EventFilter
-from shoal.regexp import SlowRegexp
 
 STORE_WAIT_S = 2.0
 """How long deliveries wait for the disk. This also bounds the queue, since the engine limits the rate of events."""

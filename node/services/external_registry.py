@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping
 import trio
 
 from shoal.node.clock import unix_ms
+from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.inventory import FACT_OVERHEAD
 from shoal.node.services.publisher import Publish, try_publish
@@ -25,7 +26,6 @@ from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
 from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import MemberId
-from shoal.scheduler import yield_if_busy
 
 ENTRIES_MAX = 1_000
 """Per node. Together with tombstones, services and checks, this stays below the limit on a node's facts."""

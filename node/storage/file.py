@@ -6,7 +6,7 @@ from errno import EINVAL, ENOTSUP, ENOTTY
 from pathlib import Path
 from typing import BinaryIO
 
-from shoal.decoding import decode_text
+from shoal.node.runtime.decoding import decode_text
 from shoal.protocol.error import InvalidRequest
 
 

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from shoal.decoding import decode_text
 from shoal.node.clock import unix_ms
 from shoal.node.process.shell import quote_path
+from shoal.node.runtime.decoding import decode_text
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import write_new_file
 from shoal.node.storage.secret_file import read_secret

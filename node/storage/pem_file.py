@@ -4,8 +4,8 @@ import os
 import re
 from pathlib import Path
 
-from shoal.decoding import EncodingError, decode_text
 from shoal.node.process.regular_file import open_file
+from shoal.node.runtime.decoding import EncodingError, decode_text
 from shoal.node.storage.error import describe_os_error
 from shoal.node.storage.file_access import explain_exposure
 

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from shoal.decoding import EncodingError
 from shoal.node.process.regular_file import open_file
+from shoal.node.runtime.decoding import EncodingError
 from shoal.node.storage.error import StoreError, store_errors
 from shoal.node.storage.file import decode_token, draft_of, sync_path, write_file
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, SECRET_SIZE_MAX, explain_exposure, explain_owner

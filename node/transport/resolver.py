@@ -7,9 +7,9 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 
 import trio
 
+from shoal.node.runtime.sockets import ZONE_NEEDED, socket_address
 from shoal.protocol.address import Address, canonical_host, split_host_port
 from shoal.protocol.error import InvalidRequest
-from shoal.sockets import ZONE_NEEDED, socket_address
 
 RESOLVED_MAX = 4_096
 """Addresses used per name: about as many as fit in a DNS response."""

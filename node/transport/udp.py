@@ -17,11 +17,11 @@ from dataclasses import dataclass
 import trio
 
 from shoal.node.process.inherited import close_in_children
+from shoal.node.runtime.sockets import bound_address, socket_address
 from shoal.node.transport.resolver import describe_bind_error, ip_versions
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.wire.packet import PACKET_SIZE_MAX
-from shoal.sockets import bound_address, socket_address
 
 BATCH_MAX = 64
 """Datagrams handled before other tasks run: about 2 ms of work."""

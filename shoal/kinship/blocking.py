@@ -7,13 +7,13 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Self, TypeVar
 
+from shoal.embedding import blocking
+from shoal.embedding.change import MemberChange
+from shoal.embedding.cluster import Raised
 from shoal.kinship import run
 from shoal.kinship.event import Event, EventConverter, Member
 from shoal.kinship.failure import KeyringError, KinshipClosed, KinshipError, MetaTooLarge, translated
 from shoal.kinship.values import Timeout, read_seconds, read_timeout
-from shoal.node.embedding import blocking
-from shoal.node.embedding.change import MemberChange
-from shoal.node.embedding.cluster import Raised
 from shoal.node.node import Node
 from shoal.protocol.wire.key_change import KeyStep
 

@@ -7,12 +7,12 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Self, TypeVar
 
+from shoal.embedding import aio
+from shoal.embedding.change import MemberChange
+from shoal.embedding.cluster import Raised
 from shoal.kinship import run
 from shoal.kinship.event import Event, EventConverter, Member
 from shoal.kinship.failure import KeyringError, KinshipClosed, KinshipError, MetaTooLarge, translated
-from shoal.node.embedding import aio
-from shoal.node.embedding.change import MemberChange
-from shoal.node.embedding.cluster import Raised
 from shoal.node.node import Node
 from shoal.protocol.wire.key_change import KeyStep
 

@@ -5,10 +5,10 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from types import MappingProxyType
 
+from shoal.embedding.change import Delivery, Lost, MemberChange
+from shoal.embedding.member import Member as ShoalMember
 from shoal.kinship.meta import from_tags
 from shoal.kinship.names import choose_holder, group_by_name, name_of
-from shoal.node.embedding.change import Delivery, Lost, MemberChange
-from shoal.node.embedding.member import Member as ShoalMember
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import ChangeKind
 

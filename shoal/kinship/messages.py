@@ -7,12 +7,12 @@ from typing import Final
 import trio
 
 from shoal.api.facade.errors import SendFailed
+from shoal.embedding.change import Delivery, Lost
+from shoal.embedding.engine_thread import EngineThread
 from shoal.kinship.config import Config
 from shoal.kinship.event import Member
 from shoal.kinship.failure import KinshipClosed, MessageTooLarge, NotAMember
 from shoal.kinship.names import choose_holder, name_of
-from shoal.node.embedding.change import Delivery, Lost
-from shoal.node.embedding.engine_thread import EngineThread
 from shoal.node.messaging.values import EventsLost, Message, UserEvent
 from shoal.protocol.error import Backpressure, InvalidRequest
 from shoal.protocol.wire.transfer import MESSAGE_PAYLOAD_MAX

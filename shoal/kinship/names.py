@@ -8,7 +8,7 @@ Otherwise the older process keeps the name for as long as it lives.
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 
-from shoal.node.embedding.member import Member
+from shoal.embedding.member import Member
 
 
 def name_of(member: Member) -> str:

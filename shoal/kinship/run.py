@@ -9,6 +9,8 @@ from typing import TypeVar
 
 import trio
 
+from shoal.embedding.engine_thread import EngineThread
+from shoal.embedding.view import MembersView
 from shoal.kinship.config import Config
 from shoal.kinship.event import EventConverter, Member, convert_member
 from shoal.kinship.failure import JoinError, KeyringError, KinshipClosed, MetaTooLarge, translated
@@ -19,8 +21,6 @@ from shoal.kinship.names import choose_holder, group_by_name, name_of
 from shoal.kinship.stats import Stats, read_stats
 from shoal.kinship.values import Timeout, is_loopback, read_address, read_key, read_list, read_timeout
 from shoal.node.config.config import Config as ShoalConfig
-from shoal.node.embedding.engine_thread import EngineThread
-from shoal.node.embedding.view import MembersView
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import Refusal

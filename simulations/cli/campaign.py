@@ -9,7 +9,7 @@ from typing import BinaryIO
 import click
 from rich.progress import MofNCompleteColumn, TextColumn
 
-from shoal.node.cli.output import format_duration, print_table, print_text
+from shoal.cli.output import format_duration, print_table, print_text
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.campaign import Campaign, ScenarioTally, Tally, open_pool
 from shoal.simulations.campaign.result_file import iterate_results

@@ -4,7 +4,7 @@ from typing import Any
 
 import click
 
-from shoal.node.cli.output import print_text
+from shoal.cli.output import print_text
 from shoal.simulations.cli.printing import print_object
 
 

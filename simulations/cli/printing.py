@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import click
 import msgspec
 
-from shoal.node.cli.output import align, format_duration, print_text
+from shoal.cli.output import align, format_duration, print_text
 from shoal.protocol.escape import escape
 from shoal.simulations.replay import local_command
 from shoal.simulations.result import Result, Violation

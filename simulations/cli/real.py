@@ -2,7 +2,7 @@
 
 import click
 
-from shoal.node.cli.output import print_text
+from shoal.cli.output import print_text
 from shoal.simulations.cli.root import EXIT_USAGE
 
 

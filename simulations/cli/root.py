@@ -7,8 +7,8 @@ from typing import Any, NoReturn
 
 import click
 
-from shoal.node.cli.lazy_group import LazyGroup
-from shoal.node.cli.output import print_text
+from shoal.cli.lazy_group import LazyGroup
+from shoal.cli.output import print_text
 from shoal.protocol.error import InvalidRequest
 
 EXIT_VIOLATED = 1

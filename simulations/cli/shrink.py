@@ -4,7 +4,7 @@ from pathlib import Path
 
 import click
 
-from shoal.node.cli.output import print_text
+from shoal.cli.output import print_text
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.campaign.trial import carry_out
 from shoal.simulations.cli.arguments import write_file

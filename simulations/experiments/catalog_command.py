@@ -6,7 +6,7 @@ from dataclasses import asdict
 
 import click
 
-from shoal.node.cli.output import print_table
+from shoal.cli.output import print_table
 from shoal.simulations.experiments.catalog_experiment import Costs, measure
 
 

@@ -8,7 +8,7 @@ from typing import get_args
 
 import click
 
-from shoal.node.cli.output import print_table
+from shoal.cli.output import print_table
 from shoal.simulations.experiments.lifeguard_experiment import (
     CONFIGURATIONS,
     LASTS_S,

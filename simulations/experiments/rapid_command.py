@@ -5,7 +5,7 @@ from dataclasses import asdict
 
 import click
 
-from shoal.node.cli.output import print_table
+from shoal.cli.output import print_table
 from shoal.simulations.experiments.rapid_experiment import SETUPS, Findings, run_setup
 from shoal.simulations.pool import compute_all
 

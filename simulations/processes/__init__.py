@@ -5,7 +5,7 @@ Reading order: `scenario` (what one is, and its environment), then any of `kill_
 `run_log` (what is printed), and `run`, which joins all.
 
 The library that starts real agents also serves `benchmarks` and the tests: `cluster`, `agent_process` (which
-extends `node.up.child`), `child` (any program that ends with its parent), `port_block`, `network` and
+extends `shoal.up.child`), `child` (any program that ends with its parent), `port_block`, `network` and
 `private_network`, `disk`.
 """
 

@@ -1,7 +1,7 @@
 """A real `shoal agent` as a scenario or a test drives it: its process, its log, its HTTP, and the command line.
 
 What is started here ends with this process, however that ends. On Linux it is forked from a process that has imported
-everything (`node.up.fork_server`): a start costs a thirtieth of the time.
+everything (`shoal.up.fork_server`): a start costs a thirtieth of the time.
 """
 
 import re
@@ -14,15 +14,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any
 
-from shoal.node.client.error import ClientError
-from shoal.node.client.http import Client
-from shoal.node.client.response import Response
-from shoal.node.up.agent_log import LogEntry
-from shoal.node.up.child import ChildAgent, Process, start_shoal
-from shoal.node.up.fork_server import COMMAND
-from shoal.node.up.forked_process import CAN_FORK
+from shoal.client.error import ClientError
+from shoal.client.http import Client
+from shoal.client.response import Response
 from shoal.simulations.processes.child import child_environ
 from shoal.simulations.processes.port_block import free_address
+from shoal.up.agent_log import LogEntry
+from shoal.up.child import ChildAgent, Process, start_shoal
+from shoal.up.fork_server import COMMAND
+from shoal.up.forked_process import CAN_FORK
 
 START_TIMEOUT_S = 60.0
 """Until an agent listens: a second on an idle machine, more on one that runs other tests."""

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 from shoal.node.storage.key_file import write_key_file
-from shoal.node.up.forked_process import CAN_FORK
 from shoal.simulations.processes.agent_process import (
     OFF,
     SEEN_TIMEOUT_S,
@@ -15,6 +14,7 @@ from shoal.simulations.processes.agent_process import (
     ExpectationFailed,
     wait_until,
 )
+from shoal.up.forked_process import CAN_FORK
 
 
 @dataclass(slots=True)

@@ -7,7 +7,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from shoal.node.client.error import ClientError
+from shoal.client.error import ClientError
 from shoal.node.config.parse import GRACE_MAX_S
 from shoal.node.config.suggestion import describe_unknown
 from shoal.simulations.processes import (

@@ -15,7 +15,7 @@ from shoal.benchmarks.http.route import Route, RouteComparison, RouteScale, form
 from shoal.benchmarks.http_load import Load, load_with_client, parse_wrk
 from shoal.benchmarks.lateness import RecordingLateness, lateness_figures
 from shoal.benchmarks.progress import Progress
-from shoal.node.client.error import ClientError
+from shoal.client.error import ClientError
 from shoal.node.transport.driver import LATENESS_BUCKETS_S
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from shoal.simulations.processes.cluster import Cluster

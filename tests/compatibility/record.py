@@ -157,7 +157,7 @@ def argparse_commands(parser: argparse.ArgumentParser, path: str) -> Iterator[tu
 
 def record_commands() -> Section:
     """Return the command lines of the agent, the simulator and the benchmarks."""
-    found = dict(click_commands(load("node.cli.root").shoal, "shoal"))
+    found = dict(click_commands(load("node.cli.root", "cli.root").shoal, "shoal"))
     for name, module in (("simulations", "simulations.cli"), ("benchmarks", "benchmarks.command")):
         found |= dict(_parsed_by(load(module).main, name))
     return found
@@ -524,7 +524,7 @@ def using(checkout: Path) -> Iterator[None]:
         del os.environ[name]
     if not Path(load("node.cli").__file__).is_relative_to(sys.path[0]):
         raise SystemExit(f"{checkout} is not a checkout of Shoal")
-    load("node.agent.http")
+    load("node.agent.http", "agent.http")
     with tempfile.TemporaryDirectory() as directory:
         os.chdir(directory)
         succeed("keys new cluster.key")

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from shoal import Config, ConfigError, InvalidRequest, NodeEnded, open_node
 from shoal.api.facade.metrics import measure
-from shoal.node.cli.root import shoal
+from shoal.cli.root import shoal
 from shoal.node.config.load import load_config
 from shoal.node.startup import bring_up
 from shoal.node.storage.key_file import write_key_file

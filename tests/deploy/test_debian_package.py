@@ -94,7 +94,7 @@ def test_package_has_what_the_project_needs_and_no_more(package: Path, tmp_path:
     assert names.isdisjoint({"pytest", "ruff", "mypy", "pip", "setuptools", "matplotlib", "distributed"})
     check = "import importlib.metadata as m, sys; sys.path[:] = [p for p in sys.path if 'dist-packages' not in p]"
     loaded = subprocess.run(
-        ["/usr/bin/python3", "-I", "-c", f"{check}; sys.path.insert(0, {str(packages)!r}); import shoal.node.agent"],
+        ["/usr/bin/python3", "-I", "-c", f"{check}; sys.path.insert(0, {str(packages)!r}); import shoal.agent"],
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert loaded.returncode == 0, loaded.stderr

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from shoal.node.client.http import Client
+from shoal.client.http import Client
 from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError
 from shoal.node.storage.key_file import write_key_file

@@ -6,8 +6,8 @@ publishes a fact of a new kind. The simulator's scenario `rolling_upgrade` has t
 
 from dataclasses import replace
 
+from shoal.cli import main
 from shoal.node import startup
-from shoal.node.cli import main
 from shoal.node.node import Node
 from shoal.node.transport import driver
 from shoal.protocol.swim.own_record import Profile

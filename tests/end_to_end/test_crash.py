@@ -18,8 +18,8 @@ from typing import Any
 
 import pytest
 
-from shoal.node.client.error import UnreachableError
-from shoal.node.client.http import Client
+from shoal.client.error import UnreachableError
+from shoal.client.http import Client
 from shoal.node.storage.secret_file import write_secret
 from shoal.protocol.license.license import issue_license
 from shoal.protocol.license.signing_key import SigningKey

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.client.response import Response
+from shoal.client.response import Response
 from shoal.node.clock import unix_ms
 from shoal.protocol.license.license import issue_license
 from shoal.protocol.license.signing_key import SigningKey

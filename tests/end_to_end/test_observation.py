@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from shoal.node.client.error import ClientError
-from shoal.node.client.server_event import ServerEvent
+from shoal.client.error import ClientError
+from shoal.client.server_event import ServerEvent
 from tests.end_to_end.agent_process import AgentProcess, wait_until
 from tests.end_to_end.cluster import Cluster, running_cluster
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from shoal.node.client.response import Response
+from shoal.client.response import Response
 from shoal.protocol.ulid import parse_ulid, ulid_time_ms
 from tests.end_to_end.agent_process import AgentProcess, run_shoal, wait_until
 from tests.end_to_end.cluster import Cluster, running_cluster

@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from shoal.node.client.response import Response
+from shoal.client.response import Response
 from tests.end_to_end.agent_process import AgentProcess
 from tests.end_to_end.cluster import Cluster, running_cluster
 from tests.node.peer_order import Done, Kind, Place, World, is_explained

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.client.response import Response
+from shoal.client.response import Response
 from shoal.simulations.processes.disk import SmallDisk, why_not
 from tests.end_to_end.agent_process import AgentProcess, hold_for, wait_until
 from tests.end_to_end.cluster import Cluster

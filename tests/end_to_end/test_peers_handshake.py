@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.client.response import Response
+from shoal.client.response import Response
 from shoal.node.storage.file import write_new_file
 from shoal.node.storage.key_file import write_key_file
 from shoal.protocol.refusal import Refusal

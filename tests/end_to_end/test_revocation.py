@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.client.response import Response
+from shoal.client.response import Response
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from tests.end_to_end.agent_process import AgentProcess, hold_for, run_shoal, wait_until
 from tests.end_to_end.cluster import Cluster

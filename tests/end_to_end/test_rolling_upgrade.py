@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.client.http import Client
+from shoal.client.http import Client
 from shoal.simulations.processes.agent_process import COMMAND, AgentProcess, wait_until
 from shoal.simulations.processes.child import child_environ, start_child
 from shoal.simulations.processes.port_block import free_address

@@ -20,7 +20,7 @@ import pytest
 import trio
 from nomad.api.exceptions import BaseNomadException
 
-from shoal.node.client.error import ClientError
+from shoal.client.error import ClientError
 from shoal.node.process import parent_death
 from shoal.node.storage.store import Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens

@@ -10,9 +10,9 @@ from shoal import Config, Service, open_node
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade import Facade
 from shoal.api.http import blocking
+from shoal.embedding.instance import list_instances
 from shoal.node import catalog_sync
 from shoal.node.catalog_sync import ABSENT_WAIT_S, GIVE_UP_S, SPREAD_WAIT_S, CatalogSync, SyncState
-from shoal.node.embedding.instance import list_instances
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.swim.effects import Contact, Dial
 from shoal.simulations.processes.port_block import free_port

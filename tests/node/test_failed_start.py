@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.agent.run import run_agent
+from shoal.agent.run import run_agent
 from shoal.node.config.config import Config
 from shoal.node.startup import open_node
 from shoal.node.storage.key_file import write_key_file

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from shoal.node.cli.root import shoal
+from shoal.cli.root import shoal
 from shoal.node.config import config
 from shoal.node.config.flags import DIRECTORY_HELP, FILE_HELP, metavar
 from shoal.node.config.load import CONFIG_VARIABLE, DIRECTORY_VARIABLE

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import shoal
 from shoal import blocking
-from shoal.node.client.http import Client
+from shoal.client.http import Client
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.security.identity import Identity, exchange_key
 from shoal.simulations.processes.agent_process import AgentProcess, wait_until

@@ -14,8 +14,8 @@ import pytest
 import shoal
 from shoal import blocking
 from shoal.api.http.server.listener import ListenConfig, ListenFailed, listen
-from shoal.node.cli.services import _join_address
-from shoal.node.embedding.instance import Instance
+from shoal.cli.services import _join_address
+from shoal.embedding.instance import Instance
 from shoal.node.transport.udp import bind_pair
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
@@ -32,8 +32,8 @@ JOINED = [
 ZONED_PROGRAM = """
 import json, socket, sys, trio, shoal
 from shoal.api.facade import Facade
-from shoal.node.agent.http import start_http
-from shoal.node.client.http import Client
+from shoal.agent.http import start_http
+from shoal.client.http import Client
 from shoal.node.transport.resolver import is_own_host
 
 async def main(host, directory):

@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from shoal.api.http.server import load_tls
-from shoal.node.client.tls import trust
+from shoal.client.tls import trust
 from shoal.node.services.checks import tls
 from tests.certificate import Authority
 

@@ -32,11 +32,11 @@ from shoal.api.metrics.runtime import runtime_metrics
 from shoal.api.metrics.telemetry import PROMETHEUS, GoMetrics, Telemetry
 from shoal.api.openapi.parameters import EXPRESSION, FORMAT, LOG_JSON, LOG_LEVEL, PRETTY, PRUNE, SEGMENT, WAN
 from shoal.api.ui.routes import TO_PAGE, is_browser
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX, quote
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
-from shoal.scheduler import Steps
 
 REASON_LENGTH_MAX: Final = 300
 """Characters of the error that a failed join reports."""

@@ -14,6 +14,7 @@ from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, empty_response, write_response
 from shoal.api.openapi.parameters import EXPRESSION, NOTE, PRETTY
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import NotTtl
 from shoal.protocol.catalog.registration import TENANCY, read_check, read_status, reject_unsupported
@@ -21,7 +22,6 @@ from shoal.protocol.catalog.service import NoSuchService
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
-from shoal.scheduler import Steps
 
 
 class CheckRoutes(Handlers):

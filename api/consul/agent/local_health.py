@@ -20,11 +20,11 @@ from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import JSON_TYPE, Response
 from shoal.api.openapi.parameters import HEALTH_FORMAT, PRETTY
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import ListedCheck
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.escape import escape
-from shoal.scheduler import Steps
 
 REASON_HEADER: Final = "X-Consul-Reason"
 PLAIN_TYPE: Final = "text/plain"

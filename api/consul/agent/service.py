@@ -21,11 +21,11 @@ from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request, parse_bool
 from shoal.api.http.responses import Problem, Response, empty_response, write_response
 from shoal.api.openapi.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.registration import OWN_SERVICE, read_service, reject_connect
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
-from shoal.scheduler import Steps
 
 PREFIX: Final = "/v1/agent/service/"
 

@@ -26,10 +26,10 @@ from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.openapi.parameters import CACHED, LISTING, PRETTY, SERVICE_TAG
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
 from shoal.protocol.catalog.service import Service
-from shoal.scheduler import Steps
 
 NO_NODE: Final[ConsulNodeServiceList] = {"Node": None, "Services": None}
 """Consul's response for a node that is unknown or hidden from the token."""

@@ -21,7 +21,7 @@ from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, write_response
 from shoal.api.openapi.parameters import BLOCKING, PRETTY, SEGMENT
-from shoal.scheduler import Steps, gather
+from shoal.node.runtime.scheduler import Steps, gather
 
 AREA: Final = "wan"
 """Consul's name for the gossip pool that connects datacenters."""

@@ -12,10 +12,10 @@ from typing import TypeVar
 from shoal.api.consul.query_options import NEAR_SELF, Options
 from shoal.api.facade.catalog import CatalogNode, CatalogView, Offer, TopicWatch, own_service
 from shoal.api.facade.service_health import Instance, TagsByService, limit_repeats, read_instances
+from shoal.node.runtime.scheduler import Steps, gather, sort
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
-from shoal.scheduler import Steps, gather, sort
 
 Listed = TypeVar("Listed")
 

@@ -16,10 +16,10 @@ from shoal.api.http.encoding import JsonList
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.openapi.parameters import CACHED, LISTING, PASSING, PEER, SERVICE_TAG
+from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.registration import OWN_SERVICE, SERVICE_NAME_MISSING
 from shoal.protocol.error import InvalidRequest
-from shoal.scheduler import Steps, gather
 
 ANY_STATE: Final = "any"
 

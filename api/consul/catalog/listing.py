@@ -29,7 +29,7 @@ from shoal.api.http.encoding import write_json
 from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, Problem, Response
-from shoal.scheduler import Backoff, Steps
+from shoal.node.runtime.scheduler import Backoff, Steps
 
 COORDINATES: Final = TopicWatch("coordinates")
 

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 
 import trio
 
-from shoal.scheduler import wait_for_backlog
+from shoal.node.runtime.scheduler import wait_for_backlog
 
 CONNECTIONS_MAX: Final = 512
 """Fits within the usual limit of 1,024 open files."""

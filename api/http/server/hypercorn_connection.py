@@ -23,8 +23,8 @@ from shoal.api.http.server.connection import HEAD_SIZE_MAX, LINGER_S, OVERLOADED
 from shoal.api.http.server.connection_limit import allowed_connections
 from shoal.api.http.server.listener import ListenFailed
 from shoal.api.http.server.transport import SEND_S, Disconnected, PlainTransport, Transport
-from shoal.http_parser import use_linear_patterns
-from shoal.scheduler import Trigger, cancel_when, yield_if_busy
+from shoal.node.runtime.http_parser import use_linear_patterns
+from shoal.node.runtime.scheduler import Trigger, cancel_when, yield_if_busy
 
 FILES_PER_CONNECTION: Final = 4
 """The client's socket, both ends of the relay, and Hypercorn's listener."""

@@ -6,8 +6,8 @@ from ipaddress import ip_address
 from socket import socket
 
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
+from shoal.node.runtime.sockets import explain_listen_error, listen_tcp, tls_context
 from shoal.protocol.address import Address
-from shoal.sockets import explain_listen_error, listen_tcp, tls_context
 
 
 class ListenFailed(Exception):

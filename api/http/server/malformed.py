@@ -6,7 +6,7 @@ No route is involved, so the response is plain text on every listener, and the c
 import re
 from typing import Final
 
-from shoal.http_parser import h11
+from shoal.node.runtime.http_parser import h11
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 
 NOT_HTTP: Final = "this is not an HTTP request: it begins with METHOD TARGET HTTP/1.1 on one line"

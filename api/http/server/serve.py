@@ -12,8 +12,8 @@ from shoal.api.http.server.connection import App, Connection, Listener
 from shoal.api.http.server.connection_limit import ConnectionLimit, allowed_connections
 from shoal.api.http.server.listener import ListenConfig, listen
 from shoal.api.http.server.transport import PlainTransport, TlsTransport, Transport
+from shoal.node.runtime.sockets import bound_address
 from shoal.protocol.address import Address
-from shoal.sockets import bound_address
 
 if TYPE_CHECKING:
     from shoal.api.http.server.hypercorn_connection import HypercornConnection

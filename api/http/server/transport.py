@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 import trio
 
-from shoal.scheduler import ScheduledStream, yield_if_busy
+from shoal.node.runtime.scheduler import ScheduledStream, yield_if_busy
 
 RECEIVE_SIZE_MAX: Final = 64 << 10
 SEND_S: Final = 20.0

@@ -12,7 +12,7 @@ from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote_from_bytes, unquote
 
-from shoal.http_parser import h11
+from shoal.node.runtime.http_parser import h11
 
 _REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus}
 _TARGET: Final = re.compile(rb"[^ \n]+ ([^ \n]+)")

@@ -18,6 +18,7 @@ import h2.events
 import h2.exceptions
 import trio
 
+from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.checks.dial import DialError, dial, split_address
 from shoal.node.services.checks.proxy import find_proxy
 from shoal.node.services.checks.result import CheckResult, critical, reason_of, timeout_of
@@ -25,7 +26,6 @@ from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, ReadThr
 from shoal.node.services.checks.tls import wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.scheduler import yield_if_busy
 
 SLICE_SIZE: Final = 256
 """Bytes passed to h2 without yielding: after many settings, a single 9-byte frame can cost it a millisecond."""

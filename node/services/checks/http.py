@@ -9,6 +9,7 @@ from contextlib import suppress
 
 import trio
 
+from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.checks.dial import DialError, dial, encode_host, join_address, split_address
 from shoal.node.services.checks.http_client import HttpClient, encode_request
 from shoal.node.services.checks.proxy import find_proxy
@@ -19,7 +20,6 @@ from shoal.node.services.checks.url import BadUrl, Url, hide_password
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.text import quote
-from shoal.scheduler import yield_if_busy
 
 USER_AGENT = "Consul Health Check"
 """Services use it to recognize checks and leave them out of their logs."""

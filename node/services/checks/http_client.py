@@ -9,11 +9,11 @@ from contextlib import suppress
 
 import trio
 
-from shoal.http_parser import h11, make_client_parser
+from shoal.node.runtime.http_parser import h11, make_client_parser
+from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.checks.response_head import HttpError, ResponseHead
 from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
 from shoal.protocol.catalog.text import quote
-from shoal.scheduler import yield_if_busy
 
 HEAD_READ_SIZE = 64 << 10
 """At the throttled rate, the largest head takes about three seconds to read."""

@@ -5,10 +5,10 @@ from contextlib import suppress
 
 import trio
 
+from shoal.node.runtime.scheduler import ScheduledStream, yield_if_busy
+from shoal.node.runtime.sockets import tls_context
 from shoal.node.services.checks.dial import NAME_LENGTH_MAX, encode_host
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.scheduler import ScheduledStream, yield_if_busy
-from shoal.sockets import tls_context
 
 _contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
 """Cached by verification mode and ALPN protocols, because loading the system's CAs takes tens of milliseconds."""

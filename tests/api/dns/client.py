@@ -3,9 +3,9 @@
 import dns.message
 import dns.rcode
 
+from shoal.agent.dns import read_options
 from shoal.api.dns.query import parse_query
 from shoal.api.dns.responder import Responder
-from shoal.node.agent.dns import read_options
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.service import Service
 from tests.api.memory_node import MemoryNode

@@ -8,9 +8,9 @@ import pytest
 import trio
 import trio.testing
 
+from shoal.agent.dns import check_dns_exposure, start_dns
+from shoal.agent.dry_run import check_on_this_machine, check_start
 from shoal.api.dns import server
-from shoal.node.agent.dns import check_dns_exposure, start_dns
-from shoal.node.agent.dry_run import check_on_this_machine, check_start
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.protocol.error import InvalidRequest

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from shoal.api.consul.filters import NODE, read_filter
 from shoal.api.http.responses import Problem
-from shoal.regexp import LISTING_S_MAX, PACKAGE_MISSING, BadRegexp, Regexp, TimeSpent
+from shoal.node.runtime.regexp import LISTING_S_MAX, PACKAGE_MISSING, BadRegexp, Regexp, TimeSpent
 
 HAS_RE2 = find_spec("re2") is not None
 needs_re2 = pytest.mark.skipif(not HAS_RE2, reason="google-re2 is not installed")
@@ -53,7 +53,7 @@ def test_regexp_that_is_too_large_is_refused(text: str) -> None:
 def test_regexp_has_so_much_time_in_one_listing(monkeypatch: pytest.MonkeyPatch) -> None:
     """An expression that exceeds its time makes the listing 500; the next request has the full time again."""
     clock = iter(range(100))
-    monkeypatch.setattr("shoal.regexp.perf_counter", lambda: next(clock))
+    monkeypatch.setattr("shoal.node.runtime.regexp.perf_counter", lambda: next(clock))
     keep = read_filter("Node matches n", NODE)
     assert keep({"Node": "n1"})
     with pytest.raises(Problem) as refused:
@@ -67,7 +67,7 @@ def test_regexp_has_so_much_time_in_one_listing(monkeypatch: pytest.MonkeyPatch)
 def test_expressions_of_one_filter_share_their_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """A filter has room for forty."""
     clock = iter(range(100))
-    monkeypatch.setattr("shoal.regexp.perf_counter", lambda: next(clock))
+    monkeypatch.setattr("shoal.node.runtime.regexp.perf_counter", lambda: next(clock))
     with pytest.raises(Problem):
         read_filter("Node matches x or not (Node matches y and Node matches z)", NODE)({"Node": "n1"})
 

@@ -7,9 +7,9 @@ import trio
 from trio.testing import MockClock
 
 from shoal.api.facade.catalog import CatalogNode, Offer
-from shoal.scheduler import BACKOFF_FACTOR, BACKOFF_MAX_S
+from shoal.node.runtime.scheduler import BACKOFF_FACTOR, BACKOFF_MAX_S
 from tests.api.http_client import fetch_app
-from tests.node.agent.catalog_harness import CatalogHarness
+from tests.shoal.agent.catalog_harness import CatalogHarness
 
 BUILD_S = 1.0
 

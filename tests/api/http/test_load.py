@@ -12,14 +12,14 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from shoal import scheduler
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade.catalog import Offer, TopicWatch
 from shoal.api.http.pipeline import RequestCounter
-from shoal.scheduler import DEBT_ALLOWED_S, DEBT_MAX_S
+from shoal.node.runtime import scheduler
+from shoal.node.runtime.scheduler import DEBT_ALLOWED_S, DEBT_MAX_S
 from tests.api.http_client import ADMIN, HttpResponse, fetch_app
 from tests.api.memory_node import MemoryNode
-from tests.node.agent.catalog_harness import CatalogHarness
+from tests.shoal.agent.catalog_harness import CatalogHarness
 
 CLIENTS = 80
 TICK_S = 0.005

@@ -6,7 +6,7 @@ from typing import Final
 import pytest
 
 from shoal.api.http.not_found import ABSENT, ELSEWHERE, ListenerKind
-from shoal.node.client.response import ERROR_TEXT_LENGTH_MAX
+from shoal.client.response import ERROR_TEXT_LENGTH_MAX
 from tests.api.http_client import fetch_app, fetch_consul, make_app, make_consul_app
 from tests.api.memory_node import MemoryNode
 

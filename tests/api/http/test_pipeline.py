@@ -8,7 +8,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from shoal.api.http.pipeline import CONCURRENCY_MAX, GET, POST, REMOTE_MAX
 from shoal.api.http.responses import Problem, Response, StreamingResponse
-from shoal.scheduler import run_job
+from shoal.node.runtime.scheduler import run_job
 from tests.api.http_client import RawClient, fetch_app, make_app, make_consul_app, serving
 from tests.api.memory_node import MemoryNode
 

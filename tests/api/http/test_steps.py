@@ -17,20 +17,21 @@ from hypothesis import given
 from hypothesis import strategies as st
 from trio.testing import MockClock
 
-from shoal import Config, open_node, scheduler
+from shoal import Config, open_node
 from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade import Facade, service_health
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
 from shoal.api.native import service
 from shoal.benchmarks.http.server import fill
+from shoal.node.runtime import scheduler
+from shoal.node.runtime.scheduler import Steps, sort
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import Part
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.wire.fact import Fact
-from shoal.scheduler import Steps, sort
 from tests.api.http_client import HttpResponse, RawClient, fetch_app, serving
 from tests.api.read_routes import READS, target_of
-from tests.node.agent.catalog_harness import CatalogHarness
+from tests.shoal.agent.catalog_harness import CatalogHarness
 from tests.work import count_lines, finish
 
 FEW, MANY = 60, 260

@@ -14,7 +14,7 @@ import trio.testing
 from shoal.api.facade.tokens import Scope
 from shoal.api.native import event as event_module
 from shoal.api.native.event import END_TEXT, HEARTBEAT_S, STREAMS_MAX, follow
-from shoal.node.client.http import Client
+from shoal.client.http import Client
 from shoal.node.events import bus as bus_module
 from shoal.node.events.bus import EventBus
 from shoal.protocol.address import Address

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from shoal.node.embedding.member import convert_member
+from shoal.embedding.member import convert_member
 from shoal.protocol.status import Status
 from shoal.ring import Ring
 from tests.api.http_client import fetch

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from trio.testing import MockClock
 
 from shoal.api.facade.tokens import Scope
-from shoal.node.cli.root import shoal
+from shoal.cli.root import shoal
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
@@ -285,14 +285,14 @@ async def test_waiting_answers_leave_room_for_others(view: MemoryNode) -> None:
 
 async def test_command_reads_what_the_routes_answer(view: MemoryNode, monkeypatch: pytest.MonkeyPatch) -> None:
     """`shoal services` shows what the routes answer; with --watch it waits at the agent and shows each change."""
-    monkeypatch.setattr("shoal.node.client.token_file.default_data_dir", lambda: None)
+    monkeypatch.setattr("shoal.client.token_file.default_data_dir", lambda: None)
     ends, waiters = iter([False, True]), Waiters(view)
 
     def pause(_: float) -> None:
         if next(ends):
             raise KeyboardInterrupt
 
-    monkeypatch.setattr("shoal.node.cli.services.sleep", pause)
+    monkeypatch.setattr("shoal.cli.services.sleep", pause)
 
     async with serving(make_app(view)) as address:
 

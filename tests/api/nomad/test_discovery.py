@@ -14,7 +14,7 @@ from shoal.api.nomad import event, event_buffer
 from shoal.protocol.catalog.check import CheckStatus
 from tests.api.http_client import RawClient, fetch_app, make_app, serving
 from tests.api.memory_node import MemoryNode, token_of
-from tests.node.agent.catalog_harness import CatalogHarness
+from tests.shoal.agent.catalog_harness import CatalogHarness
 
 CRITICAL = CheckStatus.CRITICAL
 OUTAGES = {

@@ -9,11 +9,11 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
-from shoal import regexp
 from shoal.api.facade.catalog import CatalogNode
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.filter import FILTER_LENGTH_MAX
 from shoal.api.nomad.selection import Selection
+from shoal.node.runtime import regexp
 from tests.api.filter.test_regexp import HAS_RE2
 from tests.api.http_client import HttpResponse, fetch
 from tests.api.memory_node import (

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from shoal.node.cli import main
+from shoal.cli import main
 from shoal.node.process.parent_death import VARIABLE as PARENT_DEATH
 
 KEY_FILE: Final = "SHOAL_GO_API_KEY_FILE"

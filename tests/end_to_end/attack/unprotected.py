@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from shoal.node.cli import main
+from shoal.cli import main
 from shoal.node.transport import connection
 from shoal.node.transport.stream_slots import StreamSlots
 from shoal.protocol.swim.keys import rotation as key_rotation

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from shoal.node.messaging.pattern import Pattern
-from shoal.regexp import LISTING_S_MAX, BadRegexp, Regexp, SlowRegexp, TimeSpent
+from shoal.node.runtime.regexp import LISTING_S_MAX, BadRegexp, Regexp, SlowRegexp, TimeSpent
 
 TEXTS = ["", "web", "WEB-1", "my-web-01", "db-12", "1.4.22", "a b", "ab\n", "aab", "b\v", "é"]
 TOKENS = [*"ab1-.^$|()*+? ", "(?:", "{2}", "{0,1}", "{1,}", "[", "[^", "]", "[a-z]", r"\d", r"\s", r"\S", r"\b", r"\."]

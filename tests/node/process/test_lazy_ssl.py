@@ -15,7 +15,7 @@ def run(code: str) -> str:
 
 def test_delay_keeps_openssl_out_of_a_node() -> None:
     """With an agent without HTTP imported, the OpenSSL modules of ssl and hashlib are not loaded."""
-    code = "import shoal.node.agent.run, shoal.node.startup; print('_ssl' in sys.modules, '_hashlib' in sys.modules)"
+    code = "import shoal.agent.run, shoal.node.startup; print('_ssl' in sys.modules, '_hashlib' in sys.modules)"
     assert run(code) == "False False"
 
 

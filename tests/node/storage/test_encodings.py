@@ -4,9 +4,9 @@ import ssl
 
 import pytest
 
-from shoal.node.client.error import ClientError
-from shoal.node.client.tls import trust
-from shoal.node.client.token_file import read_token
+from shoal.client.error import ClientError
+from shoal.client.tls import trust
+from shoal.client.token_file import read_token
 from shoal.node.config.load import load_config
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.key_file import read_key_file, write_key_file

@@ -12,14 +12,14 @@ import pytest
 import trio
 
 from shoal import Config, Status, blocking, open_node
-from shoal.node.agent.reload import Reloader
+from shoal.agent.reload import Reloader
 from shoal.node.process.systemd import Notifier
 from shoal.node.services.checks.script import Tail, run_program
 from shoal.node.storage.key_file import write_key_file
 from shoal.node.transport import stream_slots, tcp
 from shoal.protocol.swim.effects import StreamClose
 from shoal.simulations.processes.agent_process import wait_until
-from tests.node.embedding.test_fork import open_files
+from tests.shoal.embedding.test_fork import open_files
 
 SOON_S = 30.0
 

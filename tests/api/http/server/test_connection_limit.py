@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.api.http.server.connection_limit import FIRST_HEAD_S, KEEP_ALIVE_S, RESERVED_MAX, STALLED_S, ConnectionLimit
-from shoal.scheduler import yield_if_busy
+from shoal.node.runtime.scheduler import yield_if_busy
 
 
 @dataclass(eq=False)

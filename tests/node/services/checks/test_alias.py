@@ -11,7 +11,7 @@ from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.runner import CheckRunner
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
-from tests.node.agent.catalog_harness import CatalogHarness
+from tests.shoal.agent.catalog_harness import CatalogHarness
 
 PASSING, WARNING, CRITICAL = CheckStatus
 WELL = CheckResult(PASSING, "All checks passing.")

@@ -1,9 +1,0 @@
-"""`shoal agent`: a node as a daemon, with its listeners, signal handling and service manager.
-
-Reading order: `run` (the life of the process; it builds the facade and attaches the listeners), `http` (the HTTP
-listeners, with `tls` and `offering`), `reload`, and `dry_run` (validation without starting).
-"""
-
-from shoal.node.agent.run import run_agent
-
-__all__ = ["run_agent"]

@@ -1,0 +1,53 @@
+"""Starts the DNS listener. Imported only if it is enabled."""
+
+from ipaddress import ip_address
+
+import trio
+
+from shoal.api.dns.responder import Responder
+from shoal.api.dns.server import Server, open_sockets
+from shoal.api.dns.zone import Options
+from shoal.api.facade import Facade
+from shoal.node.config.config import Config
+from shoal.node.config.parse import split_service_ttl
+from shoal.node.runtime.sockets import bound_address, explain_listen_error
+from shoal.protocol.address import Address
+from shoal.protocol.error import InvalidRequest
+
+
+def check_dns_exposure(config: Config, address: Address) -> None:
+    """Raise InvalidRequest if the address is not a loopback address and the settings do not allow that."""
+    if not (ip_address(address.host).is_loopback or config.dns_allow_open):
+        raise InvalidRequest(
+            f"--dns {address} would let anyone on the network look up nodes and services without a token: "
+            "use a loopback address, or allow this with --dns-allow-open"
+        )
+
+
+def read_options(config: Config) -> Options:
+    """Return the listener's settings."""
+    return Options(
+        domains=tuple(tuple(domain.split(".")) for domain in config.dns_domains),
+        node_ttl=int(config.dns_node_ttl),
+        service_ttls={name: int(ttl) for name, ttl in map(split_service_ttl, config.dns_service_ttls)},
+        negative_ttl=int(config.dns_negative_ttl),
+        only_passing=config.dns_only_passing,
+        a_record_limit=config.dns_a_record_limit,
+        truncate=config.dns_truncate,
+    )
+
+
+async def start_dns(nursery: trio.Nursery, facade: Facade, config: Config, address: Address) -> Address:
+    """Open the listener, and return the address that it is bound to.
+
+    Raises:
+        InvalidRequest: as `check_dns_exposure`, or the address cannot be bound.
+    """
+    check_dns_exposure(config, address)
+    try:
+        udp, listening = open_sockets(address)
+    except OSError as error:
+        raise InvalidRequest(f"DNS cannot listen on {address}: {explain_listen_error(address, error)}") from None
+    facade.dns = bound_address(listening, address)
+    await nursery.start(Server(Responder(facade, read_options(config)), udp, listening).serve)
+    return facade.dns

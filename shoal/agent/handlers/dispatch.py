@@ -1,0 +1,226 @@
+"""Reads the node's events, and offers each to the handlers whose filters match.
+
+Offering never blocks, and every handler has its own task, so a slow one delays only itself. Scripts get member events
+coalesced, as in Serf. Webhooks get them at once, so that they reach the disk before a crash can lose them.
+For the same reason, webhooks get user events through the node's `Journal` hook and not from the bus.
+"""
+
+import logging
+import time
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import cast
+
+import trio
+
+from shoal.agent.handlers.event import HandlerEvent, all_tags
+from shoal.agent.handlers.script import ScriptSink
+from shoal.agent.handlers.sink import DurableSink, Sink
+from shoal.api.facade import Facade
+from shoal.api.facade.serf_events import MemberEvent, MemberFeed
+from shoal.node.config.config import Config
+from shoal.node.config.handlers import HandlerSpec, handler_specs
+from shoal.node.events.event import CATALOG, USER, CheckChange, Event, EventKind, EventsLost, ServiceChange, UserEvent
+from shoal.node.messaging.responding import Responder
+from shoal.protocol.ulid import MemberId, parse_ulid
+
+DRAIN_S = 3.0
+"""How long a stopping agent waits for its handlers."""
+
+_log = logging.getLogger("shoal.handler")
+
+
+def check_handlers(config: Config) -> tuple[HandlerSpec, ...]:
+    """Return the configured handlers. Raises InvalidRequest if one of them cannot run."""
+    specs = handler_specs(config)
+    for spec in specs:
+        if spec.url:
+            from shoal.agent.handlers.webhook import check_webhook  # scripts need no HTTP client
+
+            check_webhook(spec)
+    return specs
+
+
+@dataclass(slots=True)
+class _Handler:
+    """A sink, and the state of the tasks that serve it."""
+
+    spec: HandlerSpec
+    sink: Sink
+    responder: Responder | None = None
+    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+    ended: trio.Event = field(default_factory=trio.Event)
+
+
+class Dispatcher:
+    """The agent's handlers. Its tasks run in `nursery` until that is canceled."""
+
+    def __init__(self, facade: Facade, nursery: trio.Nursery, is_listening: trio.Event, *, from_start: bool) -> None:
+        """Scripts wait for `is_listening`, because they may call the agent. Their events are queued meanwhile.
+
+        With `from_start`, handlers also get this node's own join, and all events since the process started.
+        """
+        self._facade = facade
+        self._nursery = nursery
+        self._is_listening = is_listening
+        self._handlers: dict[str, _Handler] = {}
+        self._last_ended: dict[str, trio.Event] = {}
+        """For each name that is in use or winding down, the end of its latest handler."""
+        self._script_feed = MemberFeed(facade, from_start=from_start)
+        self._webhook_feed = MemberFeed(facade, coalesce=False, from_start=from_start)
+        self._index = facade.events.floor(EventKind.USER) if from_start else facade.events.last_index(USER | CATALOG)
+        nursery.start_soon(self._follow_members, self._script_feed)
+        nursery.start_soon(self._follow_members, self._webhook_feed)
+        nursery.start_soon(self._follow_bus)
+        facade.messaging.events.journal = self
+
+    # --- configuration --------------------------------------------------------------------------
+
+    def configure(self, specs: Iterable[HandlerSpec]) -> list[str]:
+        """Switch to these checked handlers, and return a line for each change.
+
+        A script that keeps its name keeps its queue. One that is removed finishes its current run.
+        """
+        wanted = {spec.name: spec for spec in specs}
+        changes = [f"handler {name}: removed" for name in self._handlers if name not in wanted]
+        for name in self._handlers.keys() - wanted.keys():
+            self._stop(name)
+        for name, spec in wanted.items():
+            handler = self._handlers.get(name)
+            if handler is not None and handler.spec == spec:
+                continue
+            changes.append(f"handler {name}: {'changed' if handler else 'added'}, {spec.filter}={spec.target}")
+            if handler is not None and isinstance(handler.sink, ScriptSink) and spec.script:
+                handler.spec = handler.sink.spec = spec
+            else:
+                self._stop(name)
+                handler = self._start(spec)
+            if spec.script and spec.selector.names("query") and handler.responder is None:
+                handler.responder = self._facade.messaging.respond()
+                self._nursery.start_soon(self._follow_queries, handler, handler.responder)
+        self._facade.handler_stats = {name: handler.sink.stats for name, handler in self._handlers.items()}
+        return changes
+
+    async def drain(self) -> None:
+        """Release the member events that are held, and give the handlers `DRAIN_S` to finish."""
+        self._read_bus()
+        for feed in (self._script_feed, self._webhook_feed):
+            self._offer_members(feed, feed.poll(flush=True))
+        with trio.move_on_after(DRAIN_S):
+            for handler in list(self._handlers.values()):
+                await handler.sink.drain()
+
+    def _start(self, spec: HandlerSpec) -> _Handler:
+        make: Callable[[HandlerSpec, Facade], Sink] = ScriptSink
+        if spec.url:
+            from shoal.agent.handlers.webhook import webhook_sink  # scripts need no HTTP client
+
+            make = webhook_sink
+        handler = self._handlers[spec.name] = _Handler(spec, make(spec, self._facade))
+        self._nursery.start_soon(self._run, handler, self._last_ended.get(spec.name))
+        self._last_ended[spec.name] = handler.ended
+        return handler
+
+    def _stop(self, name: str) -> None:
+        if (handler := self._handlers.pop(name, None)) is None:
+            return
+        if handler.responder is not None:
+            handler.responder.close()
+        if isinstance(handler.sink, ScriptSink):
+            handler.sink.close()
+        else:
+            handler.scope.cancel()
+
+    async def _run(self, handler: _Handler, predecessor_ended: trio.Event | None) -> None:
+        if predecessor_ended is not None:
+            await predecessor_ended.wait()
+        if handler.spec.script:
+            await self._is_listening.wait()
+        with handler.scope:
+            await handler.sink.run()
+        handler.ended.set()
+        if self._last_ended[handler.spec.name] is handler.ended:
+            del self._last_ended[handler.spec.name]
+
+    # --- events ---------------------------------------------------------------------------------
+
+    async def _follow_members(self, feed: MemberFeed) -> None:
+        while True:
+            self._offer_members(feed, await feed.next_batch())
+
+    def _offer_members(self, feed: MemberFeed, events: Iterable[MemberEvent]) -> None:
+        handlers = [one for one in self._handlers.values() if bool(one.spec.script) is (feed is self._script_feed)]
+        for event in events:
+            for handler in handlers:
+                self._offer(handler, HandlerEvent(event.kind, event.index, event.at, event.members))
+
+    async def _follow_bus(self) -> None:
+        while True:
+            await self._facade.events.wait_above(self._index, USER | CATALOG)
+            self._read_bus()
+
+    def _read_bus(self) -> None:
+        bus = self._facade.events
+        batch, self._index = bus.since(self._index, kinds=USER | CATALOG), bus.last_index(USER | CATALOG)
+        if batch.gap and not self._facade.is_leaving:  # leaving discards the history
+            _log.warning("handlers may have missed service, check or user events that left the node's history")
+        for event in filter(None, map(from_bus, batch.entries)):
+            for handler in self._handlers.values():
+                if handler.spec.script or event.kind != "user":
+                    self._offer(handler, event)
+
+    def record(self, event: UserEvent | EventsLost) -> None:
+        """Offer a user event to the webhooks, before it is on the bus."""
+        if (converted := from_bus(Event(0, time.time(), event))) is not None:
+            for handler in self._handlers.values():
+                if handler.spec.url:
+                    self._offer(handler, converted)
+
+    async def flush(self) -> None:
+        """Wait until the webhooks have stored what they were offered. Raises StoreError if one cannot."""
+        for sink in [handler.sink for handler in self._handlers.values() if handler.spec.url]:
+            await cast(DurableSink, sink).flush()
+
+    async def _follow_queries(self, handler: _Handler, responder: Responder) -> None:
+        async for query in responder:
+            event = HandlerEvent(
+                "query", 0, time.time(), name=query.name, payload=query.payload, ltime=query.ltime,
+                sender=query.sender, sender_id=query.sender_id, query=query,
+            )  # fmt: skip
+            if not self._offer(handler, event):
+                query.decline()
+
+    def _offer(self, handler: _Handler, event: HandlerEvent) -> bool:
+        """Offer an event to a handler if it matches, and return whether it did."""
+        spec = handler.spec
+        count = spec.selector.count(event.kind, *event.names)
+        if count and spec.tags:
+            if event.members:
+                event = replace(event, members=tuple(one for one in event.members if spec.accepts_tags(all_tags(one))))
+                count *= bool(event.members)
+            else:
+                count *= spec.accepts_tags(self._tags_of(event.sender_id))
+        for _ in range(count if spec.script else min(count, 1)):
+            handler.sink.offer(event)
+        return count > 0
+
+    def _tags_of(self, id: str) -> Mapping[str, str]:
+        member = self._facade.members.get(MemberId(parse_ulid(id)))
+        return {} if member is None else all_tags(member)
+
+
+def from_bus(entry: Event) -> HandlerEvent | None:
+    """Convert a user, service or check event. Returns None for anything else."""
+    match change := entry.change:
+        case UserEvent():
+            return HandlerEvent(
+                "user", entry.index, entry.at, name=change.name, payload=change.payload, ltime=change.ltime,
+                id=change.id, sender=change.sender, sender_id=change.sender_id,
+            )  # fmt: skip
+        case ServiceChange():
+            kind = change.kind.value
+        case CheckChange():
+            kind = f"check-{change.status.value if change.status else 'removed'}"
+        case _:
+            return None
+    return HandlerEvent(kind, entry.index, entry.at, sender=change.node, sender_id=change.node_id, change=change)

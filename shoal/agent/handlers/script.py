@@ -1,0 +1,149 @@
+"""Script handlers: a shell command that runs once per event, in order.
+
+The command is the configured text and nothing else. Event data reaches it only through `script_input`.
+"""
+
+import logging
+import os
+from collections import deque
+from collections.abc import Mapping
+
+import trio
+
+from shoal.agent.handlers.event import HandlerEvent, Origin
+from shoal.agent.handlers.script_input import environment, standard_input
+from shoal.agent.handlers.sink import Stats, Trial
+from shoal.api.facade import Facade
+from shoal.api.facade.serf_events import serf_tags
+from shoal.node.config.config import Config
+from shoal.node.config.handlers import HandlerSpec
+from shoal.node.messaging.responding import Query
+from shoal.node.services.checks.result import Tail, reason_of
+from shoal.node.services.checks.script import run_program
+from shoal.node.storage.http_url import local_url
+from shoal.protocol.error import InvalidRequest
+
+OUTPUT_SIZE_MAX = 65_536
+"""The largest response to a query. Of longer output, the end is kept."""
+LOGGED_SIZE_MAX = 512
+
+_log = logging.getLogger("shoal.handler")
+
+
+async def run_script(spec: HandlerSpec, event: HandlerEvent, origin: Origin, inherited: Mapping[str, str]) -> Trial:
+    """Run a handler's script once. The output is standard output and standard error, merged."""
+    tail = Tail(OUTPUT_SIZE_MAX)
+    variables = environment(event, origin, inherited)
+    try:
+        code = await run_program(["/bin/sh", "-c", spec.script], spec.timeout_s, tail, standard_input(event), variables)
+    except (OSError, ValueError) as error:  # ValueError: a NUL in the event's name
+        return Trial(False, f"not started: {reason_of(error)}")
+    if code is None:
+        return Trial(False, f"killed after its timeout of {spec.timeout_s:g} s", tail.raw())
+    if code == 0 and event.kind == "query" and tail.size > OUTPUT_SIZE_MAX:
+        return Trial(False, f"{tail.size} bytes of output, and a response has at most {OUTPUT_SIZE_MAX}")
+    return Trial(code == 0, f"exit code {code}" if code >= 0 else f"killed by signal {-code}", tail.raw())
+
+
+def agent_environment(config: Config) -> dict[str, str]:
+    """Return this process's environment, with defaults that point a script's `shoal` commands at this agent."""
+    variables = {**os.environ, "SHOAL_DATA_DIR": str(config.data_dir.absolute())}
+    if url := local_url(config.http, is_tls=bool(config.http_tls_cert)):
+        variables.setdefault("SHOAL_HTTP_ADDR", url)
+    return variables
+
+
+class ScriptSink:
+    """A script with its queue, which is in memory.
+
+    Attributes:
+        spec: A reload may replace it, which takes effect with the next run.
+    """
+
+    def __init__(self, spec: HandlerSpec, facade: Facade) -> None:
+        self.spec = spec
+        self.stats = Stats()
+        self._facade = facade
+        self._queue: deque[HandlerEvent] = deque()
+        self._changed = trio.lowlevel.ParkingLot()
+        self._is_closed = False
+        self._is_overflowing = False
+
+    def offer(self, event: HandlerEvent) -> None:
+        """Queue an event, or drop it if the queue is full. One warning covers all drops until the queue is empty."""
+        if len(self._queue) < self.spec.queue_size:
+            self._queue.append(event)
+            self.stats.queued += 1
+            self._changed.unpark_all()
+            return
+        self.stats.dropped += 1
+        if event.query is not None and self._queue[-1] is not event:
+            event.query.decline()
+        if not self._is_overflowing:
+            self._is_overflowing = True
+            _log.warning(
+                "handler %s is dropping events because its queue of %d is full: speed it up, or raise queue_size",
+                self.spec.name,
+                self.spec.queue_size,
+            )
+
+    async def run(self) -> None:
+        """Run the script for each queued event, until canceled or closed."""
+        try:
+            while not self._is_closed:
+                if self._queue:
+                    await self._handle(self._queue.popleft())
+                    self.stats.queued -= 1
+                    self._changed.unpark_all()
+                else:
+                    self._end_overflow()
+                    await self._changed.park()
+        finally:
+            if self.stats.queued:
+                _log.warning("handler %s stopped with unfinished events: %d", self.spec.name, self.stats.queued)
+
+    async def drain(self) -> None:
+        """Wait until the queue is empty and the script has exited."""
+        while self.stats.queued:
+            await self._changed.park()
+
+    def close(self) -> None:
+        """Make `run` return once the current script has exited."""
+        self._is_closed = True
+        self._changed.unpark_all()
+
+    def _end_overflow(self) -> None:
+        if self._is_overflowing:
+            self._is_overflowing = False
+            _log.warning("handler %s has caught up; events dropped so far: %d", self.spec.name, self.stats.dropped)
+
+    async def _handle(self, event: HandlerEvent) -> None:
+        local = self._facade.members.local()
+        origin = Origin(local.name, local.id, serf_tags(local))
+        trial = await run_script(self.spec, event, origin, agent_environment(self._facade.config))
+        subject = f"{event.kind}:{event.name}" if event.name else event.kind
+        output = trial.output[-LOGGED_SIZE_MAX:].decode(errors="replace").strip()
+        outcome = f"{trial.summary}: {output}" if output else trial.summary
+        if trial.ok:
+            self.stats.succeeded += 1
+            _log.debug("handler %s ran for %s: %s", self.spec.name, subject, outcome)
+        else:
+            self.stats.failed += 1
+            self.stats.last_error = trial.summary
+            _log.warning("handler %s failed for %s: %s", self.spec.name, subject, outcome)
+        if event.query is None:
+            return
+        if trial.ok and trial.output:
+            self._respond(event.query, trial.output)
+        elif not (self._queue and self._queue[0] is event):  # a filter that matches twice runs the script twice
+            event.query.decline()
+
+    def _respond(self, query: Query, output: bytes) -> None:
+        if not query.remaining_s:
+            _log.warning("handler %s finished after the query %s had expired", self.spec.name, query.name)
+        elif query.is_open:  # otherwise another handler was faster
+            try:
+                query.respond(output)
+            except InvalidRequest as error:
+                _log.warning("handler %s cannot respond to the query %s: %s", self.spec.name, query.name, error)
+                query.decline()

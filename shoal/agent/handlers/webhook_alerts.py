@@ -1,0 +1,147 @@
+"""The Alertmanager format: one alert for each failed member.
+
+Alertmanager expects state, not events. It merges alerts with equal labels, and resolves one that is not repeated before
+its `endsAt`. The queue therefore holds one entry for each member, and the whole queue is sent on every change and every
+`RESEND_S`. An entry is removed once its resolution has been accepted.
+
+After a restart, the member list is empty at first. A stored alert keeps firing until its member is listed as alive or
+left. If the member is not listed at all, the alert is resolved once the node has synced, or when it would be reaped.
+"""
+
+import time
+from datetime import UTC, datetime
+from hashlib import blake2b
+from itertools import islice
+
+import msgspec
+import trio
+
+from shoal.agent.handlers.event import HandlerEvent, Origin, all_tags
+from shoal.agent.handlers.webhook_courier import Courier
+from shoal.api.facade import Facade
+from shoal.api.facade.members import MemberView
+from shoal.node.config.handlers import HandlerSpec
+from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.protocol.status import Status
+from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
+
+ALERT_NAME = "ShoalMemberFailed"
+RESEND_S = 30.0
+LIFETIME_S = 300.0
+"""How long Alertmanager keeps an alert that is not repeated. It covers a restart of the agent."""
+SYNC_WAIT_S = 60.0
+"""How long a restarted node must have had peers before it takes an unlisted member for reaped."""
+BATCH_MAX = 256
+
+
+class Alert(msgspec.Struct):
+    """An alert as it is stored. Times are Unix seconds."""
+
+    labels: dict[str, str]
+    annotations: dict[str, str]
+    started_at: float
+    resolved_at: float | None = None
+
+    @classmethod
+    def of(cls, member: MemberView, cluster_id: str) -> "Alert":
+        """Return a member's alert. The labels come from its signed record, so they are equal on all agents."""
+        name = member.name.removesuffix(f"~{member.id[-SUFFIX_LENGTH:]}")
+        labels = {
+            "alertname": ALERT_NAME,
+            "cluster": cluster_id,
+            "datacenter": member.datacenter,
+            "member": name,
+            "member_id": member.id,
+        }
+        return cls(labels, {"summary": f"Member {name} has failed", "address": str(member.address)}, time.time())
+
+
+_decode = msgspec.json.Decoder(Alert).decode
+
+
+def encode_alerts(alerts: list[Alert]) -> bytes:
+    """Return the body for `POST /api/v2/alerts`."""
+    expires_at = time.time() + LIFETIME_S
+    return msgspec.json.encode(
+        [
+            {
+                "labels": alert.labels,
+                "annotations": alert.annotations,
+                "startsAt": datetime.fromtimestamp(alert.started_at, UTC),
+                "endsAt": datetime.fromtimestamp(max(alert.resolved_at or expires_at, alert.started_at), UTC),
+            }
+            for alert in alerts
+        ]
+    )
+
+
+def encode_test_alert(origin: Origin) -> bytes:
+    """Return an alert that cannot be mistaken for a real one, and that expires by itself."""
+    labels = {"alertname": "ShoalHandlerTest", "member": origin.name}
+    return encode_alerts([Alert(labels, {"summary": "Sent by `shoal handlers test`"}, time.time())])
+
+
+class AlertCourier(Courier):
+    """The sink that keeps an Alertmanager informed of failed members. Its queue is keyed by member ID."""
+
+    def __init__(self, spec: HandlerSpec, facade: Facade) -> None:
+        super().__init__(spec, facade)
+        self._alone_at = trio.current_time()
+        """When this node was last seen without peers."""
+
+    def offer(self, event: HandlerEvent) -> None:
+        """Raise or resolve the alerts of an event's members."""
+        for member in event.members:
+            if event.kind == "member-reap":
+                self._resolve(member.id)
+            elif not self._facade.is_leaving:  # its own leave empties this node's list, and resolves nothing
+                self._update(member)
+
+    def _update(self, member: MemberView) -> None:
+        """Follow a member's status. The alert of a suspect stays as it is."""
+        if member.status in (Status.ALIVE, Status.LEFT):
+            self._resolve(member.id)
+        elif (
+            member.status is Status.FAILED and self._spec.accepts_tags(all_tags(member)) and not self._firing(member.id)
+        ):
+            self._put(member.id, msgspec.json.encode(Alert.of(member, self._facade.cluster_id)))
+
+    def _firing(self, id: str) -> Alert | None:
+        body = self._queue.entries.get(id)
+        return alert if body is not None and (alert := _decode(body)).resolved_at is None else None
+
+    def _resolve(self, id: str) -> None:
+        if alert := self._firing(id):
+            alert.resolved_at = time.time()
+            self._put(id, msgspec.json.encode(alert))
+
+    async def _reconcile(self) -> None:
+        """Catch up with what no event reports, such as changes while the agent was not running."""
+        facade, unlisted = self._facade, set(self._queue.entries)
+        for member in facade.members.all():
+            unlisted.discard(member.id)
+            self._update(member)
+            await yield_if_busy()
+        if facade.members.overview().counts[Status.ALIVE] <= 1:
+            self._alone_at = trio.current_time()
+        has_synced = trio.current_time() - self._alone_at >= SYNC_WAIT_S
+        for id in unlisted:
+            if alert := self._firing(id):
+                if facade.is_leaving:
+                    self._remove(id)  # other agents may still repeat it; otherwise it expires
+                elif has_synced or time.time() - alert.started_at >= facade.config.reap_after:
+                    self._resolve(id)
+
+    async def _deliver(self) -> None:
+        await self._reconcile()
+        self._queued = trio.Event()
+        ids = iter(list(self._queue.entries))
+        while batch := {id: self._queue.entries[id] for id in islice(ids, BATCH_MAX)}:
+            body = encode_alerts(list(map(_decode, batch.values())))
+            if not await self._attempt("msg_" + blake2b(body, digest_size=16).hexdigest(), body):
+                return
+            for id, sent in batch.items():
+                if self._queue.entries[id] == sent and not self._firing(id):
+                    self._remove(id)
+        with trio.move_on_after(RESEND_S):
+            await self._queued.wait()

@@ -1,0 +1,105 @@
+"""Delivers a webhook's queue: one request at a time, in order, each retried until the receiver accepts it."""
+
+import logging
+import random
+
+import trio
+
+from shoal.agent.handlers.event import HandlerEvent, Origin
+from shoal.agent.handlers.sink import Stats
+from shoal.agent.handlers.webhook_body import delivery_id, encode_event
+from shoal.agent.handlers.webhook_queue import DiskQueue
+from shoal.agent.handlers.webhook_sender import DeliveryFailed, post
+from shoal.api.facade import Facade
+from shoal.node.config.handlers import HandlerSpec
+
+DIRECTORY_NAME = "webhooks"
+BACKOFF_S_MIN = 0.5
+BACKOFF_S_MAX = 60.0
+
+_log = logging.getLogger("shoal.handler")
+
+
+class Courier:
+    """The sink of a webhook with one request for each event."""
+
+    def __init__(self, spec: HandlerSpec, facade: Facade) -> None:
+        self.stats = Stats()
+        self._spec = spec
+        self._facade = facade
+        path = facade.config.data_dir / DIRECTORY_NAME / f"{spec.name}.{spec.format}.db"
+        self._queue = DiskQueue(path, spec.queue_size)
+        self._queued = trio.Event()
+        self._backoff_s = 0.0
+        self._overflow_count = 0
+        """Events dropped since the queue was last empty."""
+
+    def offer(self, event: HandlerEvent) -> None:
+        """Queue an event, or log and count it if the queue is full."""
+        origin = Origin(self._facade.config.name, self._facade.members.local_id, {})
+        self._put(delivery_id(self._spec.name, event, origin), encode_event(event, origin))
+
+    async def flush(self) -> None:
+        """Wait until the offered events are on disk. Raises StoreError if they cannot be written."""
+        await self._queue.flush()
+
+    async def drain(self) -> None:
+        """Return at once: `run` stores the queue when it is canceled, and the next run delivers it."""
+        await trio.lowlevel.checkpoint()
+
+    async def run(self) -> None:
+        """Deliver until canceled, starting with what an earlier run has left."""
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self._queue.run)
+            while True:
+                self._queued = trio.Event()
+                self.stats.queued = len(self._queue.entries)
+                await self._deliver()
+
+    async def _deliver(self) -> None:
+        if not self._queue.entries:
+            await self._queued.wait()
+            return
+        id, body = next(iter(self._queue.entries.items()))
+        if await self._attempt(id, body):
+            self._remove(id)
+
+    def _put(self, id: str, body: bytes) -> None:
+        if self._queue.put(id, body):
+            self.stats.queued = len(self._queue.entries)
+            self._queued.set()
+            return
+        if not self._overflow_count:
+            _log.error("the queue of handler %s is full: new events are dropped", self._spec.name)
+        self._overflow_count += 1
+        self.stats.dropped += 1
+
+    def _remove(self, id: str) -> None:
+        self._queue.remove(id)
+        self.stats.queued = len(self._queue.entries)
+        if self._overflow_count and not self._queue.entries:
+            _log.warning("handler %s has caught up, but missed %d events", self._spec.name, self._overflow_count)
+            self._overflow_count = 0
+
+    async def _attempt(self, id: str, body: bytes) -> bool:
+        """Send a request, and return whether it is finished. If not, this returns when the retry is due."""
+        name, stats = self._spec.name, self.stats
+        try:
+            await post(self._spec, id, body)
+        except DeliveryFailed as error:
+            stats.failed += 1
+            stats.last_error = str(error)
+            if error.is_final:
+                _log.error("handler %s discards delivery %s, which the receiver rejected: %s", name, id, error)
+                stats.dropped += 1
+                return True
+            if self._backoff_s in (0, BACKOFF_S_MAX):
+                _log.warning("handler %s failed, and retries with %d queued: %s", name, stats.queued, error)
+            self._backoff_s = min(max(2 * self._backoff_s, BACKOFF_S_MIN), BACKOFF_S_MAX)
+            await trio.sleep(self._backoff_s * random.uniform(0.5, 1))
+            return False
+        if self._backoff_s:
+            _log.info("handler %s delivers again", name)
+        stats.succeeded += 1
+        self._backoff_s = 0.0
+        return True

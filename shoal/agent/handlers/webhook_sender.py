@@ -1,0 +1,116 @@
+"""Signs and sends one webhook request, following the Standard Webhooks specification.
+
+webhook-id: <delivery ID>
+webhook-timestamp: <Unix seconds of this attempt>
+webhook-signature: v1,<base64 of HMAC-SHA256(secret, "<id>.<timestamp>.<body>")>
+"""
+
+import hmac
+import time
+from base64 import b64decode, b64encode
+from dataclasses import replace
+from pathlib import Path
+
+import trio
+
+from shoal.node.config.handlers import HandlerSpec
+from shoal.node.runtime.decoding import EncodingError
+from shoal.node.services.checks.dial import DialError
+from shoal.node.services.checks.http import Fetch
+from shoal.node.services.checks.response_head import HttpError
+from shoal.node.services.checks.result import reason_of
+from shoal.node.services.checks.url import BadUrl, Url
+from shoal.node.storage.error import StoreError
+from shoal.node.storage.file import decode_token
+from shoal.node.storage.secret_file import read_secret
+from shoal.node.version import VERSION
+from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.protocol.error import InvalidRequest
+
+ALERTS_PATH = "/api/v2/alerts"
+SECRET_PREFIX = "whsec_"
+SECRET_SIZE_MIN = 24
+FINAL_STATUSES = (413, 422)
+"""Responses that reject the body itself. Others may be cured by fixing the receiver: many answer 400 to a wrong key."""
+
+
+class DeliveryFailed(Exception):
+    """The receiver did not accept a request. `is_final` means that a retry cannot succeed."""
+
+    def __init__(self, reason: str, *, is_final: bool = False) -> None:
+        super().__init__(reason)
+        self.is_final = is_final
+
+
+def read_secrets(path: Path | None) -> tuple[bytes, ...]:
+    """Read signing keys, one per line, in base64 with an optional `whsec_` prefix. Raises InvalidRequest."""
+    if path is None:
+        return ()
+    try:
+        if (raw := read_secret(path)) is None:
+            raise InvalidRequest(f"the webhook secret file {path} does not exist")
+        lines = decode_token(raw).splitlines()
+    except (StoreError, EncodingError) as error:
+        raise InvalidRequest(f"the webhook secret file {path} cannot be used: {error}") from None
+    try:
+        secrets = tuple(b64decode(line.removeprefix(SECRET_PREFIX), validate=True) for line in lines)
+    except ValueError:
+        secrets = ()
+    if min(map(len, secrets), default=0) < SECRET_SIZE_MIN:
+        raise InvalidRequest(
+            f"{path} must contain a webhook secret of at least {SECRET_SIZE_MIN} bytes in base64: "
+            "create one with `openssl rand -base64 32`"
+        )
+    return secrets
+
+
+def sign(secret: bytes, id: str, timestamp: int, body: bytes) -> str:
+    """Return one entry of the `webhook-signature` header."""
+    return "v1," + b64encode(hmac.digest(secret, f"{id}.{timestamp}.".encode() + body, "sha256")).decode()
+
+
+def parse_url(spec: HandlerSpec) -> Url:
+    """Return the URL to post to. Raises InvalidRequest."""
+    try:
+        url = Url.parse(spec.url)
+    except BadUrl as error:
+        raise InvalidRequest(f"the url of handler {spec.name} is invalid: {error}") from None
+    return replace(url, path=ALERTS_PATH) if spec.format == "alertmanager" and url.path in ("", "/") else url
+
+
+async def post(spec: HandlerSpec, id: str, body: bytes) -> str:
+    """Send a JSON body once, without following redirects, and return the status as in "HTTP 204".
+
+    The secret file is read each time, so a new secret needs no reload.
+
+    Raises:
+        DeliveryFailed: there was no response with a 2xx status.
+    """
+    fetch, reason = None, f"no response within {spec.timeout_s:g} s"
+    try:
+        with trio.move_on_after(spec.timeout_s):
+            secrets = await trio.to_thread.run_sync(read_secrets, spec.secret_file, abandon_on_cancel=True)
+            request = CheckDefinition(headers=_headers(secrets, id, body), body=body.decode(), disable_redirects=True)
+            fetch = Fetch(request, "POST", parse_url(spec))
+            await fetch.run()
+    except InvalidRequest as error:
+        reason = str(error)
+    except (HttpError, DialError, OSError, ValueError, trio.BrokenResourceError) as error:
+        reason = reason_of(error)
+    if fetch is None or (head := fetch.response) is None:
+        raise DeliveryFailed(reason)
+    if not 200 <= head.status < 300:
+        raise DeliveryFailed(f"HTTP {head.status}", is_final=head.status in FINAL_STATUSES)
+    return f"HTTP {head.status}"
+
+
+def _headers(secrets: tuple[bytes, ...], id: str, body: bytes) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    timestamp = int(time.time())
+    headers = {
+        "Content-Type": "application/json",
+        "User-Agent": f"Shoal/{VERSION}",
+        "webhook-id": id,
+        "webhook-timestamp": str(timestamp),
+        "webhook-signature": " ".join(sign(secret, id, timestamp, body) for secret in secrets),
+    }
+    return tuple((name, (value,)) for name, value in headers.items() if value)

@@ -1,0 +1,65 @@
+"""Starts the listener for Serf's RPC. Imported only if it is enabled."""
+
+import logging
+from ipaddress import ip_address
+
+import trio
+
+from shoal.api.facade import Facade
+from shoal.api.serf.server import serve
+from shoal.api.serf.session import Shared
+from shoal.node.config.config import Config
+from shoal.node.runtime.sockets import bound_address, explain_listen_error, listen_tcp
+from shoal.node.storage.error import StoreError
+from shoal.node.storage.secret_file import read_secret
+from shoal.protocol.address import Address
+from shoal.protocol.error import InvalidRequest
+
+_log = logging.getLogger("shoal.rpc")
+
+
+def read_rpc_secret(config: Config, address: Address) -> bytes:
+    """Return the secret that clients must send, without its final newline. It is empty if none is configured.
+
+    Raises:
+        InvalidRequest: the file is unusable, or the settings require a secret and there is none.
+    """
+    path = config.rpc_auth_file
+    if path is None:
+        if not ip_address(address.host).is_loopback:
+            raise InvalidRequest(
+                f"--rpc {address} would let anyone on the network control this node: "
+                "use a loopback address, or require a secret with --rpc-auth-file"
+            )
+        if config.acl:
+            raise InvalidRequest("--rpc would bypass --acl: require a secret with --rpc-auth-file")
+        return b""
+    try:
+        content = read_secret(path, check_owner=True)
+    except StoreError as error:
+        raise InvalidRequest(f"--rpc-auth-file: {error}") from None
+    if content is None:
+        raise InvalidRequest(f"--rpc-auth-file: {path} does not exist")
+    if not (secret := content.removesuffix(b"\n").removesuffix(b"\r")):
+        raise InvalidRequest(f"--rpc-auth-file: {path} is empty: write the secret into it")
+    return secret
+
+
+async def start_rpc(nursery: trio.Nursery, facade: Facade, config: Config, address: Address) -> Address:
+    """Open the listener, and return the address that it is bound to.
+
+    Raises:
+        InvalidRequest: as `read_rpc_secret`, or the address cannot be bound.
+    """
+    shared = Shared(facade, read_rpc_secret(config, address))
+    try:
+        listening = listen_tcp(address)
+    except OSError as error:
+        raise InvalidRequest(f"the RPC cannot listen on {address}: {explain_listen_error(address, error)}") from None
+    bound = bound_address(listening, address)
+    await nursery.start(serve, shared, listening)
+    if not ip_address(bound.host).is_loopback:
+        _log.warning(
+            "the RPC listens on %s and is not encrypted: anyone on the network path can read its secret", bound
+        )
+    return bound

@@ -1,0 +1,215 @@
+"""Runs the agent: starts the node, attaches listeners to its facade, handles signals and shuts down."""
+
+import logging
+import os
+import shlex
+import signal
+import sys
+from collections.abc import AsyncIterator, Callable
+from contextlib import ExitStack, suppress
+from functools import partial
+from importlib import import_module
+
+import trio
+
+from shoal.agent.handler_loader import Handlers, check_handlers
+from shoal.agent.reload import Reloader
+from shoal.api.facade import Facade
+from shoal.node.cluster.seeds import JoinRefused
+from shoal.node.config.config import Config
+from shoal.node.node import Node, NodeEnded
+from shoal.node.process import log, log_queue
+from shoal.node.process.shell import quote_path
+from shoal.node.process.startup_gc import resume_gc
+from shoal.node.process.stop_signal import EXIT_INTERRUPTED
+from shoal.node.process.systemd import Notifier
+from shoal.node.startup import StartFailed, bring_up
+from shoal.node.storage.data_files import KEY_FILE_NAME
+from shoal.node.storage.error import StoreError
+from shoal.node.storage.http_url import local_url, publish_url
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import escape
+
+EXIT_DONE = 0
+EXIT_FAILED = 1
+RESPONSE_GRACE_S = 0.3
+"""Delays the exit, so that the response to a leave request can still be sent."""
+LAST_FLUSH_S = 0.2
+"""How long an immediate exit waits for the log."""
+
+_log = logging.getLogger("shoal.agent")
+
+
+async def run_agent(config: Config, reload: Callable[[], Config] | None = None) -> int:
+    """Run until a signal or a leave; return the exit code. `reload` rereads the configuration on SIGHUP.
+
+    Raises:
+        ConfigError: the TLS files or the handlers cannot be used; nothing was started.
+    """
+    log.configure(config.log_level, as_json=config.log_json)
+    if config.serves_http:
+        http = import_module("shoal.agent.http")  # imports would stall a running node
+        http.load_libraries(config)
+        http.open_tls(config)
+    if config.rpc is not None:
+        import_module("shoal.agent.rpc")
+    if config.dns is not None:
+        import_module("shoal.agent.dns")
+    check_handlers(config)
+    resume_gc()
+    failure: BaseException | None = None
+    try:
+        async with bring_up(config) as node:
+            await _Agent(node, config, reload or (lambda: config)).run()
+    except* (InvalidRequest, StoreError, NodeEnded, JoinRefused) as group:
+        failure = _first(group)
+    if failure is None:
+        return EXIT_DONE
+    _log.error("%s", failure)
+    if config.log_json:
+        log.print_error(f"shoal: {escape(str(failure))}")
+    return EXIT_FAILED
+
+
+class _Agent:
+    """The tasks of a running agent."""
+
+    def __init__(self, node: Node, config: Config, reload: Callable[[], Config]) -> None:
+        self._node = node
+        self._config = config
+        self._notifier = Notifier.from_environ()
+        self._reloader = Reloader(node, config, reload, self._notifier)
+        self._facade = Facade(node, self._reloader.reload)
+        self._shutdown = trio.Event()
+
+    async def run(self) -> None:
+        node = self._node
+        # The receiver outlives the nursery, because a task that started reading a closed receiver would crash.
+        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals, ExitStack() as stack:
+            if self._config.serves_http:
+                stack.enter_context(self._facade.log_history.attached())
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._handle_signals, nursery, signals)
+                handlers = Handlers(self._facade, nursery)
+                self._reloader.prepare_handlers = handlers.prepare
+                try:
+                    handlers.start(self._config)  # before the first await, so that webhooks miss no event
+                    urls = await self._start_listeners(nursery)
+                except InvalidRequest as error:
+                    raise StartFailed(str(error)) from None
+                url = local_url(self._facade.http, is_tls=bool(self._config.http_tls_cert))
+                stack.enter_context(publish_url(node.config.data_dir, url))
+                self._announce(urls)
+                handlers.is_listening.set()
+                self._start_seeds(nursery)
+                nursery.start_soon(self._ping_watchdog)
+                await node.ending.wait()
+                self._notifier.stopping()
+                await handlers.drain()  # first, because a script may call the agent
+                self._shutdown.set()
+                with trio.CancelScope(shield=True):
+                    await trio.sleep(RESPONSE_GRACE_S if urls else 0)
+                nursery.cancel_scope.cancel()
+        if node.ended is not None:
+            raise node.ended
+
+    # --- starting -------------------------------------------------------------------------------
+
+    async def _start_listeners(self, nursery: trio.Nursery) -> dict[str, str]:
+        """Attach each configured listener to the facade; return their URLs by name.
+
+        A listener's libraries are imported only if it is enabled, so that a node without it stays small.
+        """
+        urls: dict[str, str] = {}
+        if self._config.serves_http:
+            from shoal.agent.http import start_http
+
+            listening = await start_http(nursery, self._facade, self._config, self._shutdown)
+            self._reloader.prepare_tls = listening.prepare_tls
+            scheme = "https" if self._config.http_tls_cert else "http"
+            bound = {"http": listening.http, "consul_http": listening.consul_http}
+            urls |= {name: f"{scheme}://{address}" for name, address in bound.items() if address is not None}
+        if self._config.rpc is not None:
+            from shoal.agent.rpc import start_rpc
+
+            urls["rpc"] = str(await start_rpc(nursery, self._facade, self._config, self._config.rpc))
+        if self._config.dns is not None:
+            from shoal.agent.dns import start_dns
+
+            urls["dns"] = str(await start_dns(nursery, self._facade, self._config, self._config.dns))
+        return urls
+
+    def _announce(self, urls: dict[str, str]) -> None:
+        """Log the bound addresses, for people and for programs that asked for port 0."""
+        node = self._node
+        log.log_event(
+            _log,
+            logging.INFO,
+            "listening",
+            name=node.config.name,
+            id=self._facade.members.local_id,
+            gossip=str(node.driver.datagrams.address),
+            advertise=str(node.address),
+            **({"http": "off"} | urls),
+            cluster=self._facade.cluster_id,
+            data_dir=str(node.config.data_dir),
+        )
+        self._notifier.ready(f"{node.config.name} at {node.address}")
+
+    def _start_seeds(self, nursery: trio.Nursery) -> None:
+        node = self._node
+        seeds = node.choose_seeds()
+        if node.membership.revocations.is_revoked(node.membership.own_id):
+            _log.info("%s", node.away_reason)
+        elif node.is_leaving:
+            _log.info("%s, and stays out until `shoal join ADDRESS`, or an invitation", node.away_reason)
+        elif node.is_waiting and not seeds:
+            _log.info("back after a leave, and alone: `shoal join ADDRESS`, or others that join this node, end that")
+        elif not seeds and not node.knows_anybody:
+            _log.info(
+                "alone: others join with `--join %s --key-file %s`",
+                shlex.quote(str(node.address)),  # the brackets of an IPv6 address are a glob pattern
+                quote_path(node.config.data_dir / KEY_FILE_NAME),
+            )
+        nursery.start_soon(partial(node.run_seeds, is_interactive=sys.stderr.isatty()))
+
+    # --- running --------------------------------------------------------------------------------
+
+    async def _ping_watchdog(self) -> None:
+        """Ping the service manager's watchdog while the engine runs."""
+        interval_s = self._notifier.watchdog_interval_s
+        while interval_s is not None:
+            if self._node.is_live():
+                self._notifier.watchdog()
+            await trio.sleep(interval_s)
+
+    async def _handle_signals(self, nursery: trio.Nursery, signals: AsyncIterator[int]) -> None:
+        stopping = False
+        async for number in signals:
+            if number == signal.SIGHUP:
+                nursery.start_soon(self._reload)  # a slow disk must not delay the next signal
+            elif stopping:
+                _log.warning("a second signal: exiting at once")
+                log_queue.flush(LAST_FLUSH_S)
+                os._exit(EXIT_INTERRUPTED)  # loses no more than kill -9 does; SystemExit would wait for every task
+            else:
+                stopping = True
+                nursery.start_soon(self._stop, signal.Signals(number))
+
+    async def _stop(self, received: signal.Signals) -> None:
+        if received is signal.SIGINT or self._config.leave_on_terminate:
+            await self._node.leave(why=received.name)
+        else:
+            _log.info("exiting without a leave: %s", received.name)
+        self._node.ending.set()
+
+    async def _reload(self) -> None:
+        with suppress(InvalidRequest):  # already logged
+            await self._reloader.reload()
+
+
+def _first(group: BaseExceptionGroup[BaseException]) -> BaseException:
+    found: BaseException = group
+    while isinstance(found, BaseExceptionGroup):
+        found = found.exceptions[0]
+    return found

@@ -1,0 +1,94 @@
+"""Commands that run nodes: agent, up."""
+
+import os
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import click
+
+from shoal.cli.parameter import PathParam
+from shoal.cli.root import Failure
+from shoal.node.config.config import Config
+from shoal.node.config.flags import SettingsCommand, config_flags
+from shoal.node.config.load import load, load_config
+from shoal.node.config.parse import ConfigError
+from shoal.node.process import parent_death
+from shoal.node.process.init import fork_if_init
+
+
+class BadSetting(Failure):
+    """An invalid setting. Unlike click's usage errors it prints no usage text, which would bury the message."""
+
+    exit_code = 2
+
+
+@click.command(cls=SettingsCommand)
+@config_flags
+def agent(**flags: object) -> None:
+    """Run a node in the foreground.
+
+    Flags override environment variables, which override the files in --config and --config-dir. `shoal config show`
+    prints the resulting settings. If you bind to port 0, the agent picks a free port and logs it.
+
+    Ctrl-C (SIGINT) leaves the cluster gracefully and exits. SIGTERM exits without leaving, unless you set
+    --leave-on-terminate. A second signal exits immediately. SIGHUP, like `shoal reload`, reloads the tags, services,
+    checks, event handlers, log level, license and TLS files.
+
+    \b
+    Start a node, then a second one on another machine with the same key file:
+      shoal keys new cluster.key
+      shoal agent --name n1 --bind 10.0.0.1:7946 --key-file cluster.key
+      shoal agent --name n2 --bind 10.0.0.2:7946 --key-file cluster.key \\
+        --join 10.0.0.1:7946
+    """
+    parent_death.die_with_parent()
+    fork_if_init()
+
+    def reload() -> Config:
+        return load_config(flags, os.environ)
+
+    try:
+        config = load(flags, os.environ).config  # its warnings are logged once the log is set up
+
+        import trio
+
+        from shoal.agent import run_agent
+
+        code = trio.run(run_agent, config, reload)
+    except ConfigError as error:
+        raise BadSetting(str(error)) from None
+    sys.exit(code)
+
+
+@click.command()
+@click.option("--nodes", "node_count", type=click.IntRange(1, 64), default=5, show_default=True, help="Cluster size.")
+@click.option("--profile", type=click.Choice(["local", "lan", "wan"]), default="local", show_default=True,
+              help="Timing profile; local detects failures fastest.")  # fmt: skip
+@click.option("--base-dir", type=PathParam(), metavar="DIR",
+              help="Store the nodes' data in DIR, reusing any from an earlier run.")  # fmt: skip
+@click.option("--keep", is_flag=True, help="Keep the temporary data directory on exit.")
+@click.option("--once", is_flag=True, help="Wait for the cluster to converge, print the table and exit.")
+@click.option("--exec", "is_executed", is_flag=True, help="Exec each node instead of forking it; uses more memory.")
+def up(node_count: int, profile: str, base_dir: Path | None, keep: bool, once: bool, is_executed: bool) -> None:
+    """Run a local cluster with a live status table.
+
+    Each node is a separate `shoal agent` process on loopback. Kill one from another terminal (`kill -9 PID`) and watch
+    the others detect the failure; the command to restart it appears below the table. Ctrl-C stops all nodes and deletes
+    their data, unless you pass --base-dir or --keep. If the output is not a terminal, each change is printed as a line.
+
+    Every node also serves the Consul API and DNS. The first node uses ports 8500 and 8600 if they are free. The
+    commands below the table show the actual ports, and a file to source that points `shoal` at the cluster. The nodes
+    do not inherit your SHOAL_* environment variables.
+
+    \b
+    Examples:
+      shoal up
+      shoal up --nodes 9 --base-dir ./cluster
+      shoal up --nodes 3 --once
+    """
+    from shoal.cli.up_screen import open_screen
+    from shoal.up.cluster import ClusterPlan, run_up
+
+    plan = ClusterPlan(node_count, profile, base_dir, keep, once)
+    sys.exit(run_up(replace(plan, is_forked=False) if is_executed else plan, lambda: open_screen(is_silent=once)))

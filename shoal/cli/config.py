@@ -1,0 +1,165 @@
+"""Commands for the agent's configuration: config check, config show, config import, reload."""
+
+import os
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from shoal.cli.agent import BadSetting
+from shoal.cli.lazy_group import CommandGroup
+from shoal.cli.output import json_option, print_json, print_table, print_text
+from shoal.cli.parameter import PathParam
+from shoal.cli.session import Session, agent_command
+from shoal.client.response import expect
+from shoal.node.config.config import SETTINGS
+from shoal.node.config.display import definition_as_json, describe_definition, value_as_json
+from shoal.node.config.flags import config_flags
+from shoal.node.config.load import Loaded, load
+from shoal.node.config.schema import show_value
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import escape
+
+
+@click.group(cls=CommandGroup)
+def config() -> None:
+    """Validate, show or import the agent's configuration.
+
+    `check` and `show` accept the agent's flags and read the same environment variables and files. No command here
+    starts a node.
+
+    \b
+    Examples:
+      shoal config check --config /etc/shoal/shoal.toml
+      shoal config show --config-dir /etc/shoal/conf.d
+    """
+
+
+@config.command(short_help="Validate the configuration.")
+@config_flags
+def check(**flags: object) -> None:
+    """Validate the configuration that `shoal agent` would use with the same flags.
+
+    If it is invalid, this prints the error that the agent would report and exits with code 2. The check
+    covers the files that the settings name, this machine's addresses and the data directory. It ignores ports that are
+    in use, because the agent may be running, and a network that is not up yet.
+
+    \b
+    Example:
+      shoal config check --config-dir /etc/shoal/conf.d && shoal reload
+    """
+    defined = _load(flags, check_machine=True).config.definitions
+    counts = f"services: {len(defined.services)}, checks: {len(defined.checks)}"
+    print_text(f"the configuration is valid; its files define {counts}")
+
+
+@config.command(short_help="Show each setting and its source.")
+@json_option
+@config_flags
+def show(as_json: bool, **flags: object) -> None:
+    """Show each setting's value and source, and the services and checks defined in files.
+
+    The source is a flag, an environment variable, a file or the default. Secrets are masked.
+
+    \b
+    Examples:
+      shoal config show --config /etc/shoal/shoal.toml
+      shoal config show --json | jq .settings.bind
+    """
+    loaded = _load(flags)
+    settings = [(setting, getattr(loaded.config, setting.key), loaded.sources[setting.key]) for setting in SETTINGS]
+    defined = loaded.config.definitions
+    definitions = [("service", one) for one in defined.services] + [("check", one) for one in defined.checks]
+    if as_json:
+        print_json(
+            {
+                "settings": {
+                    setting.key: {
+                        "value": value_as_json(setting.kind, value),
+                        "source": source.kind,
+                        "name": source.name,
+                    }
+                    for setting, value, source in settings
+                },
+                "definitions": [
+                    {"file": str(loaded.definition_files[f"{what} {one.id}"]), what: definition_as_json(one)}
+                    for what, one in definitions
+                ],
+            }
+        )
+        return
+    rows = [
+        (setting.key, show_value(setting.kind, value_as_json(setting.kind, value)), " ".join(source))
+        for setting, value, source in settings
+    ]
+    for what, one in definitions:
+        name = f"{what} {one.id}"
+        rows.append((name, describe_definition(one), f"file {loaded.definition_files[name]}"))
+    print_table(("Setting", "Value", "Source"), rows)
+
+
+@config.command("import", short_help="Convert Serf's JSON configuration to TOML.")
+@click.argument("files", metavar="FILE...", type=PathParam(), nargs=-1, required=True)
+def import_serf(files: tuple[Path, ...]) -> None:
+    """Print the TOML equivalent of a Serf agent's JSON configuration.
+
+    Several files are merged in order, as Serf merges them. Each setting that has no counterpart is named on standard
+    error and in a comment. Secrets are never copied; the comments say where to put them.
+
+    \b
+    Examples:
+      shoal config import /etc/serf/serf.json > shoal.toml
+      shoal config import /etc/serf/conf.d/*.json > shoal.toml
+    """
+    from shoal.node.config.files import read_config_text
+    from shoal.node.config.serf import Translation, read_serf_files
+
+    try:
+        translation = Translation(read_serf_files({file: read_config_text(file) for file in files}))
+    except InvalidRequest as error:
+        raise BadSetting(str(error)) from None
+    click.echo(translation.as_toml().encode(), nl=False)  # TOML is UTF-8 in every locale
+    if not (sys.stdout.isatty() and sys.stderr.isatty()):  # a terminal already shows them as comments
+        for note in translation.notes:
+            print_text(f"shoal: warning: {escape(note)}", err=True)
+
+
+def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
+    """Load and validate the configuration. Raises BadSetting if the agent would not start with it."""
+    try:
+        loaded = load(flags, os.environ)
+        from shoal.agent import dry_run  # imports the HTTP stack, so only after the settings have parsed
+
+        dry_run.check_start(loaded.config)
+        if check_machine:
+            dry_run.check_on_this_machine(loaded.config)
+    except InvalidRequest as error:
+        raise BadSetting(str(error)) from None
+    for warning in loaded.config.definitions.warnings:
+        print_text(f"shoal: warning: {escape(warning)}", err=True)
+    return loaded
+
+
+@click.command()
+@agent_command
+def reload(session: Session) -> None:
+    """Reload the agent's configuration, like SIGHUP.
+
+    If the new configuration has an error, none of it is applied. Otherwise the command prints each change, and lists
+    any changed settings that need a restart.
+
+    \b
+    Example:
+      shoal reload
+    """
+    response = session.client.send("POST", "/v1/cluster/reload")
+    changes, restart = (expect(response, list[object], "the result of a reload", key) for key in ("changes", "restart"))
+    if session.as_json:
+        print_json(response)
+        return
+    for change in changes or ([] if restart else ["nothing changed"]):
+        print_text(escape(str(change)))
+    if restart:
+        print_text(escape(f"restart the agent to apply: {', '.join(map(str, restart))}"))

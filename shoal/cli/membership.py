@@ -1,0 +1,142 @@
+"""Commands that change the cluster: join, leave, force-leave, tags."""
+
+from typing import Any
+
+import click
+
+from shoal.cli.completion import complete_members
+from shoal.cli.output import print_json, print_pairs, print_text
+from shoal.cli.parameter import AddressParam, TagParam
+from shoal.cli.root import Failure
+from shoal.cli.session import Session, agent_command
+from shoal.client.error import ClientError, RefusedError
+from shoal.client.http import JOIN_TIMEOUT_S
+from shoal.client.members import MEMBERS_PATH, MemberRow, read_members
+from shoal.client.response import expect
+from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.config.text import split_items
+from shoal.protocol.escape import escape
+
+
+@click.command()
+@click.argument("addresses", metavar="ADDRESS...", nargs=-1, required=True, type=AddressParam(DEFAULT_GOSSIP_PORT))
+@agent_command
+def join(session: Session, addresses: tuple[str, ...]) -> None:
+    """Join the agent to a cluster through one or more of its members.
+
+    Each ADDRESS is a member's gossip address, as host or host:port. The default port is 7946. The command succeeds if
+    at least one address responds, not counting the agent's own.
+
+    \b
+    Example:
+      shoal join 10.0.0.1:7946 10.0.0.2:7946
+    """
+    params = [("address", address) for address in addresses]
+    response = session.client.send("POST", "/v1/agent/join", params, timeout_s=JOIN_TIMEOUT_S)
+    joined = expect(response, int, "the result of a join", "num_joined")
+    if session.as_json:
+        print_json(response)
+    own = response.get("num_self", 0)
+    others = joined - own if isinstance(own, int) else joined
+    if others <= 0:
+        raise Failure(_flatten_errors(str(response.get("error") or response.get("warning") or "no address responded")))
+    if not session.as_json:
+        through = addresses[0] if len(addresses) == 1 else f"{others} of {len(addresses)} addresses"
+        print_text(f"joined through {through}")
+
+
+def _flatten_errors(errors: str) -> str:
+    """Turn Nomad's "2 errors occurred: * a; * b" into "a; b"."""
+    head, star, rest = errors.partition(" errors occurred: * ")
+    return rest.replace("; * ", "; ") if star and head.isdecimal() else errors
+
+
+@click.command()
+@click.option("--stay", is_flag=True, help="Keep the agent running outside the cluster, so that it can rejoin later.")
+@agent_command
+def leave(session: Session, stay: bool) -> None:
+    """Leave the cluster gracefully and stop the agent.
+
+    Other members list the node as left instead of failed. Leaving takes at most 5 seconds. To rejoin, restart the agent
+    with --join or --rejoin-after-leave, or restart it and run `shoal join`.
+
+    \b
+    Examples:
+      shoal leave
+      shoal leave --stay && shoal join 10.0.0.1:7946
+    """
+    response = session.client.send("POST", "/v1/cluster/leave", {"stay": "true"} if stay else {})
+    session.report(response, f"the agent has left and {'is still running' if stay else 'is exiting'}")
+
+
+@click.command("force-leave")
+@click.argument("node", shell_complete=complete_members)
+@click.option("--prune", is_flag=True, help="Also remove the member from the list immediately.")
+@agent_command
+def force_leave(session: Session, node: str, prune: bool) -> None:
+    """Mark the failed member NODE as left. NODE is a name, name.region or ID.
+
+    A member that is still running refutes this and stays in the cluster. To remove such a member, run `shoal leave`
+    against its agent.
+
+    \b
+    Examples:
+      shoal force-leave n3
+      shoal force-leave --prune n3
+    """
+    status, shown = _look_up(session, node)
+    session.client.call("PUT", "/v1/agent/force-leave", {"node": node} | ({"prune": "true"} if prune else {}))
+    if session.as_json:
+        print_json({"node": node, "status_before": status, "prune": prune})
+    elif status in ("alive", "suspect"):
+        print_text(f"{escape(shown)} is {status}; if it is still running, it will refute this and stay in the cluster")
+    else:
+        print_text(f"{escape(shown)} is {'removed from the member list' if prune else 'listed as left'}")
+
+
+def _look_up(session: Session, node: str) -> tuple[str, str]:
+    """Return a member's status and an unambiguous label. Raises Failure if it is unknown, which the route accepts."""
+    try:
+        rows = read_members(session.client.get(MEMBERS_PATH))
+    except RefusedError as error:
+        if error.status in (401, 403):
+            return "", node
+        raise
+    for row in rows:
+        if node in (row.name, f"{row.name}.{row.region}") or node.upper() == row.id:
+            is_shared = sum(one.name.partition("~")[0] == row.name.partition("~")[0] for one in rows) > 1
+            return row.status, f"{row.name} ({row.id} at {row.address})" if is_shared else node
+    raise Failure(f"no member is named {node!r}: `shoal members` lists them")
+
+
+@click.command()
+@click.option("--set", "changed", metavar="K=V", type=TagParam(), multiple=True, help="Set a tag. Repeatable.")
+@click.option("--delete", "deleted", metavar="K", multiple=True, help="Delete a tag. Repeatable.")
+@agent_command
+def tags(session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[str, ...]) -> None:
+    """Show or change the agent's tags. Changes are gossiped to all members and survive a restart.
+
+    \b
+    Examples:
+      shoal tags
+      shoal tags --set role=web --set rack=b2 --delete draining
+    """
+    if changed or deleted:
+        keys = [key for text in deleted for key in split_items(text)]
+        response = session.client.send("PUT", "/v1/cluster/tags", body={"set": dict(changed), "delete": keys})
+        current = expect(response, dict[str, Any], "a set of tags", "tags")
+    else:
+        current = _local_row(session).tags
+    if session.as_json:
+        print_json(current)
+    elif current:
+        print_pairs((str(key), str(value)) for key, value in sorted(current.items()))
+    else:
+        print_text("shoal: the agent has no tags", err=True)
+
+
+def _local_row(session: Session) -> MemberRow:
+    for row in read_members(session.client.get(MEMBERS_PATH)):
+        if row.is_local:
+            return row
+    raise ClientError("the agent does not list itself")

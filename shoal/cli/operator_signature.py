@@ -1,0 +1,72 @@
+"""Signs statements with the operator key locally, so that the key is never sent to an agent."""
+
+from base64 import b64encode
+from dataclasses import dataclass
+from os import urandom
+from pathlib import Path
+from typing import Any, Self
+
+from shoal.cli.session import KEYS_PATH, Session
+from shoal.client.error import ClientError
+from shoal.node.clock import unix_ms
+from shoal.node.storage.key_file import read_signing_key
+from shoal.protocol.license.operator_signature import sign_as_operator, sign_key_change
+from shoal.protocol.license.signing_key import SigningKey
+from shoal.protocol.ulid import ClusterId, MemberId, parse_ulid
+from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KeyStep, derive_key_id
+
+
+@dataclass(frozen=True, slots=True)
+class OperatorSignature:
+    """Signs base64 statements for the agent's cluster."""
+
+    session: Session
+    key: SigningKey
+    cluster_id: ClusterId
+
+    @classmethod
+    def read(cls, session: Session, file: Path) -> Self:
+        """Read the key file, and fetch the cluster ID from the agent."""
+        key = read_signing_key(file)
+        identity = session.client.get("/v1/cluster/identity")
+        try:
+            return cls(session, key, ClusterId(parse_ulid(str(identity["cluster_id"]))))
+        except (TypeError, LookupError, ValueError):
+            raise ClientError("the response has no cluster ID: is this a Shoal agent?") from None
+
+    def revocation(self, id: str, version: int, *, revoked: bool) -> str:
+        subject = MemberId(parse_ulid(id))
+        return _text(sign_as_operator(self.key, self.cluster_id, subject, version, revoked=revoked))
+
+    def key_change(self, step: KeyStep, key: bytes, *, rotates: bool = False) -> str:
+        """Sign a key change. `key` is the key itself for ADD, and its ID for other steps."""
+        now_ms = unix_ms()
+        return _text(sign_key_change(self.key, self.cluster_id, step, now_ms, key, rotates=rotates))
+
+    def new_key(self) -> str:
+        return self.key_change(KeyStep.ADD, urandom(CLUSTER_KEY_SIZE))
+
+    def rotation(self) -> list[str]:
+        """Sign the statements that add and activate a new key, and retire all installed ones."""
+        key = urandom(CLUSTER_KEY_SIZE)
+        held = [parse_key_id(row) for row in self.session.fetch_rows(KEYS_PATH, "keys")]
+        return [
+            self.key_change(KeyStep.ADD, key, rotates=True),
+            self.key_change(KeyStep.USE, derive_key_id(key), rotates=True),
+            *(self.key_change(KeyStep.RETIRE, key_id, rotates=True) for key_id in held),
+        ]
+
+
+def parse_key_id(row: dict[str, Any]) -> bytes:
+    """Return the ID of a key in the agent's list, or raise ClientError."""
+    try:
+        key_id = bytes.fromhex(str(row.get("id")))
+    except ValueError:
+        key_id = b""
+    if len(key_id) != KEY_ID_SIZE:
+        raise ClientError("the response has a key without an ID: is this a Shoal agent?")
+    return key_id
+
+
+def _text(raw: bytes) -> str:
+    return b64encode(raw).decode()

@@ -1,0 +1,151 @@
+"""Resolves a peer's name to its ID.
+
+A name can pass to another node while the user is looking at an older list. Irreversible commands therefore reject a
+name that recently belonged to another node, and show the ID for confirmation before they accept any other name.
+"""
+
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import click
+import msgspec
+
+from shoal.cli.output import format_duration, print_text, read_time
+from shoal.cli.root import Failure
+from shoal.cli.session import Session
+from shoal.client.error import ClientError, UnreachableError
+from shoal.client.event_feed import EVENTS_PATH
+from shoal.client.members import MEMBERS_PATH
+from shoal.client.response import expect
+from shoal.protocol.escape import escape
+from shoal.protocol.license.utc_time import DAY_S
+from shoal.protocol.ulid import parse_ulid
+
+PEERS_PATH = "/v1/peers"
+SAME_START_S = 2.0
+"""Members that the agent first saw this close together were already in the cluster when it joined."""
+EVENTS_SILENCE_MAX_S = 2.0
+"""Retained events arrive immediately, so silence means that there are none."""
+
+
+class MemberList(msgspec.Struct, frozen=True):
+    """The agent's member list, and the index of its latest event."""
+
+    members: list[dict[str, Any]]
+    index: int = 0
+
+
+def is_id(text: str) -> bool:
+    """Return whether a string is an ID. No valid name looks like one."""
+    try:
+        parse_ulid(text)
+    except ValueError:
+        return False
+    return True
+
+
+def find_id(session: Session, text: str) -> str:
+    """Return the ID for an ID or a name. Raises Failure if the name is unknown or ambiguous."""
+    return text if is_id(text) else _find(session, text, _fetch_members(session))[0]
+
+
+def confirm_id(session: Session, text: str, answer: str | None) -> str:
+    """Like `find_id`, but a name must be confirmed, either at a prompt or by passing its ID as `answer`."""
+    if is_id(text):
+        if answer is not None and answer.upper() != text.upper():
+            raise Failure(f"--yes {answer} does not match {text}: nothing was done")
+        return text
+    listed = _fetch_members(session)
+    (peer_id, address), shown = _find(session, text, listed), escape(text)
+    for id, at in _former_holders(session, text, peer_id, listed):
+        ago = format_duration(max(0.0, time.time() - at))
+        raise Failure(f"{shown} was {id} until {ago} ago, and is {peer_id} now: pass the ID that you mean")
+    if answer is None:
+        if not _is_interactive():
+            raise Failure(f"{shown} is {peer_id} at {address}: confirm it with --yes {peer_id}")
+        print_text(f"{shown} is {peer_id} at {escape(address)}", err=True)
+        if not click.confirm("Revoke it?", err=True):
+            raise Failure("nothing was done")
+    elif answer.upper() != peer_id:
+        raise Failure(f"{shown} is {peer_id} at {address}, not {answer}: nothing was done")
+    return peer_id
+
+
+def check_joined_since(session: Session, id: str, without: Sequence[str], *, may_prompt: bool) -> None:
+    """List the members that joined after a peer and would receive the new key, and ask whether to continue.
+
+    If the agent started after both joined, it compares the creation times in their IDs.
+    """
+    rows = _fetch_members(session).members
+    peer = next((row for row in rows if row.get("id") == id.upper()), None)
+    if peer is None:
+        return
+    others = [row for row in rows if row.get("id") not in (id.upper(), *without) and not row.get("is_local")]
+    later = [row for row in others if row.get("status") != "left" and _joined_after(row, peer)]
+    if not later:
+        return
+    names = ", ".join(f"{row.get('name')} ({row.get('id')})" for row in later)
+    print_text(f"these members joined after that peer and will get the new key: {escape(names)}", err=True)
+    if not (may_prompt and _is_interactive()):
+        print_text("to take the new key from one of them, run `shoal peers delete ID --rotate` for it next", err=True)
+        return
+    print_text("to keep the new key from one of them, answer no and add `--without ID`", err=True)
+    if not click.confirm("Continue?", err=True):
+        raise Failure("nothing was done")
+
+
+def _joined_after(row: dict[str, Any], peer: dict[str, Any]) -> bool:
+    joined, peer_joined = (read_time(one.get("first_seen_at")) or 0.0 for one in (row, peer))
+    if abs(joined - peer_joined) < SAME_START_S:
+        joined, peer_joined = (read_time(one.get("created_at")) or 0.0 for one in (row, peer))
+        return joined >= peer_joined
+    return joined > peer_joined
+
+
+def _is_interactive() -> bool:
+    return sys.stdin.isatty()
+
+
+def _find(session: Session, name: str, listed: MemberList) -> tuple[str, str]:
+    """Find a peer by the name that `shoal peers list` or `shoal members` shows."""
+    called = {row.get("id") for row in listed.members if row.get("name") == name}
+    found = [
+        row for row in session.fetch_rows(PEERS_PATH, "peers") if row.get("name") == name or row.get("id") in called
+    ]
+    peers = [(str(row.get("id")), str(row.get("address"))) for row in found]
+    if not peers:
+        raise Failure(f"no peer is named {name!r}: `shoal peers list` lists them")
+    if len(peers) > 1:
+        ids = ", ".join(f"{id} at {address}" for id, address in peers)
+        raise Failure(f"{len(peers)} peers are named {name!r}: pass an ID ({ids})")
+    if not is_id(peers[0][0]):  # it goes into a URL, and DELETE /v1/peers/self would make the agent leave
+        raise ClientError("the response has a peer without an ID: is this a Shoal agent?")
+    return peers[0]
+
+
+def _former_holders(session: Session, name: str, id: str, listed: MemberList) -> Iterator[tuple[str, float]]:
+    """Yield each other ID that had this name within the last day, and when."""
+    since = time.time() - DAY_S
+    for row in (*listed.members, *_past_events(session, listed.index)):
+        at = read_time(row.get("changed_at", row.get("time")))
+        names = (str(row.get("name")).partition("~")[0], row.get("display_name"))
+        if name in names and row.get("id") != id and at is not None and at > since:
+            yield str(row.get("id")), at
+
+
+def _past_events(session: Session, until: int) -> Iterator[dict[str, Any]]:
+    """Yield the agent's retained member events, up to the index `until`."""
+    try:
+        for event in session.client.events(EVENTS_PATH, {"index": "0"}, EVENTS_SILENCE_MAX_S):
+            if isinstance(event.data, dict):
+                yield event.data
+            if event.index is not None and event.index >= until:
+                return
+    except UnreachableError:  # it has no history, so the stream stays silent
+        return
+
+
+def _fetch_members(session: Session) -> MemberList:
+    return expect(session.client.get(MEMBERS_PATH), MemberList, "a list of members")

@@ -1,0 +1,296 @@
+"""Commands for peers: peers list, get, add, update, delete, revoke, reinstate, revoked, remove-self."""
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from shoal.cli.completion import complete_peer_ids, complete_peers, complete_revoked
+from shoal.cli.keys import print_rotation, rotate_key
+from shoal.cli.lazy_group import CommandGroup
+from shoal.cli.output import print_json, print_pairs
+from shoal.cli.parameter import AddressParam, operator_option
+from shoal.cli.peer_lookup import PEERS_PATH, check_joined_since, confirm_id, find_id, is_id
+from shoal.cli.root import Failure
+from shoal.cli.session import Session, agent_command
+from shoal.client.error import ClientError, RefusedError
+from shoal.client.exchange import segment
+from shoal.client.response import expect
+from shoal.node.clock import unix_ms
+
+REVOCATIONS_PATH = "/v1/cluster/revocations"
+ADD_TIMEOUT_S = 15.0
+"""The agent's handshake takes at most 10 s, and is repeated if the peer was revoked."""
+VERSION_LIMIT = 1 << 48
+"""Larger than any realistic Unix time in milliseconds."""
+
+ALREADY_EXISTS = "ALREADY_EXISTS"
+
+
+def _check_id(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
+    """Validate an ID before it goes into a URL, where a word such as `self` would select another route."""
+    if not is_id(text):
+        raise click.BadParameter(f"{text!r} is not a peer ID; IDs have 26 characters, see `shoal peers list`")
+    return text
+
+
+def _check_ids(context: click.Context, parameter: click.Parameter, texts: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(_check_id(context, parameter, text) for text in texts)
+
+
+peer_argument = click.argument("peer", metavar="PEER", shell_complete=complete_peers)
+
+
+@click.group(cls=CommandGroup)
+def peers() -> None:
+    """List, invite, rename and revoke peers.
+
+    A revoked peer cannot rejoin until you reinstate it with `add` or `reinstate`. Its owner still has the cluster key
+    and could join under a new identity, so use `delete --rotate` to replace the cluster key as well.
+
+    \b
+    Examples:
+      shoal peers list
+      shoal peers add 10.0.0.2:7946
+      shoal peers delete 01M7YK369WX3QVW8RXX885F0H2 --rotate
+    """
+
+
+@peers.command("list", short_help="List the peers.")
+@click.option("--local/--remote", "is_local", default=None, help="List only this agent, or only others.")
+@agent_command
+def list_peers(session: Session, is_local: bool | None) -> None:
+    """List the peers, which are all members that have not left.
+
+    \b
+    Example:
+      shoal peers list --remote
+    """
+    params = {} if is_local is None else {"is_local": str(is_local).lower()}
+    session.print_rows(
+        session.fetch_rows(PEERS_PATH, "peers", params),
+        ("Name", "Id", "Address", "Local", "Created"),
+        lambda peer: (
+            *(_text(peer, key) for key in ("name", "id", "address")),
+            "yes" if peer.get("is_local") else "",
+            _text(peer, "created_at"),
+        ),
+        "no other peers",
+    )
+
+
+@peers.command(short_help="Show one peer.")
+@peer_argument
+@agent_command
+def get(session: Session, peer: str) -> None:
+    """Show the details of PEER, including its public key. PEER is a name or ID.
+
+    \b
+    Example:
+      shoal peers get n2
+    """
+    _show(session, session.client.get(f"{PEERS_PATH}/{segment(find_id(session, peer))}"))
+
+
+@peers.command(short_help="Invite a node into the cluster.")
+@click.argument("address", metavar="ADDRESS", type=AddressParam())
+@agent_command
+def add(session: Session, address: str) -> None:
+    """Invite the node at ADDRESS into the cluster. ADDRESS is its gossip or HTTP address.
+
+    The node must have the cluster key. This also reinstates a revoked peer or brings back one that has left. Adding a
+    current member is not an error.
+
+    \b
+    Example:
+      shoal peers add 10.0.0.2:7946
+    """
+    try:
+        peer = session.client.send("POST", PEERS_PATH, body={"address": address}, timeout_s=ADD_TIMEOUT_S)
+    except RefusedError as error:
+        if error.code != ALREADY_EXISTS:
+            raise
+        session.report({"already": True}, f"{address} is already in the cluster")
+        return
+    _show(session, peer)
+
+
+@peers.command(short_help="Set a peer's display name.")
+@peer_argument
+@click.option("--name", required=True, metavar="TEXT", help="New display name, or an empty string to clear it.")
+@agent_command
+def update(session: Session, peer: str, name: str) -> None:
+    """Set the display name of PEER, which is a name or ID.
+
+    An agent's own display name is gossiped to all members. A name that it sets for another peer is visible only on that
+    agent.
+
+    \b
+    Example:
+      shoal peers update n2 --name "Rack 3"
+    """
+    _show(session, session.client.send("PUT", f"{PEERS_PATH}/{segment(find_id(session, peer))}", body={"name": name}))
+
+
+@peers.command(short_help="Revoke a peer.")
+@peer_argument
+@click.option("--yes", "answer", metavar="ID", help="Skip the prompts, provided that PEER has this ID.")
+@click.option("--rotate", is_flag=True, help="Also rotate the cluster key, withholding the new one from the peer.")
+@click.option(
+    "--without", metavar="ID", multiple=True, callback=_check_ids, shell_complete=complete_peer_ids,
+    help="With --rotate, also revoke this peer. Repeatable.",
+)  # fmt: skip
+@operator_option
+@agent_command
+def delete(
+    session: Session, peer: str, answer: str | None, rotate: bool, without: tuple[str, ...], operator_key: Path | None
+) -> None:
+    """Revoke PEER throughout the cluster, so that it cannot rejoin.
+
+    PEER is an ID or a name. For a name, the command shows the ID and asks for confirmation. It rejects a name that
+    belonged to another node within the last day.
+
+    The peer's owner still has the cluster key and could join under a new identity. --rotate prevents that by sending a
+    new key to all other members. It first lists the members that joined after the peer, because they could belong to
+    the same owner.
+
+    \b
+    Examples:
+      shoal peers delete n4
+      shoal peers delete 01M7YK369WX3QVW8RXX885F0H2 --rotate
+    """
+    if without and not rotate:
+        raise click.UsageError("--without requires --rotate")
+    id = confirm_id(session, peer, answer)
+    if rotate:
+        check_joined_since(session, id, without, may_prompt=answer is None)
+    for one in (id, *without):
+        if one == id and operator_key is None:
+            _revoke(session, id, may_be_revoked=rotate)
+        else:
+            _set_revoked(session, one, operator_key, revoked=True)
+    done = _rotate(session, id, operator_key) if rotate else {}
+    session.report({"deleted": True, **done}, f"{', '.join((id, *without))} {'are' if without else 'is'} revoked")
+    if rotate and not session.as_json:
+        print_rotation(done)
+
+
+def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
+    """Revoke a peer. With `may_be_revoked`, an already revoked one is accepted, so that a rotation can be retried."""
+    try:
+        session.client.send("DELETE", f"{PEERS_PATH}/{segment(id)}")
+    except ClientError:
+        if not may_be_revoked or not any(
+            row.get("id") == id.upper() and row.get("revoked") for row in _fetch_revocations(session)
+        ):
+            raise
+
+
+def _rotate(session: Session, id: str, operator_key: Path | None) -> dict[str, Any]:
+    """Replace the cluster key after a revocation. An error also says that the revocation succeeded."""
+    try:
+        return rotate_key(session, operator_key)
+    except ClientError as error:
+        text = f"{id} is revoked, but the cluster key was not replaced: {error}; then run this command again"
+        raise Failure(text) from None
+
+
+@peers.command(short_help="Revoke an ID, even one that is not a member.")
+@click.argument("id", metavar="ID", callback=_check_id, shell_complete=complete_peer_ids)
+@operator_option
+@agent_command
+def revoke(session: Session, id: str, operator_key: Path | None) -> None:
+    """Revoke ID, even if it is not on the member list.
+
+    \b
+    Example:
+      shoal peers revoke 01M7YK369WX3QVW8RXX885F0H2
+    """
+    session.report(_set_revoked(session, id, operator_key, revoked=True), f"{id} is revoked")
+
+
+@peers.command(short_help="Reinstate a revoked ID.")
+@click.argument("id", metavar="ID", callback=_check_id, shell_complete=complete_revoked)
+@operator_option
+@agent_command
+def reinstate(session: Session, id: str, operator_key: Path | None) -> None:
+    """Reinstate a revoked ID, so that the node can join or be invited again.
+
+    \b
+    Example:
+      shoal peers reinstate 01M7YK369WX3QVW8RXX885F0H2
+    """
+    session.report(_set_revoked(session, id, operator_key, revoked=False), f"{id} is reinstated and can join again")
+
+
+@peers.command(short_help="List revocations.")
+@agent_command
+def revoked(session: Session) -> None:
+    """List the IDs that have been revoked or reinstated.
+
+    \b
+    Example:
+      shoal peers revoked
+    """
+    session.print_rows(
+        _fetch_revocations(session),
+        ("Id", "State", "Since", "By"),
+        lambda row: (
+            _text(row, "id"),
+            "revoked" if row.get("revoked") else "reinstated",
+            _text(row, "at"),
+            _text(row, "issuer"),
+        ),
+        "no revocations",
+    )
+
+
+@peers.command("remove-self", short_help="Leave the cluster, but keep the agent running.")
+@agent_command
+def remove_self(session: Session) -> None:
+    """Leave the cluster, but keep the agent running.
+
+    To rejoin, run `shoal join` against this agent or `shoal peers add` against a member.
+
+    \b
+    Example:
+      shoal peers remove-self
+    """
+    response = session.client.send("DELETE", f"{PEERS_PATH}/self")
+    session.report(response, "the agent has left and is still running; to rejoin, run `shoal join ADDRESS`")
+
+
+def _set_revoked(session: Session, id: str, operator_key: Path | None, *, revoked: bool) -> Any:
+    """Revoke or reinstate an ID. With an operator key the statement is signed here, so the key is never sent."""
+    if operator_key is None:
+        return session.client.send("POST", REVOCATIONS_PATH, body={"id": id, "revoked": revoked})
+    from shoal.cli.operator_signature import OperatorSignature
+
+    signature = OperatorSignature.read(session, operator_key)
+    version = max(unix_ms(), _stored_version(session, id.upper()) + 1)
+    statement = signature.revocation(id, version, revoked=revoked)
+    return session.client.send("POST", REVOCATIONS_PATH, body={"statement": statement})
+
+
+def _stored_version(session: Session, id: str) -> int:
+    """Return the version of the agent's revocation of an ID, or 0 if there is none."""
+    version = next((row.get("version") for row in _fetch_revocations(session) if row.get("id") == id), 0)
+    if not (isinstance(version, int) and 0 <= version < VERSION_LIMIT):
+        raise ClientError("the response has no revocation version: is this a Shoal agent?")
+    return version
+
+
+def _fetch_revocations(session: Session) -> list[dict[str, Any]]:
+    return session.fetch_rows(REVOCATIONS_PATH, "revocations")
+
+
+def _show(session: Session, peer: Any) -> None:
+    if session.as_json:
+        print_json(peer)
+        return
+    fields = expect(peer, dict[str, Any], "a peer").items()
+    print_pairs((name, "yes" if value is True else "no" if value is False else str(value)) for name, value in fields)
+
+
+def _text(row: dict[str, Any], key: str) -> str:
+    return str(row.get(key, ""))

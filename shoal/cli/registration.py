@@ -1,0 +1,126 @@
+"""The subcommands of `services`, which change the agent's own services."""
+
+from ipaddress import IPv6Address
+from pathlib import Path
+from typing import Any
+
+import click
+from click.core import ParameterSource
+
+from shoal.cli.output import print_json, print_text
+from shoal.cli.parameter import AddressParam, DurationParam, PathParam, TagParam
+from shoal.cli.session import AGENT_OPTIONS, Session, agent_command
+from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.escape import escape
+
+CHECK_INTERVAL = "5s"
+
+
+@click.command()
+@click.argument("name", metavar="[NAME]", required=False)
+@click.option("--port", metavar="P", type=click.IntRange(0, 65_535), help="The service's port, or 0 if it has none.")
+@click.option("--id", "service_id", metavar="ID", default="", help="The instance's ID. Defaults to NAME.")
+@click.option("--address", metavar="HOST", default="", help="The service's address. Defaults to the node's.")
+@click.option("--tag", "tags", metavar="T", multiple=True, help="Add a tag. Repeatable.")
+@click.option("--meta", metavar="K=V", type=TagParam(), multiple=True, help="Add metadata. Repeatable.")
+@click.option("--check-http", metavar="URL", multiple=True, help="Check that URL responds with a 2xx status.")
+@click.option("--check-tcp", metavar="ADDR", type=AddressParam(), multiple=True,
+              help="Check that host:port accepts connections.")  # fmt: skip
+@click.option("--check-ttl", type=DurationParam(), help="Require a `shoal services heartbeat` at least this often.")
+@click.option("--check-interval", type=DurationParam(), default=CHECK_INTERVAL, show_default=True,
+              help="How often to run the HTTP and TCP checks.")  # fmt: skip
+@click.option("--file", metavar="FILE", type=PathParam(), help="Register the services in a TOML, JSON or HCL file.")
+@agent_command
+def register(session: Session, file: Path | None, **flags: Any) -> None:
+    """Register a service with the agent, replacing any service with the same ID.
+
+    The agent stores the service, runs its checks and tells the cluster. A new check is critical until it first passes.
+    A file has the format of the agent's own service definitions.
+
+    \b
+    Examples:
+      shoal services register web --port 8080 --tag v1 \\
+        --check-http http://127.0.0.1:8080/health
+      shoal services register worker --port 0 --check-ttl 30s
+      shoal services register --file web.json
+    """
+    warnings: tuple[str, ...] = ()
+    if file is None:
+        definitions = [_read_flags(**flags)]
+    else:
+        from shoal.node.config.service_file import read_service_file  # the parsers are slow to import
+
+        ctx = click.get_current_context()
+        if any(ctx.get_parameter_source(one) is ParameterSource.COMMANDLINE for one in flags.keys() - AGENT_OPTIONS):
+            raise click.UsageError("pass either --file or NAME with its options, not both")
+        definitions, warnings = read_service_file(file)
+        for warning in warnings:
+            print_text(f"shoal: {escape(warning)}", err=True)
+    registered = []
+    for definition in definitions:
+        registered.append(one := session.typed.register(**definition))
+        for warning in one.get("warnings", ()):
+            if not any(shown.endswith(warning) for shown in warnings):  # the agent repeats those about the file
+                print_text(f"shoal: {escape(warning)}", err=True)
+        if not session.as_json:
+            is_waiting = any(check["status"] is CheckStatus.CRITICAL and not check["output"] for check in one["checks"])
+            note = "; it is critical until its checks pass" if is_waiting and not one["maintenance"] else ""
+            print_text(escape(f"registered {one['id']}{note}"))
+    if session.as_json:
+        print_json(registered)
+
+
+def _read_flags(**flags: Any) -> dict[str, Any]:
+    """Return the arguments for `Client.register`."""
+    if not flags["name"] or flags["port"] is None:
+        raise click.UsageError("pass NAME and --port, or --file")
+    for name in ("check_interval", "check_ttl"):
+        if flags[name] == 0:
+            raise click.BadParameter("it must be longer than 0", param_hint=f"--{name.replace('_', '-')}")
+    for url in flags["check_http"]:
+        if not url.lower().startswith(("http://", "https://")):
+            raise click.BadParameter(f"{url!r} does not start with http:// or https://", param_hint="--check-http")
+    if ":" in (address := flags["address"]):
+        try:
+            IPv6Address(address)
+        except ValueError:
+            message = f"{address!r} is not a host name or an IP address: leave out the scheme, brackets and port"
+            raise click.BadParameter(message, param_hint="--address") from None
+    interval = f"{flags['check_interval']:f}s"
+    checks = [{kind: target, "interval": interval} for kind in ("http", "tcp") for target in flags[f"check_{kind}"]]
+    if flags["check_ttl"]:
+        checks.append({"ttl": f"{flags['check_ttl']:f}s"})
+    copied = {name: flags[name] for name in ("name", "port", "address", "tags")}
+    return {**copied, "id": flags["service_id"], "meta": dict(flags["meta"]), "checks": checks}
+
+
+@click.command()
+@click.argument("service_id", metavar="ID")
+@agent_command
+def deregister(session: Session, service_id: str) -> None:
+    """Remove a service and its checks from the agent.
+
+    A service that a configuration file defines comes back at the next reload or restart.
+
+    \b
+    Example:
+      shoal services deregister web
+    """
+    session.report(session.typed.deregister(service_id), f"deregistered {service_id}")
+
+
+@click.command()
+@click.argument("service_id", metavar="ID")
+@click.option("--status", type=click.Choice(["passing", "warning", "critical"]), default="passing", show_default=True,
+              help="The status to report.")  # fmt: skip
+@click.option("--output", metavar="TEXT", default="", help="The text that listings show for the check.")
+@agent_command
+def heartbeat(session: Session, service_id: str, status: str, output: str) -> None:
+    """Report the status of a service that has a TTL check.
+
+    \b
+    Examples:
+      shoal services heartbeat worker
+      shoal services heartbeat worker --status critical --output 'disk full'
+    """
+    session.report(session.typed.heartbeat(service_id, status, output), f"reported {service_id} as {status}")

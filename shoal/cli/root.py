@@ -1,0 +1,154 @@
+"""The top-level command: the command table and error reporting."""
+
+import os
+import sys
+from collections.abc import Sequence
+from typing import Any, NoReturn
+
+import click
+
+from shoal.cli.lazy_group import LazyGroup
+from shoal.cli.output import json_option, print_json, print_text
+from shoal.node.process.startup_gc import resume_gc
+from shoal.node.process.stop_signal import EXIT_INTERRUPTED
+from shoal.node.version import VERSION
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import escape
+
+EXIT_FAILED = 1
+PYTHON_VERSION = sys.version.split()[0]
+
+COMMANDS: dict[str, tuple[str, str]] = {
+    "agent": ("shoal.cli.agent:agent", "Run a node in the foreground."),
+    "config": ("shoal.cli.config:config", "Validate or show the agent's configuration."),
+    "reload": ("shoal.cli.config:reload", "Reload the agent's configuration."),
+    "up": ("shoal.cli.agent:up", "Run a local cluster with a live status table."),
+    "members": ("shoal.cli.members:members", "List the members of the cluster."),
+    "join": ("shoal.cli.membership:join", "Join the agent to a cluster."),
+    "leave": ("shoal.cli.membership:leave", "Leave the cluster gracefully and stop the agent."),
+    "force-leave": ("shoal.cli.membership:force_leave", "Mark a failed member as left."),
+    "tags": ("shoal.cli.membership:tags", "Show or change the agent's tags."),
+    "info": ("shoal.cli.info:info", "Show the agent's identity and statistics."),
+    "health": ("shoal.cli.info:health", "Check whether the agent is healthy."),
+    "explain": ("shoal.cli.explain:explain", "Explain a member's status."),
+    "rtt": ("shoal.cli.lookup:rtt", "Estimate the round-trip time between two members."),
+    "owner": ("shoal.cli.lookup:owner", "Show the member that owns a key."),
+    "logs": ("shoal.cli.diagnostics:logs", "Follow the agent's log."),
+    "debug": ("shoal.cli.diagnostics:debug", "Write a support bundle without secrets."),
+    "monitor": ("shoal.cli.monitor:monitor", "Stream member, service, check and user events."),
+    "event": ("shoal.cli.messaging:event", "Fire a user event."),
+    "query": ("shoal.cli.messaging:query", "Send a query and print the responses."),
+    "handlers": ("shoal.cli.handlers:handlers", "List or try event handlers and webhooks."),
+    "ui": ("shoal.cli.ui:ui", "Print the dashboard's URL, or open it."),
+    "services": ("shoal.cli.services:services", "List, register and deregister services."),
+    "maint": ("shoal.cli.maint:maint", "Start or end maintenance for the node or a service."),
+    "wait": ("shoal.cli.wait:wait", "Wait for the agent, for members or for a service."),
+    "peers": ("shoal.cli.peers:peers", "List, invite, rename and revoke peers."),
+    "keys": ("shoal.cli.keys:keys", "Create, list and rotate cluster keys."),
+    "token": ("shoal.cli.token:token", "Create, list and revoke API tokens."),
+    "license": ("shoal.cli.license:license", "Issue, inspect and renew licenses."),
+    "backup": ("shoal.cli.backup:backup", "Back up a node's state and keys."),
+    "restore": ("shoal.cli.backup:restore", "Restore a node from a backup."),
+    "version": ("shoal.cli.root:version", "Print the version."),
+}
+"""The summaries are repeated here so that `shoal --help` imports no command."""
+
+HELP = """Shoal provides cluster membership, failure detection and service discovery without a central server.
+
+\b
+Try five nodes on this machine:
+  shoal up
+Or create a key file, copy it to each machine, and start an agent on each:
+  shoal keys new cluster.key
+  shoal agent --name n1 --bind 10.0.0.1:7946 --key-file cluster.key
+  shoal agent --name n2 --bind 10.0.0.2:7946 --key-file cluster.key \\
+    --join 10.0.0.1:7946
+Then list the members:
+  shoal members
+
+Most commands connect to a running agent, by default the one on this machine. Use --http to choose another, and --json
+for machine-readable output. On the agent's machine they read its admin token from the data directory; elsewhere, pass
+--token or --token-file. `shoal COMMAND --help` lists each command's options and environment variables.
+
+The exit code is 0 on success, 1 on failure, 2 for a usage error and 130 if the command is interrupted.
+
+\b
+To enable tab completion in bash (for zsh, use zsh_source):
+  eval "$(_SHOAL_COMPLETE=bash_source shoal)"
+"""
+
+
+class Failure(click.ClickException):
+    """A failed command. Click prints the message to standard error and exits with code 1."""
+
+    exit_code = EXIT_FAILED
+
+    def show(self, file: Any = None) -> None:
+        print_text(f"shoal: {escape(self.format_message())}", err=True)
+
+
+class Commands(LazyGroup):
+    """The top-level group, which turns exceptions into messages and exit codes."""
+
+    table = COMMANDS
+
+    def invoke(self, ctx: click.Context) -> Any:
+        try:
+            return super().invoke(ctx)
+        except click.NoSuchOption as error:
+            from shoal.node.config.suggestion import find_near
+
+            near = find_near(error.option_name, error.possibilities or ())  # click's own suggestions are too loose
+            raise click.NoSuchOption(error.option_name, error.message, near, error.ctx) from None
+        except InvalidRequest as error:
+            raise Failure(str(error)) from None
+        except KeyboardInterrupt:
+            ctx.exit(EXIT_INTERRUPTED)
+
+
+def _version_line() -> str:
+    return f"shoal {VERSION} (Python {PYTHON_VERSION})"
+
+
+def _print_version(ctx: click.Context, _parameter: click.Parameter, is_asked: bool) -> None:
+    if is_asked and not ctx.resilient_parsing:
+        click.echo(_version_line())
+        ctx.exit()
+
+
+@click.group(
+    cls=Commands, help=HELP, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110}
+)
+@click.option("--version", is_flag=True, expose_value=False, is_eager=True, callback=_print_version,
+              help="Print the version and exit.")  # fmt: skip
+@click.pass_context
+def shoal(ctx: click.Context) -> None:
+    """The help text is in `HELP`."""
+    if ctx.invoked_subcommand != "agent":  # which has most of its imports still to do
+        resume_gc()
+
+
+@click.command()
+@json_option
+def version(as_json: bool) -> None:
+    """Print the versions of Shoal and Python.
+
+    \b
+    Example:
+      shoal version --json
+    """
+    if as_json:
+        print_json({"version": VERSION, "python": PYTHON_VERSION})
+    else:
+        click.echo(_version_line())
+
+
+def run(arguments: Sequence[str] | None = None) -> NoReturn:
+    """Run one command line (default: the process's own) and exit with its code."""
+    try:
+        shoal.main(args=arguments, prog_name="shoal")
+    except KeyboardInterrupt:
+        sys.exit(EXIT_INTERRUPTED)
+    except BrokenPipeError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # else the flush at exit complains again
+        sys.exit(EXIT_FAILED)

@@ -1,0 +1,164 @@
+"""The options, credentials and output helpers shared by all commands that talk to an agent."""
+
+import functools
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+from click.core import ParameterSource
+
+from shoal.cli.output import json_option, print_json, print_table, print_text
+from shoal.cli.parameter import PathParam, VariableOption
+from shoal.cli.root import Failure
+from shoal.client.error import ClientError
+from shoal.client.exchange import DEFAULT_URL, HttpClient, Params
+from shoal.client.local_agent import find_local_agent
+from shoal.client.response import expect
+from shoal.client.token_file import find_token
+from shoal.node.config.text import unquote
+from shoal.protocol.escape import escape
+
+if TYPE_CHECKING:
+    from shoal.client.http import Client
+
+KEYS_PATH = "/v1/cluster/keys"
+COMMANDS_BY_ROUTE = {
+    "GET /v1/peers": "`shoal peers list`",
+    "GET /v1/cluster/members": "`shoal members`",
+    "GET /v1/agent/members": "`shoal members`",
+    f"GET {KEYS_PATH}": "`shoal keys list`",
+    "GET /v1/cluster/tokens": "`shoal token list`",
+    "GET /v1/cluster/services": "`shoal services`",
+    "DELETE /v1/peers/self": "`shoal peers remove-self`",
+}
+"""The agent's error messages suggest routes. On the command line, the equivalent command is shown instead."""
+
+_ROUTE = re.compile(r"(?:GET|POST|PUT|DELETE) /v1/[\w/-]+")
+
+
+@dataclass(frozen=True, slots=True)
+class Session:
+    """A command's client for the agent, and its output format."""
+
+    client: HttpClient
+    as_json: bool
+
+    @property
+    def typed(self) -> "Client":
+        """The client with a method for each route. Most commands do without it, as its types are slow to import."""
+        from shoal.client.http import Client
+
+        typed = Client()
+        vars(typed).update(vars(self.client))
+        return typed
+
+    def fetch_rows(self, path: str, noun: str, params: Params = ()) -> list[dict[str, Any]]:
+        """Fetch a list of objects: either the whole response, or its field `noun`."""
+        response = self.client.get(path, params)
+        return expect(response, list[dict[str, Any]], f"a list of {noun}", noun if isinstance(response, dict) else "")
+
+    def print_rows(
+        self,
+        rows: list[dict[str, Any]],
+        headings: Sequence[str],
+        cells: Callable[[dict[str, Any]], Sequence[str]],
+        nothing: str = "",
+    ) -> None:
+        """Print a list as JSON or as a table. For an empty table, print the message `nothing` if one is given."""
+        if self.as_json:
+            print_json(rows)
+        elif not rows and nothing:
+            print_text(nothing)
+        else:
+            print_table(headings, [cells(row) for row in rows])
+
+    def report(self, response: Any, message: str) -> None:
+        """Print the result of a change: the response with --json, and otherwise the message."""
+        if self.as_json:
+            print_json(response if response is not None else {})
+        else:
+            print_text(escape(message))
+
+
+def agent_command(function: Callable[..., None]) -> Callable[..., None]:
+    """Add the connection options and --json to a command, which receives them as `session`."""
+
+    @json_option
+    @functools.wraps(function)
+    def command(as_json: bool, **options: Any) -> None:
+        try:
+            session = Session(connect(click.get_current_context()), as_json)
+            function(session=session, **{name: value for name, value in options.items() if name not in AGENT_OPTIONS})
+        except ClientError as error:
+            raise Failure(name_commands(str(error))) from None
+
+    return connection_options(command)
+
+
+def connection_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options that `connect` reads to a command."""
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
+
+
+def connect(ctx: click.Context) -> HttpClient:
+    """Create the client from a command's options. Raises a usage error, or ClientError for an unusable token file."""
+    given = ctx.params
+    url, data_dir = unquote(given["url"]), given["data_dir"]
+    if ctx.get_parameter_source("url") is ParameterSource.DEFAULT:
+        url, data_dir = find_local_agent(data_dir)
+    try:
+        client = HttpClient(
+            url,
+            ca_file=given["ca_file"],
+            client_cert=given["client_cert"],
+            client_key=given["client_key"],
+        )
+    except ClientError as error:
+        raise click.BadParameter(str(error), param_hint="--http") from None
+    client.token, client.token_origin = _choose_token(ctx, client.url, data_dir)
+    return client
+
+
+def _choose_token(ctx: click.Context, url: str, data_dir: Path | None) -> tuple[str, str]:
+    """Return the token and its origin. Flags override variables, and a token overrides a token file."""
+    token, file = unquote(ctx.params["token"] or ""), ctx.params["token_file"]
+    typed = {
+        name
+        for name in ("token", "token_file", "data_dir")
+        if ctx.params[name] and ctx.get_parameter_source(name) is ParameterSource.COMMANDLINE
+    }
+    if typed >= {"token", "token_file"}:
+        raise click.UsageError("pass either --token or --token-file, not both")
+    if token and ("token" in typed or not typed):
+        return token, "given with --token" if typed else "in SHOAL_TOKEN"
+    return find_token(url, file, data_dir, is_directory_typed="data_dir" in typed)
+
+
+_OPTIONS = (
+    click.option("--http", "url", metavar="URL", envvar="SHOAL_HTTP_ADDR", default=DEFAULT_URL, show_default=True,
+                 show_envvar=True, cls=VariableOption, help="HTTP address of the agent, if it is not the local one."),
+    click.option("--token", metavar="TOKEN", envvar="SHOAL_TOKEN", default="", show_envvar=True, cls=VariableOption,
+                 help="API token. Defaults to the admin token of the agent on this machine."),
+    click.option("--token-file", metavar="FILE", envvar="SHOAL_TOKEN_FILE", type=PathParam(), show_envvar=True,
+                 help="Read the token from FILE, which must not be readable by other users."),
+    click.option("--data-dir", metavar="DIR", envvar="SHOAL_DATA_DIR", type=PathParam(), show_envvar=True,
+                 help="The agent's data directory, which contains admin.token."),
+    click.option("--ca-file", metavar="FILE", envvar="SHOAL_CA_FILE", type=PathParam(), show_envvar=True,
+                 help="CA certificate (PEM) for verifying an https:// agent."),
+    click.option("--client-cert", metavar="FILE", envvar="SHOAL_CLIENT_CERT", type=PathParam(), show_envvar=True,
+                 help="Client certificate (PEM), if the agent requires one."),
+    click.option("--client-key", metavar="FILE", envvar="SHOAL_CLIENT_KEY", type=PathParam(), show_envvar=True,
+                 help="Private key (PEM) for --client-cert, if it is in a separate file."),
+)  # fmt: skip
+AGENT_OPTIONS = frozenset({"url", "token", "token_file", "data_dir", "ca_file", "client_cert", "client_key"})
+"""The parameter names of these options."""
+
+
+def name_commands(message: str) -> str:
+    """Replace the routes in an error message with the equivalent commands."""
+    return _ROUTE.sub(lambda found: COMMANDS_BY_ROUTE.get(found[0], found[0]), message)

@@ -1,0 +1,102 @@
+"""Commands for API tokens: token create, list, revoke."""
+
+from typing import Any
+
+import click
+
+from shoal.cli.completion import complete_tokens
+from shoal.cli.lazy_group import CommandGroup
+from shoal.cli.output import print_json, print_text
+from shoal.cli.parameter import NEVER, read_lifetime_ms
+from shoal.cli.session import Session, agent_command
+from shoal.client.exchange import segment
+from shoal.client.response import expect
+from shoal.protocol.escape import escape
+
+TOKENS_PATH = "/v1/cluster/tokens"
+
+
+@click.group(cls=CommandGroup)
+def token() -> None:
+    """Create, list and revoke tokens for the agent's HTTP API.
+
+    A token is valid only on the agent that created it. On its first start, each agent writes an admin token to
+    admin.token in its data directory.
+
+    The scopes are admin (which allows everything), node:read, agent:read, agent:write, peers.read, peers.write,
+    service:read, service:write, event:read and event:write. A write scope does not include the matching read scope.
+    """
+
+
+@token.command(short_help="Create a token and print its secret.")
+@click.option("--name", required=True, help="Descriptive name, 1 to 64 characters.")
+@click.option("--scope", "scopes", metavar="SCOPE", multiple=True, required=True, help="Grant a scope. Repeatable.")
+@click.option("--expires", metavar="TIME", default=NEVER, show_default=True,
+              help="Lifetime, such as 90s, 30m, 24h or 7d.")  # fmt: skip
+@agent_command
+def create(session: Session, name: str, scopes: tuple[str, ...], expires: str) -> None:
+    """Create a token and print its secret.
+
+    The secret is the only thing written to standard output. Copy it now, because it cannot be shown again.
+
+    \b
+    Examples:
+      shoal token create --name prometheus --scope node:read
+      shoal token create --name ci --scope admin --json | jq -r .token
+    """
+    wanted = [scope for text in scopes for scope in text.replace(",", " ").split()]  # as `token list` prints them
+    body: dict[str, object] = {"name": name, "scopes": wanted}
+    if (lifetime_ms := read_lifetime_ms(expires)) is not None:
+        body["expires_in"] = f"{lifetime_ms}ms"
+    response = session.client.send("POST", TOKENS_PATH, body=body)
+    secret = expect(response, str, "a token", "token")
+    if session.as_json:
+        print_json({key: response.get(key) for key in ("token", "id", "scopes")})
+        return
+    click.echo(escape(secret))
+    until = f"; it expires at {response['expires_at']}" if response.get("expires_at") else ""
+    note = (
+        f"copy the secret now, because it will not be shown again{until}. Pass it in SHOAL_TOKEN or --token, "
+        f"and revoke it with `shoal token revoke {response.get('id')}`"
+    )
+    print_text(escape(note), err=True)
+
+
+@token.command("list", short_help="List the agent's tokens.")
+@agent_command
+def list_tokens(session: Session) -> None:
+    """List the agent's tokens, including expired ones. Secrets are not shown, because only their hashes are stored.
+
+    \b
+    Example:
+      shoal token list
+    """
+    headings = ("Id", "Name", "Scopes", "Created", "Expires", "Last used")
+    session.print_rows(session.fetch_rows(TOKENS_PATH, "tokens"), headings, _cells)
+
+
+@token.command(short_help="Revoke a token.")
+@click.argument("token_id", metavar="ID", shell_complete=complete_tokens)
+@agent_command
+def revoke(session: Session, token_id: str) -> None:
+    """Revoke the token ID immediately and permanently. You cannot revoke the last admin token that never expires.
+
+    \b
+    Example:
+      shoal token revoke 1f2e3d4c5b6a7988
+    """
+    response = session.client.send("DELETE", f"{TOKENS_PATH}/{segment(token_id)}")
+    session.report(response, f"token {token_id} is revoked")
+
+
+def _cells(row: dict[str, Any]) -> list[str]:
+    scopes = row.get("scopes")
+    expires = str(row.get("expires_at") or "never")
+    return [
+        str(row.get("id")),
+        str(row.get("name")),
+        ",".join(map(str, scopes)) if isinstance(scopes, list) else "",
+        str(row.get("created_at")),
+        f"expired {expires}" if row.get("expired") else expires,
+        str(row.get("last_used_at") or "-"),
+    ]

@@ -1,0 +1,55 @@
+"""The `ui` command."""
+
+import shutil
+import subprocess
+import sys
+
+import click
+
+from shoal.cli.output import print_json, print_text
+from shoal.cli.session import Session, agent_command
+from shoal.client.response import expect
+from shoal.protocol.escape import escape
+
+
+@click.command()
+@click.option("--open", "is_opened", is_flag=True, help="Open the dashboard in a browser.")
+@agent_command
+def ui(session: Session, is_opened: bool) -> None:
+    """Print the URL of the agent's dashboard.
+
+    If the agent requires a token (--acl), the URL signs you in with read-only access. It works once and expires after a
+    minute.
+
+    \b
+    Example:
+      shoal ui --open
+    """
+    url = f"{session.client.url}/ui/"
+    if _requires_token(session):
+        response = session.client.send("POST", "/v1/cluster/sign-in/codes")
+        url += "#code=" + expect(response, str, "a sign-in code", "code")
+    if session.as_json:
+        print_json({"url": url})
+    else:
+        click.echo(escape(url))
+    if is_opened and not _open(url):
+        print_text("could not start a browser; open the URL manually", err=True)
+
+
+def _open(url: str) -> bool:
+    """Open a URL in the desktop's browser, and return whether that worked."""
+    opener = shutil.which("open" if sys.platform == "darwin" else "xdg-open")
+    if opener is None:
+        return False
+    done = subprocess.run([opener, url], stdin=subprocess.DEVNULL, capture_output=True, check=False)
+    return done.returncode == 0
+
+
+def _requires_token(session: Session) -> bool:
+    """Return whether the dashboard's requests would be rejected without a token."""
+    token, session.client.token = session.client.token, ""
+    try:
+        return session.client.exchange("GET", "/v1/cluster/tags").status in {401, 403}
+    finally:
+        session.client.token = token

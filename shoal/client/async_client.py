@@ -1,0 +1,216 @@
+"""`AsyncClient`, which runs the methods of `Client` in worker threads so that the two cannot drift apart."""
+
+import os
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from dataclasses import fields
+from functools import partial, wraps
+from pathlib import Path
+from typing import Concatenate, ParamSpec, Self, TypedDict, TypeVar, Unpack
+
+from shoal.client.exchange import DEFAULT_URL, Params
+from shoal.client.http import Client
+from shoal.client.stream import Query, ReceivedQuery, Stream, payload_fields
+from shoal.client.typed import ClusterEvent, ClusterEvents, E, MemberEvent
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Options(TypedDict, total=False):
+    """The keyword arguments of `Client`."""
+
+    token: str
+    timeout_s: float
+    ca_file: Path | None
+    client_cert: Path | None
+    client_key: Path | None
+
+
+async def run_in_thread(work: Callable[[], T]) -> T:
+    """Call a function in a worker thread of the running event loop, which may be Trio or asyncio."""
+    trio = sys.modules.get("trio")
+    if trio is not None and trio.lowlevel.in_trio_task():
+        done: T = await trio.to_thread.run_sync(work, abandon_on_cancel=True)
+        return done
+    import asyncio
+
+    return await asyncio.to_thread(work)
+
+
+def _in_thread(
+    method: Callable[Concatenate[Client, P], T],
+) -> Callable[Concatenate["AsyncClient", P], Coroutine[object, None, T]]:
+    @wraps(method)
+    async def run(self: "AsyncClient", /, *args: P.args, **keywords: P.kwargs) -> T:
+        return await run_in_thread(partial(method, self.client, *args, **keywords))
+
+    return run
+
+
+class AsyncStream(AsyncIterator[T]):
+    """The async version of `Stream`. It connects on entering `async with`, or else when the iteration begins.
+
+    Cancelling the wait for an item closes the stream.
+    """
+
+    def __init__(self, connect: Callable[[], Stream[T]]) -> None:
+        self._connect = connect
+        self._stream: Stream[T] | None = None
+
+    async def __aenter__(self) -> Self:
+        await self._open()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def __anext__(self) -> T:
+        stream = await self._open()
+        try:
+            item: T | None = await run_in_thread(partial(next, stream, None))
+        except BaseException:
+            stream.close()  # releases the thread that is waiting for an item
+            raise
+        if item is None:
+            raise StopAsyncIteration
+        return item
+
+    async def aclose(self) -> None:
+        """End the iteration, even if another task is waiting for the next item."""
+        if self._stream is not None:
+            self._stream.close()
+
+    async def _open(self) -> Stream[T]:
+        if self._stream is None:
+            self._stream = await run_in_thread(self._connect)
+        return self._stream
+
+
+class AsyncQuery(ReceivedQuery):
+    """The async version of `Query`."""
+
+    async def respond(self, payload: bytes = b"") -> None:
+        """Send a response of up to 64 KiB."""
+        await run_in_thread(partial(self._finish, "response", payload_fields(payload)))
+
+    async def decline(self) -> None:
+        """Finish without a response, so that the sender need not wait for the timeout."""
+        await run_in_thread(partial(self._finish, "decline"))
+
+
+def _as_stream(
+    method: Callable[Concatenate[Client, P], Stream[T]],
+) -> Callable[Concatenate["AsyncClient", P], AsyncStream[T]]:
+    @wraps(method)
+    def stream(self: "AsyncClient", /, *args: P.args, **keywords: P.kwargs) -> AsyncStream[T]:
+        return AsyncStream(partial(method, self.client, *args, **keywords))
+
+    return stream
+
+
+class AsyncClient:
+    """An async version of `Client`, with the same arguments, methods and exceptions. It works on asyncio and Trio.
+
+    Await each method, and iterate over events with `async for`:
+
+        async with aclosing(AsyncClient().member_events()) as events:
+            async for event in events:
+                print(event.index, event.change)
+
+    Each request runs in a worker thread. If you cancel one, the thread is abandoned and ends when the request completes
+    or times out, so the request may still take effect.
+    """
+
+    def __init__(self, url: str = DEFAULT_URL, **options: Unpack[Options]) -> None:
+        self.client = Client(url, **options)
+
+    @classmethod
+    def from_environ(cls, environ: Mapping[str, str] = os.environ) -> Self:
+        """The async version of `Client.from_environ`."""
+        instance = cls()
+        instance.client = Client.from_environ(environ)
+        return instance
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        params: Params = (),
+        body: object = None,
+        *,
+        answer: type[T],
+        timeout_s: float = 0.0,
+    ) -> T:
+        """The async version of `Client.request`."""
+        send = partial(self.client.request, method, path, params, body, answer=answer, timeout_s=timeout_s)
+        return await run_in_thread(send)
+
+    def member_events(self, index: int | None = None) -> AsyncGenerator[MemberEvent]:
+        """The async version of `Client.member_events`."""
+        return _iterate(self.client.member_events(index))
+
+    def watch(self, index: int | None = None, *, kinds: str | Iterable[str] = "member") -> AsyncGenerator[ClusterEvent]:
+        """The async version of `Client.watch`."""
+        return _iterate(self.client.watch(index, kinds=kinds))
+
+    def respond(self, name: str | None = None) -> AsyncStream[AsyncQuery]:
+        """The async version of `Client.respond`."""
+
+        def connect() -> Stream[AsyncQuery]:
+            queries = self.client.respond(name)
+            copies = (AsyncQuery(*(getattr(query, one.name) for one in fields(Query))) for query in queries)
+            return Stream(copies, queries.close)
+
+        return AsyncStream(connect)
+
+    subscribe = _as_stream(Client.subscribe)
+    query = _as_stream(Client.query)
+    messages = _as_stream(Client.messages)
+    fire = _in_thread(Client.fire)
+    user_events = _in_thread(Client.user_events)
+    send = send_message = _in_thread(Client.send_message)
+    identity = _in_thread(Client.identity)
+    members = _in_thread(Client.members)
+    history = _in_thread(Client.history)
+    explain = _in_thread(Client.explain)
+    rtt = _in_thread(Client.rtt)
+    owner = _in_thread(Client.owner)
+    logs = _as_stream(Client.logs)
+    debug = _in_thread(Client.debug)
+    force_leave = _in_thread(Client.force_leave)
+    leave = _in_thread(Client.leave)
+    tags = _in_thread(Client.tags)
+    change_tags = _in_thread(Client.change_tags)
+    maintenance = _in_thread(Client.maintenance)
+    set_maintenance = _in_thread(Client.set_maintenance)
+    health = _in_thread(Client.health)
+    metrics = _in_thread(Client.metrics)
+    services = _in_thread(Client.services)
+    instances = _in_thread(Client.instances)
+    nodes = _in_thread(Client.nodes)
+    node = _in_thread(Client.node)
+    registrations = _in_thread(Client.registrations)
+    register = _in_thread(Client.register)
+    deregister = _in_thread(Client.deregister)
+    set_service_maintenance = _in_thread(Client.set_service_maintenance)
+    heartbeat = _in_thread(Client.heartbeat)
+    wait = _in_thread(Client.wait)
+    keys = _in_thread(Client.keys)
+    add_key = _in_thread(Client.add_key)
+    use_key = _in_thread(Client.use_key)
+    retire_key = _in_thread(Client.retire_key)
+    rotate = _in_thread(Client.rotate)
+    revocations = _in_thread(Client.revocations)
+    revoke = _in_thread(Client.revoke)
+    tokens = _in_thread(Client.tokens)
+    create_token = _in_thread(Client.create_token)
+    revoke_token = _in_thread(Client.revoke_token)
+
+
+async def _iterate(events: ClusterEvents[E]) -> AsyncGenerator[E]:
+    try:
+        while (event := await run_in_thread(partial(next, events, None))) is not None:
+            yield event
+    finally:
+        events.close()  # releases the thread that may be waiting for an event

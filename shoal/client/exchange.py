@@ -1,0 +1,240 @@
+"""HTTP requests with limits on time and size. Every failure becomes a `ClientError` with a message for the user."""
+
+import contextlib
+import http.client
+import socket
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn
+from urllib.parse import quote, urlencode, urlsplit
+
+import msgspec
+
+from shoal.client.deadline import Deadline, DeadlineResponse
+from shoal.client.error import ClientError, StreamBrokenError, UnreachableError
+from shoal.client.response import Response, rejection_error
+from shoal.client.server_event import ServerEvent, read_events
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
+DEFAULT_URL = "http://127.0.0.1:4646"
+REQUEST_TIMEOUT_S = 10.0
+"""The default limit for a whole request, including reading the response."""
+EVENTS_SILENCE_MAX_S = 90.0
+"""An event stream counts as broken after this long without data. The agent sends comments as keepalives."""
+BODY_SIZE_MAX = 64 * 1024 * 1024
+"""A list of 10,000 members takes about 15 MiB."""
+
+Params = Mapping[str, str] | Sequence[tuple[str, str]]
+
+
+class HttpClient:
+    """The untyped methods of `Client`, which documents the arguments. A timeout of 0 always selects the default."""
+
+    def __init__(
+        self,
+        url: str = DEFAULT_URL,
+        token: str = "",
+        timeout_s: float = 0.0,
+        ca_file: Path | None = None,
+        client_cert: Path | None = None,
+        client_key: Path | None = None,
+    ) -> None:
+        self._tls, self._host, self._port = _split_url(url)
+        self.url = f"{'https' if self._tls else 'http'}://{_bracket(self._host)}:{self._port}"
+        self.token = token
+        self.token_origin = "given with --token"
+        """Where the token came from. Error messages put this after "the token"."""
+        self.timeout_s = timeout_s or REQUEST_TIMEOUT_S
+        self._ca_file = ca_file
+        self._client_cert = client_cert
+        self._client_key = client_key
+
+    def get(self, path: str, params: Params = ()) -> Any:
+        """Send a GET request and return its decoded JSON response."""
+        return self.call("GET", path, params).json()
+
+    def send(self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0) -> Any:
+        """Send `body` as JSON, and return the decoded JSON response, or None if the response is empty."""
+        response = self.call(method, path, params, body, timeout_s)
+        return response.json() if response.body.strip() else None
+
+    def call(
+        self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0
+    ) -> Response:
+        """Send a request and return the raw response. Raises RefusedError unless its status is 2xx."""
+        response = self.exchange(method, path, params, body, timeout_s)
+        if not 200 <= response.status < 300:
+            self.refuse(response)
+        return response
+
+    def exchange(
+        self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0
+    ) -> Response:
+        """Send a request and return the raw response, whatever its status.
+
+        Raises:
+            UnreachableError: if there is no valid HTTP response in time, or its body exceeds 64 MiB.
+            ClientError: if a TLS file is unusable, or the request contains text that cannot be encoded.
+        """
+        deadline = Deadline(timeout_s or self.timeout_s)
+        with self._translate_errors(deadline), contextlib.closing(self._connection(deadline)) as connection:
+            response = self._request(connection, method, path, params, body)
+            return Response(response.status, _read_body(response))
+
+    def events(
+        self,
+        path: str,
+        params: Params = (),
+        silence_max_s: float = 0.0,
+        deadline: Deadline | None = None,
+        body: object = None,
+    ) -> Iterator[ServerEvent]:
+        """Yield server-sent events until the server closes the stream or `deadline.end` is called.
+
+        The request is a GET, or a POST if it has a `body`.
+
+        Raises:
+            StreamBrokenError: if the stream breaks, or stays silent for `silence_max_s` seconds.
+        """
+        silence_max_s = silence_max_s or EVENTS_SILENCE_MAX_S
+        deadline = deadline or Deadline(min(silence_max_s, self.timeout_s))
+        with self._translate_errors(deadline), contextlib.closing(self._connection(deadline)) as connection:
+            method = "GET" if body is None else "POST"
+            response = self._request(connection, method, path, params, body, accept="text/event-stream")
+            if response.status != 200:
+                self.refuse(Response(response.status, _read_body(response)))
+            deadline.limit_s = silence_max_s
+            deadline.renew()
+            with self._translate_errors(deadline, StreamBrokenError):
+                yield from read_events(response, deadline)
+
+    def refuse(self, answer: Response) -> NoReturn:
+        """Raise the RefusedError that describes an error response."""
+        raise rejection_error(self.url, answer, self.token_origin if self.token else "")
+
+    def _connection(self, deadline: Deadline) -> http.client.HTTPConnection:
+        if self._tls:
+            connection: http.client.HTTPConnection = http.client.HTTPSConnection(
+                self._host, self._port, timeout=deadline.limit_s, context=self._trust()
+            )
+        else:
+            connection = http.client.HTTPConnection(self._host, self._port, timeout=deadline.limit_s)
+
+        def respond(sock: socket.socket, **options: Any) -> http.client.HTTPResponse:
+            return DeadlineResponse(sock, deadline, **options)
+
+        connection.response_class = respond  # type: ignore[assignment]
+        return connection
+
+    def _trust(self) -> "SSLContext":
+        from shoal.client.tls import trust  # loads OpenSSL, which plain HTTP does not need
+
+        return trust(self._ca_file, self._client_cert, self._client_key)
+
+    def _request(
+        self,
+        connection: http.client.HTTPConnection,
+        method: str,
+        path: str,
+        params: Params,
+        body: object,
+        accept: str = "application/json",
+    ) -> http.client.HTTPResponse:
+        query = urlencode(params)
+        headers = {"Accept": accept, "Connection": "close"}
+        if self.token:
+            headers["Authorization"] = f"Bearer {self.token}"
+        encoded = None
+        if body is not None:
+            encoded = msgspec.json.encode(body)
+            headers["Content-Type"] = "application/json"
+        connection.request(method, f"{path}?{query}" if query else path, encoded, headers)
+        return connection.getresponse()
+
+    @contextlib.contextmanager
+    def _translate_errors(self, deadline: Deadline, kind: type[UnreachableError] = UnreachableError) -> Iterator[None]:
+        """Convert the exceptions of `socket` and `http.client` to ClientError."""
+        try:
+            yield
+        except ConnectionRefusedError:
+            raise kind(
+                f"nothing is listening at {self.url}: start an agent with `shoal agent`, "
+                "or select another with --http URL or SHOAL_HTTP_ADDR"
+            ) from None
+        except TimeoutError:
+            raise kind(f"{self.url} did not respond within {deadline.limit_s:g} s") from None
+        except socket.gaierror:
+            raise kind(f"the host name in {self.url} cannot be resolved") from None
+        except UnicodeEncodeError as error:
+            raise ClientError(_explain_character(error)) from None
+        except (http.client.HTTPException, ConnectionError, OSError, ValueError) as error:
+            raise kind(self._explain(error, spoke_http=kind is StreamBrokenError)) from None
+
+    def _explain(self, error: Exception, *, spoke_http: bool) -> str:
+        """Diagnose a failed exchange, such as one with a TLS port or a gossip port."""
+        from ssl import SSLError
+
+        from shoal.client.tls import explain_handshake, speaks_tls
+
+        if isinstance(error, SSLError):
+            return explain_handshake(self.url, error, has_certificate=self._client_cert is not None)
+        if isinstance(error, OSError) and not isinstance(error, ConnectionError):
+            return f"{self.url} cannot be reached: {error.strerror or error}"
+        if not self._tls and not spoke_http and speaks_tls(self._host, self._port):
+            return f"{self.url} speaks TLS: use https:// instead of http://"
+        if isinstance(error, http.client.RemoteDisconnected):
+            return f"{self.url} sent no HTTP response: if this is the gossip port, use the HTTP port instead"
+        reason = type(error).__name__ if isinstance(error, http.client.HTTPException) else str(error)
+        return f"{self.url} sent an invalid HTTP response ({reason}): is this a Shoal agent?"
+
+
+def segment(text: str) -> str:
+    """Percent-encode one path segment. Raises ClientError for an empty one, which would select another route."""
+    if not text:
+        raise ClientError("the name or id is empty")
+    try:
+        return quote(text, safe="")
+    except UnicodeEncodeError as error:
+        raise ClientError(_explain_character(error)) from None
+
+
+def _explain_character(error: UnicodeEncodeError) -> str:
+    """Name the character that cannot be sent. Command-line bytes that are not UTF-8 arrive as surrogates."""
+    character = error.object[error.start]
+    if error.encoding == "utf-8":
+        return f"text for an agent is UTF-8, and '{character}' is not: does this terminal use another encoding?"
+    return f"'{character}' cannot be in a token"
+
+
+def _split_url(url: str) -> tuple[bool, str, int]:
+    text = url.strip()
+    try:
+        parts = urlsplit(text if "://" in text else f"http://{text}")
+        host, port = parts.hostname, parts.port
+    except ValueError:
+        host, port, parts = None, None, urlsplit("")
+    if (
+        parts.scheme not in ("http", "https")
+        or not host
+        or parts.path not in ("", "/")
+        or parts.query
+        or parts.username
+    ):
+        raise ClientError(f"{url!r} is not an HTTP address: use http://host:port, as in {DEFAULT_URL}")
+    tls = parts.scheme == "https"
+    return tls, host, port if port is not None else (443 if tls else 4646)
+
+
+def _bracket(host: str) -> str:
+    return f"[{host}]" if ":" in host else host
+
+
+def _read_body(response: http.client.HTTPResponse) -> bytes:
+    body = response.read(BODY_SIZE_MAX + 1)
+    if len(body) > BODY_SIZE_MAX:
+        raise ValueError(f"over {BODY_SIZE_MAX >> 20} MiB")
+    if response.length:  # read(n) does not report a body that ended early
+        raise http.client.IncompleteRead(body, response.length)
+    return body

@@ -1,0 +1,495 @@
+"""`Client`, with a typed method for each route of the native API."""
+
+import os
+from collections.abc import Generator, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Self, TypeVar, cast, overload
+
+from shoal.api.native import answers
+from shoal.client.deadline import Deadline
+from shoal.client.error import ClientError, StreamBrokenError
+from shoal.client.event_feed import EventFeed
+from shoal.client.exchange import HttpClient, Params, segment
+from shoal.client.local_agent import find_local_agent
+from shoal.client.stream import QUERIES_PATH, Query, Stream, payload_fields
+from shoal.client.token_file import find_token
+from shoal.client.typed import (
+    ClusterEvent,
+    ClusterEvents,
+    Delivery,
+    MemberEvents,
+    convert,
+    decode_json,
+    typed_events,
+)
+from shoal.client.waiting import WaitResult, wait_until_ready
+from shoal.node.config.text import read_path, unquote, unquote_path
+
+JOIN_TIMEOUT_S = 30.0
+"""A join may need a handshake with each of the given addresses."""
+ROTATE_TIMEOUT_S = 60.0
+"""A rotation waits for all members to confirm the new key."""
+WAIT_S = 60.0
+"""The default duration of a blocking query."""
+SEND_TIMEOUT_S = 10.0
+"""How long a direct message waits for its acknowledgment by default."""
+
+T = TypeVar("T")
+
+
+class Client(HttpClient):
+    """A synchronous client for one agent's HTTP API.
+
+        client = Client.from_environ()
+        for member in client.members({"status": "failed"})["members"]:
+            print(member["name"], member["changed_at"])
+
+    Responses are dicts that have been validated against the types in `shoal.client`. Methods that take a member accept
+    its name, `name.region` or ID. For routes without a method of their own, use `request`.
+
+    Each request opens its own connection, so threads can share a client and there is nothing to close. Proxy variables
+    are ignored. TLS files are read for every request, so renewed certificates take effect immediately.
+
+    Args:
+        url: the agent's address, as `http://host:port` or `https://host:port`.
+        token: the API token, if the agent requires one.
+        timeout_s: the time limit for each whole request, in seconds. The default is 10.
+        ca_file: a PEM file of CA certificates to trust instead of the system's.
+        client_cert: a PEM certificate to present, if the agent requires one.
+        client_key: its private key, if that is in a separate file.
+
+    Raises:
+        RefusedError: from any request, if the agent rejects it.
+        UnreachableError: from any request, if no response arrives.
+        ClientError: if the URL or a request is invalid, or a response does not have the expected type.
+    """
+
+    @classmethod
+    def from_environ(cls, environ: Mapping[str, str] = os.environ) -> Self:
+        """Create a client from the environment variables that the `shoal` command reads.
+
+        These are SHOAL_HTTP_ADDR, SHOAL_TOKEN, SHOAL_TOKEN_FILE, SHOAL_DATA_DIR, SHOAL_CA_FILE, SHOAL_CLIENT_CERT and
+        SHOAL_CLIENT_KEY. If none of them provides a token, the admin token of an agent on this machine is used.
+
+        Raises:
+            ClientError: if the URL, a path or the token file is unusable.
+        """
+
+        def path(variable: str) -> Path | None:
+            try:
+                text = unquote_path(environ.get(variable, ""))
+                return read_path(text) if text else None
+            except ValueError as error:
+                raise ClientError(f"{variable}: {error}") from None
+
+        url, data_dir = unquote(environ.get("SHOAL_HTTP_ADDR", "")), path("SHOAL_DATA_DIR")
+        if not url:
+            url, data_dir = find_local_agent(data_dir)
+        client = cls(
+            url,
+            unquote(environ.get("SHOAL_TOKEN", "")),
+            ca_file=path("SHOAL_CA_FILE"),
+            client_cert=path("SHOAL_CLIENT_CERT"),
+            client_key=path("SHOAL_CLIENT_KEY"),
+        )
+        client.token_origin = "in SHOAL_TOKEN"
+        if not client.token:
+            found = find_token(client.url, path("SHOAL_TOKEN_FILE"), data_dir)
+            client.token, client.token_origin = found
+        return client
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        params: Params = (),
+        body: object = None,
+        *,
+        answer: type[T],
+        timeout_s: float = 0.0,
+    ) -> T:
+        """Send a request to any route, with `body` as JSON, and decode the response as the type `answer`.
+
+        `answer` can be any type that msgspec supports, such as a TypedDict, a dataclass or `list[str]`. Pass `bytes` to
+        get the body unchanged.
+        """
+        received = self.call(method, path, params, body, timeout_s).body
+        return cast(T, received) if answer is bytes else decode_json(received, answer)
+
+    # --- members ----------------------------------------------------------------------------------
+
+    def identity(self) -> answers.IdentityAnswer:
+        """Return the agent's ID, public key and gossip address. This needs no token."""
+        return self.request("GET", "/v1/cluster/identity", answer=answers.IdentityAnswer)
+
+    def members(self, filters: Params = ()) -> answers.MembersAnswer:
+        """Return the member list, optionally filtered by `status`, `name` (a glob) and `tag` (`key=value`)."""
+        return self.request("GET", "/v1/cluster/members", filters, answer=answers.MembersAnswer)
+
+    def member_events(self, index: int | None = None) -> MemberEvents:
+        """Iterate over changes to the member list, from now on or after the `index` of an earlier response or event."""
+        return MemberEvents(EventFeed(self, index))
+
+    def watch(self, index: int | None = None, *, kinds: str | Iterable[str] = "member") -> ClusterEvents[ClusterEvent]:
+        """Like `member_events`, but for any of the kinds "member", "service", "check" and "user"."""
+        return ClusterEvents(EventFeed(self, index, kinds), ClusterEvent)
+
+    def history(self, since: str = "1h") -> answers.HistoryAnswer:
+        """Return the membership changes since a duration ago (`15m`) or a timestamp (`2026-11-21T02:28:23Z`)."""
+        return self.request("GET", "/v1/cluster/history", {"since": since}, answer=answers.HistoryAnswer)
+
+    def explain(self, member: str) -> answers.ExplanationAnswer:
+        """Return the evidence behind a member's status."""
+        return self.request("GET", f"/v1/cluster/explain/{segment(member)}", answer=answers.ExplanationAnswer)
+
+    def rtt(self, member: str, other: str | None = None) -> answers.RoundTripAnswer:
+        """Estimate the round-trip time between two live members. `other` defaults to the agent."""
+        params = {"to": member} if other is None else {"from": member, "to": other}
+        return self.request("GET", "/v1/cluster/rtt", params, answer=answers.RoundTripAnswer)
+
+    def owner(self, key: str, *, tags: Mapping[str, str] | None = None, weight_tag: str = "") -> answers.OwnerAnswer:
+        """Return the live member that owns a key, as `shoal.ring.Ring` does with the same `tags` and `weight_tag`.
+
+        Raises:
+            RefusedError: with status 404 if no live member has the tags.
+        """
+        params = [("key", key), ("weight_tag", weight_tag), *(("tag", "=".join(tag)) for tag in (tags or {}).items())]
+        return self.request("GET", "/v1/cluster/owner", params, answer=answers.OwnerAnswer)
+
+    def force_leave(self, member: str, *, prune: bool = False) -> answers.EvictionAnswer:
+        """Mark a failed member as left. With `prune`, also remove it from the member list."""
+        body = {"node": member, "prune": prune}
+        return self.request("POST", "/v1/cluster/force-leave", body=body, answer=answers.EvictionAnswer)
+
+    # --- the agent itself -------------------------------------------------------------------------
+
+    def leave(self, *, stay: bool = False) -> answers.LeaveAnswer:
+        """Make the agent leave the cluster gracefully. It then exits, unless `stay` is true."""
+        params = {"stay": "true"} if stay else {}
+        return self.request("POST", "/v1/cluster/leave", params, answer=answers.LeaveAnswer)
+
+    def tags(self) -> answers.TagsAnswer:
+        """Return the agent's own tags."""
+        return self.request("GET", "/v1/cluster/tags", answer=answers.TagsAnswer)
+
+    def change_tags(self, changed: Mapping[str, str], deleted: Sequence[str] = ()) -> answers.TagsAnswer:
+        """Set and delete some of the agent's tags, and return the resulting tags."""
+        body = {"set": dict(changed), "delete": list(deleted)}
+        return self.request("PUT", "/v1/cluster/tags", body=body, answer=answers.TagsAnswer)
+
+    def maintenance(self) -> answers.MaintenanceAnswer:
+        """Return whether the agent is in maintenance mode, and why."""
+        return self.request("GET", "/v1/cluster/maintenance", answer=answers.MaintenanceAnswer)
+
+    def set_maintenance(self, enabled: bool, reason: str = "") -> answers.MaintenanceAnswer:
+        """Turn maintenance mode on or off. While it is on, all of the agent's services are critical."""
+        body = {"enabled": enabled, "reason": reason}
+        return self.request("PUT", "/v1/cluster/maintenance", body=body, answer=answers.MaintenanceAnswer)
+
+    def health(self) -> answers.HealthAnswer:
+        """Return whether the agent is ready: it has joined, is not leaving, and can write to its disk."""
+        answer = self.exchange("GET", "/readyz")
+        if answer.status not in (200, 503):
+            self.refuse(answer)
+        return decode_json(answer.body, answers.HealthAnswer)
+
+    def metrics(self) -> str:
+        """Return the agent's metrics in the Prometheus text format."""
+        return self.request("GET", "/metrics", answer=bytes).decode()
+
+    def logs(self, *, level: str = "debug", lines: int = 0, follow: bool = True) -> Stream[answers.LogAnswer]:
+        """Iterate over the last `lines` log records (at most 512), and with `follow` over new ones as well.
+
+        Records below `level`, or below the agent's own log level, are skipped. The stream ends when the agent stops.
+
+        Raises:
+            UnreachableError: from the iteration, if the connection breaks.
+        """
+        params = {"level": level, "lines": str(lines), "follow": "true" if follow else "false"}
+        deadline = Deadline(self.timeout_s)
+        events = self.events("/v1/cluster/logs", params, deadline=deadline)
+        next(events, None)  # sends the request
+
+        def records() -> Generator[answers.LogAnswer]:
+            try:
+                yield from (convert(event.data, answers.LogAnswer) for event in events if event.kind == "log")
+            except StreamBrokenError:
+                if not deadline.is_ended:
+                    raise
+
+        return Stream(records(), deadline.end)
+
+    def debug(self) -> answers.DebugAnswer:
+        """Return a support bundle, which contains no keys, tokens or handler secrets."""
+        return self.request("GET", "/v1/cluster/debug", answer=answers.DebugAnswer)
+
+    # --- services ---------------------------------------------------------------------------------
+
+    def services(self, index: int | None = None, wait_s: float = WAIT_S) -> answers.ServicesAnswer:
+        """Return a summary of each service in the cluster.
+
+        Pass the `index` of an earlier response to block until something changes, for at most `wait_s` seconds.
+        """
+        return self._wait("/v1/cluster/services", [], index, wait_s, answers.ServicesAnswer)
+
+    def instances(
+        self,
+        service: str,
+        *,
+        tags: Sequence[str] = (),
+        passing: bool = False,
+        index: int | None = None,
+        wait_s: float = WAIT_S,
+    ) -> answers.InstancesAnswer:
+        """Return the instances of a service that have all of `tags`, and with `passing` only the healthy ones.
+
+        `index` and `wait_s` work as in `services`.
+        """
+        params = [("tag", tag) for tag in tags] + ([("passing", "true")] if passing else [])
+        return self._wait(f"/v1/cluster/services/{segment(service)}", params, index, wait_s, answers.InstancesAnswer)
+
+    def nodes(self, index: int | None = None, wait_s: float = WAIT_S) -> answers.NodesAnswer:
+        """Return a summary of each node's services and checks. `index` and `wait_s` work as in `services`."""
+        return self._wait("/v1/cluster/nodes", [], index, wait_s, answers.NodesAnswer)
+
+    def node(self, member: str, index: int | None = None, wait_s: float = WAIT_S) -> answers.NodeAnswer:
+        """Return one node's services and checks. `index` and `wait_s` work as in `services`."""
+        return self._wait(f"/v1/cluster/nodes/{segment(member)}", [], index, wait_s, answers.NodeAnswer)
+
+    def registrations(self) -> answers.RegistrationsAnswer:
+        """Return the services that are registered on this agent."""
+        return self.request("GET", "/v1/cluster/registrations", answer=answers.RegistrationsAnswer)
+
+    def register(self, /, name: str, port: int = 0, **fields: object) -> answers.RegistrationAnswer:
+        """Register a service on the agent, replacing any service with the same ID and its checks.
+
+            client.register("web", 8080, tags=["v1"], checks=[{"tcp": "127.0.0.1:8080", "interval": "5s"}])
+
+        `fields` are `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses` and `enable_tag_override`,
+        as in a configuration file.
+        """
+        body = {"name": name, "port": port, **fields}
+        return self.request("PUT", "/v1/cluster/registrations", body=body, answer=answers.RegistrationAnswer)
+
+    def deregister(self, service_id: str) -> answers.DeregistrationAnswer:
+        """Remove a service and its checks from the agent. An unknown ID is an error."""
+        path = f"/v1/cluster/registrations/{segment(service_id)}"
+        return self.request("DELETE", path, answer=answers.DeregistrationAnswer)
+
+    def set_service_maintenance(self, service_id: str, enabled: bool, reason: str = "") -> answers.RegistrationAnswer:
+        """Turn maintenance mode on or off for one of the agent's services."""
+        path, body = f"/v1/cluster/maintenance/{segment(service_id)}", {"enabled": enabled, "reason": reason}
+        return self.request("PUT", path, body=body, answer=answers.RegistrationAnswer)
+
+    def heartbeat(self, service_id: str, status: str = "passing", output: str = "") -> answers.RegistrationAnswer:
+        """Report "passing", "warning" or "critical" to the TTL checks of one of the agent's services."""
+        path, body = f"/v1/cluster/heartbeats/{segment(service_id)}", {"status": status, "output": output}
+        return self.request("PUT", path, body=body, answer=answers.RegistrationAnswer)
+
+    def wait(self, *, members: int | None = None, service: str | None = None, timeout_s: float = WAIT_S) -> WaitResult:
+        """Wait until at least `members` members are alive and `service` has a passing instance.
+
+        With neither, wait until the agent is ready. The agent does not have to be running yet.
+
+        Raises:
+            WaitTimeoutError: if that takes longer than `timeout_s` seconds.
+        """
+        return wait_until_ready(lambda: self, members, service, timeout_s)
+
+    def _wait(self, path: str, params: list[tuple[str, str]], index: int | None, wait_s: float, answer: type[T]) -> T:
+        if index is None:
+            return self.request("GET", path, params, answer=answer)
+        params += [("index", str(index)), ("wait", f"{round(wait_s * 1000)}ms")]
+        timeout_s = wait_s * 17 / 16 + self.timeout_s  # the agent adds up to a sixteenth as jitter
+        return self.request("GET", path, params, answer=answer, timeout_s=timeout_s)
+
+    # --- user events, queries and direct messages -------------------------------------------------
+
+    def fire(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        nodes: Sequence[str] = (),
+        tags: Mapping[str, str] | None = None,
+        service: str | None = None,
+        coalesce: bool = False,
+    ) -> answers.FiredAnswer:
+        """Fire a user event.
+
+        Args:
+            name: the event's name.
+            payload: any bytes, up to 8 KiB.
+            nodes: deliver it only on the members with these names.
+            tags: deliver it only on members whose tags match these regular expressions.
+            service: deliver it only on members that have a service matching this regular expression.
+            coalesce: let members skip the event if a newer one with the same name follows soon.
+
+        Raises:
+            RefusedError: with status 429 if the agent is firing faster than the cluster can take. Try again later.
+        """
+        body = _addressed(name, payload, nodes, tags) | {"service": service, "coalesce": coalesce}
+        return self.request("POST", "/v1/cluster/user-events", body=body, answer=answers.FiredAnswer)
+
+    def user_events(self, name: str | None = None, *, limit: int = 256) -> answers.UserEventsAnswer:
+        """Return the latest user events that the agent has delivered, oldest first."""
+        params = _name_filter(name) | {"limit": str(limit)}
+        return self.request("GET", "/v1/cluster/user-events", params, answer=answers.UserEventsAnswer)
+
+    def subscribe(self, name: str | None = None, *, replay: bool = False) -> Stream[Delivery]:
+        """Iterate over user events from now on, or with `replay` from the oldest that is retained.
+
+        The stream reconnects and resumes if the connection breaks. Items whose `event` is "user-lost" or "gap"
+        report events that could not be delivered.
+        """
+        params = _name_filter(name) | ({"replay": "true"} if replay else {})
+        feed = EventFeed(self, kinds="user", params=params).open()
+        return Stream(typed_events(feed), feed.close)
+
+    def query(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        nodes: Sequence[str] = (),
+        tags: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+    ) -> Stream[answers.QueryProgressAnswer]:
+        """Send a query, and iterate over its "ack" and "response" items as they arrive. The last item is "done".
+
+        The filters work as in `fire`, and `timeout` is in seconds. Closing the stream cancels the query.
+
+        Raises:
+            UnreachableError: from the iteration, if the connection breaks before the query is done.
+        """
+        body = _addressed(name, payload, nodes, tags) | {"timeout": None if timeout is None else f"{timeout:f}s"}
+        deadline = Deadline(self.timeout_s)
+        events = self.events(QUERIES_PATH, deadline=deadline, body=body)
+        next(events, None)  # sends the request
+
+        def progress() -> Generator[answers.QueryProgressAnswer]:
+            try:
+                for item in typed_events(events):
+                    yield item
+                    if item["event"] == "done":
+                        return
+                raise StreamBrokenError(f"{self.url} closed the stream before the query was done")
+            except StreamBrokenError:
+                if not deadline.is_ended:
+                    raise
+
+        return Stream(progress(), deadline.end)
+
+    def respond(self, name: str | None = None) -> Stream[Query]:
+        """Register as a responder, and iterate over the queries for the agent's node, reconnecting as needed.
+
+            with client.respond("load") as queries:
+                for query in queries:
+                    query.respond(b"0.42")
+
+        Closing the stream declines the queries that are still open.
+        """
+        feed = EventFeed(self, path=QUERIES_PATH, params=_name_filter(name)).open()
+        fields = ({key: value for key, value in item.items() if key != "event"} for item in typed_events(feed))
+        return Stream((Query(**one, _client=self) for one in fields), feed.close)
+
+    def send_message(self, member: str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:
+        """Send up to 64 KiB to one member, and return once its node has acknowledged them.
+
+        Raises:
+            RefusedError: if the member is unknown, or has not acknowledged the message within `timeout` seconds. In the
+                second case the message may still have arrived.
+        """
+        body = {"to": member, "timeout": f"{timeout:f}s"} | payload_fields(payload)
+        self.call("POST", "/v1/cluster/messages", body=body, timeout_s=max(timeout, 0) + self.timeout_s)
+
+    @overload
+    def send(self, member: str, payload: bytes, /, *, timeout: float = SEND_TIMEOUT_S) -> None: ...
+    @overload
+    def send(self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0) -> Any: ...
+    def send(
+        self,
+        method: str,
+        path: str | bytes,
+        params: Params = (),
+        body: object = None,
+        timeout_s: float = 0.0,
+        *,
+        timeout: float = SEND_TIMEOUT_S,
+    ) -> Any:
+        """`send(member, payload)` is `send_message`; the payload must be bytes.
+
+        `send(method, path, ...)` sends `body` to any route and returns the decoded JSON. Prefer `request` for that.
+        """
+        if isinstance(path, str):
+            return super().send(method, path, params, body, timeout_s)
+        return self.send_message(method, path, timeout=timeout)
+
+    def messages(self) -> Stream[answers.MessageAnswer]:
+        """Iterate over the direct messages for the agent's node, beginning with those that are waiting.
+
+        The node has one inbox, so each message goes to one reader. Messages that the agent has already written to this
+        stream are lost if it is closed or breaks.
+        """
+        feed = EventFeed(self, path="/v1/cluster/messages").open()
+        return Stream(typed_events(feed), feed.close)
+
+    # --- keys, revocations and tokens -------------------------------------------------------------
+
+    def keys(self) -> answers.KeysAnswer:
+        """Return the IDs and states of the agent's cluster keys. The keys themselves are never returned."""
+        return self.request("GET", "/v1/cluster/keys", answer=answers.KeysAnswer)
+
+    def add_key(self) -> answers.KeyAnswer:
+        """Create a cluster key and distribute it to all members. Call `use_key` to activate it."""
+        return self.request("POST", "/v1/cluster/keys", answer=answers.KeyAnswer)
+
+    def use_key(self, key_id: str, *, force: bool = False) -> answers.KeyAnswer:
+        """Switch the cluster to a key. Unless `force` is true, every live member must have confirmed it."""
+        path, params = f"/v1/cluster/keys/{segment(key_id)}/use", {"force": "true"} if force else {}
+        return self.request("POST", path, params, answer=answers.KeyAnswer)
+
+    def retire_key(self, key_id: str, *, force: bool = False) -> answers.RetiredKeyAnswer:
+        """Remove a key everywhere. Unless `force` is true, every live member must have confirmed the active key."""
+        path, params = f"/v1/cluster/keys/{segment(key_id)}/retire", {"force": "true"} if force else {}
+        return self.request("POST", path, params, answer=answers.RetiredKeyAnswer)
+
+    def rotate(self) -> answers.RotationAnswer:
+        """Replace the cluster key in one step. Revoked nodes do not receive the new key."""
+        path = "/v1/cluster/keys/rotate"
+        return self.request("POST", path, answer=answers.RotationAnswer, timeout_s=ROTATE_TIMEOUT_S)
+
+    def revocations(self) -> answers.RevocationsAnswer:
+        """Return the IDs that have been revoked or reinstated."""
+        return self.request("GET", "/v1/cluster/revocations", answer=answers.RevocationsAnswer)
+
+    def revoke(self, member_id: str, *, revoked: bool = True) -> answers.RevocationAnswer:
+        """Revoke a member ID throughout the cluster, or reinstate it with `revoked=False`."""
+        body = {"id": member_id, "revoked": revoked}
+        return self.request("POST", "/v1/cluster/revocations", body=body, answer=answers.RevocationAnswer)
+
+    def tokens(self) -> answers.TokensAnswer:
+        """Return the agent's tokens without their secrets."""
+        return self.request("GET", "/v1/cluster/tokens", answer=answers.TokensAnswer)
+
+    def create_token(
+        self, name: str, scopes: Sequence[str], expires_in_s: float | None = None
+    ) -> answers.NewTokenAnswer:
+        """Create a token, which by default never expires. Only this response contains its secret."""
+        body: dict[str, object] = {"name": name, "scopes": list(scopes)}
+        if expires_in_s is not None:
+            body["expires_in"] = f"{round(expires_in_s * 1000)}ms"
+        return self.request("POST", "/v1/cluster/tokens", body=body, answer=answers.NewTokenAnswer)
+
+    def revoke_token(self, token_id: str) -> answers.RevokedTokenAnswer:
+        """Revoke a token immediately and permanently."""
+        return self.request("DELETE", f"/v1/cluster/tokens/{segment(token_id)}", answer=answers.RevokedTokenAnswer)
+
+
+def _addressed(name: str, payload: bytes, nodes: Sequence[str], tags: Mapping[str, str] | None) -> dict[str, object]:
+    names = [nodes] if isinstance(nodes, str) else list(nodes)
+    return {"name": name, "nodes": names, "tags": dict(tags or {})} | payload_fields(payload)
+
+
+def _name_filter(name: str | None) -> dict[str, str]:
+    return {"name": name} if name else {}

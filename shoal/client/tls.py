@@ -1,0 +1,103 @@
+"""Client-side TLS: loading certificates, and explaining failed handshakes."""
+
+import ssl
+from pathlib import Path
+from socket import create_connection
+
+from shoal.client.error import ClientError
+from shoal.node.runtime.sockets import tls_context
+from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_key, read_certificates
+
+PEEK_TIMEOUT_S = 2.0
+"""For the handshake that only tests whether a port speaks TLS."""
+
+_UNKNOWN_ISSUER = frozenset({2, 18, 19, 20, 21, 27})
+"""X509_V_ERR_*: no issuer found, self-signed, or not trusted."""
+_NOT_YET, _EXPIRED, _WRONG_NAME = 9, 10, frozenset({62, 64})
+_ASKS_FOR_CERTIFICATE = "requires a client certificate: pass one with --client-cert FILE or SHOAL_CLIENT_CERT"
+_REFUSALS = {
+    "CERTIFICATE_REQUIRED": _ASKS_FOR_CERTIFICATE,
+    "UNKNOWN_CA": "refuses the client certificate: an authority signed it that the agent does not trust",
+    "CERTIFICATE_EXPIRED": "refuses the client certificate: it has expired, or is not valid yet",
+    "PROTOCOL_VERSION": "asks for a later version of TLS than this machine has",
+}
+"""Keyed by the TLS alert that the server sent."""
+
+
+def trust(ca_file: Path | None, client_cert: Path | None = None, client_key: Path | None = None) -> ssl.SSLContext:
+    """Return a context that trusts only the CAs in `ca_file`, or the system's CAs if that is None.
+
+    Raises:
+        ClientError: if a file is unreadable or invalid. The message names the corresponding option.
+    """
+    try:
+        context = tls_context(authorities=None if ca_file is None else _read_authorities(ca_file))
+    except (ssl.SSLError, ValueError):
+        raise ClientError(f"--ca-file: a certificate in {ca_file} is damaged") from None
+    if client_cert is not None:
+        _load_certificate(context, client_cert, client_key or client_cert)
+    elif client_key is not None:
+        raise ClientError("--client-key requires --client-cert")
+    return context
+
+
+def _read_authorities(path: Path) -> str:
+    try:
+        return read_certificates(path, BUNDLE_SIZE_MAX)
+    except BadPem as error:
+        raise ClientError(f"--ca-file: {error}") from None
+
+
+def _load_certificate(context: ssl.SSLContext, certificate: Path, key: Path) -> None:
+    option = "--client-cert"
+    try:
+        read_certificates(certificate)
+        option = "--client-key"
+        check_private_key(key)
+        context.load_cert_chain(certificate, key)
+    except BadPem as error:
+        raise ClientError(f"{option}: {error}") from None
+    except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
+        if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
+            raise ClientError(f"--client-key: the key in {key} does not belong to {certificate}") from None
+        raise ClientError(f"--client-cert: {certificate} or its key {key} is damaged") from None
+
+
+def explain_handshake(url: str, error: ssl.SSLError, *, has_certificate: bool = False) -> str:
+    """Return why a handshake with the server at a URL failed, and what to do."""
+    if not isinstance(error, ssl.SSLCertVerificationError):
+        return f"{url} {_explain_alert(error, has_certificate=has_certificate)}"
+    code = error.verify_code
+    if code in _UNKNOWN_ISSUER:
+        return (
+            f"the certificate of {url} is signed by an authority that this machine does not trust: "
+            "name its authority's certificate with --ca-file FILE or SHOAL_CA_FILE"
+        )
+    if code in _WRONG_NAME:
+        return f"the certificate of {url} is for another name: call the agent by one that the certificate has"
+    reason = {_EXPIRED: "has expired", _NOT_YET: "is not valid yet"}.get(code, f"is refused: {error.verify_message}")
+    return f"the certificate of {url} {reason}"
+
+
+def _explain_alert(error: ssl.SSLError, *, has_certificate: bool) -> str:
+    """Explain the server's TLS alert. A server that sent none does not speak TLS."""
+    _, is_alert, alert = (error.reason or "").partition("ALERT_")
+    if not is_alert:
+        return "does not speak TLS: use http:// instead of https://"
+    if not has_certificate and alert == "HANDSHAKE_FAILURE":  # TLS 1.2 has no specific alert for this
+        return _ASKS_FOR_CERTIFICATE
+    what = "the client certificate" if has_certificate else "the TLS handshake"
+    return _REFUSALS.get(alert, f"refuses {what}: {alert.replace('_', ' ').lower()}")
+
+
+def speaks_tls(host: str, port: int) -> bool:
+    """Return whether a server completes a TLS handshake or rejects it with an alert. No data is sent."""
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    try:
+        with create_connection((host, port), PEEK_TIMEOUT_S) as plain, context.wrap_socket(plain):
+            return True
+    except ssl.SSLError as error:
+        return "ALERT_" in (error.reason or "")
+    except (OSError, ValueError):
+        return False

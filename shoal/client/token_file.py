@@ -1,0 +1,104 @@
+"""Finds the API token in a token file or in the data directory of a local agent."""
+
+import os
+import re
+from ipaddress import ip_address
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from shoal.client.error import ClientError
+from shoal.node.process.regular_file import open_file
+from shoal.node.runtime.decoding import EncodingError
+from shoal.node.storage.file import decode_token
+from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, INNER_NAME, SECRET_SIZE_MAX, explain_exposure
+
+SERVICE_DATA_DIR = Path("/var/lib/shoal")
+"""The data directory of the systemd unit."""
+TOKEN = re.compile(r"[A-Za-z0-9._~+/=-]+")
+"""The syntax of a bearer token (RFC 6750)."""
+
+
+def find_token(
+    url: str, token_file: Path | None, data_dir: Path | None, *, is_directory_typed: bool = False
+) -> tuple[str, str]:
+    """Return the token for an agent, and its origin for error messages ("in PATH"). Both may be empty.
+
+    A data directory that comes from the environment need not contain a token: units and images set the variable for all
+    commands, including those that need none, and the operator may have revoked the token.
+
+    Raises:
+        ClientError: if a file or directory that the user named has no usable token.
+    """
+    if token_file is not None:
+        return read_token(token_file, is_named=True), f"in {token_file}"
+    path = find_token_file(url, data_dir)
+    return ("", "") if path is None else (read_token(path, is_named=is_directory_typed), f"in {path}")
+
+
+def find_token_file(url: str, data_dir: Path | None) -> Path | None:
+    """Return the path of the local admin token. Unless `data_dir` is given, it is only sent to loopback."""
+    if data_dir is None and not _is_loopback(urlsplit(url).hostname or ""):
+        return None
+    return find_in_data_dir(ADMIN_TOKEN_FILE_NAME, data_dir)
+
+
+def find_in_data_dir(name: str, data_dir: Path | None) -> Path:
+    """Return the path of a local agent's file. Without `data_dir`, try the default directory and then systemd's."""
+    paths = [directory / name for directory in candidate_directories(data_dir)]
+    return next((path for path in paths if os.access(path, os.F_OK)), paths[0])  # `exists` may raise: no permission
+
+
+def candidate_directories(data_dir: Path | None) -> list[Path]:
+    """Return the directories in which a local agent may keep its files, in order of preference."""
+    directories = [data_dir] if data_dir else [found for found in (default_data_dir(), SERVICE_DATA_DIR) if found]
+    return [inner for directory in directories for inner in (directory, directory / INNER_NAME)]
+
+
+def read_token(path: Path, *, is_named: bool) -> str:
+    """Read a token file. An unreadable file yields an empty string, unless the user named it.
+
+    Raises:
+        ClientError: if a named file is unreadable, or the file is accessible to other users or contains no token.
+    """
+    try:
+        with open_file(path) as file:
+            exposure = explain_exposure(path, os.fstat(file.fileno()))
+            raw = file.read(SECRET_SIZE_MAX + 1)
+    except OSError as error:
+        if not is_named:
+            return ""
+        if isinstance(error, FileNotFoundError):
+            if path.name != ADMIN_TOKEN_FILE_NAME:
+                raise ClientError(f"there is no {path}") from None
+            hint = "give the data directory of an agent on this machine, or --token"
+            raise ClientError(f"there is no {path}: {hint}") from None
+        raise ClientError(f"the token in {path} cannot be read: {error.strerror}") from None
+    if exposure:
+        raise ClientError(exposure)
+    try:
+        token = decode_token(raw)
+    except EncodingError as error:
+        raise ClientError(f"{path} does not contain a token: it is {error}") from None
+    if len(raw) > SECRET_SIZE_MAX or not TOKEN.fullmatch(token):
+        raise ClientError(f"{path} does not contain a token")
+    return token
+
+
+def default_data_dir() -> Path | None:
+    """Return the agent's default data directory, or None if there is no home directory."""
+    from shoal.node.config.config import default_data_dir as of_agent
+    from shoal.node.config.parse import ConfigError
+
+    try:
+        return of_agent(os.environ)
+    except ConfigError:
+        return None
+
+
+def _is_loopback(host: str) -> bool:
+    if host == "localhost":
+        return True
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return False

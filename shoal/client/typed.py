@@ -1,0 +1,110 @@
+"""Validates responses and streamed events against the declared types."""
+
+from collections.abc import Generator, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import msgspec
+
+from shoal.api.native import answers
+from shoal.client.error import ClientError
+from shoal.client.event_feed import EventFeed
+from shoal.client.server_event import ServerEvent
+
+_EVENT_TYPES: dict[str, Any] = {"service": answers.ServiceEventAnswer, "check": answers.CheckEventAnswer}
+"""By the first word of the event's name."""
+_MESSAGING_TYPES: dict[str, Any] = {
+    "user-event": answers.UserEventAnswer,
+    "user-lost": answers.EventsLostAnswer,
+    "gap": answers.GapAnswer,
+    "ack": answers.QueryAckAnswer,
+    "response": answers.QueryResponseAnswer,
+    "done": answers.QueryDoneAnswer,
+    "query": answers.QueryAnswer,
+    "message": answers.MessageAnswer,
+}
+
+Delivery = answers.UserEventAnswer | answers.EventsLostAnswer | answers.GapAnswer
+"""What `subscribe` yields. The `event` field tells them apart."""
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterEvent:
+    """One item of an agent's event stream."""
+
+    index: int
+    """Pass this to `watch` or `member_events` to resume after this event."""
+    change: answers.AnyEventAnswer | None
+    """None marks a gap: the agent no longer had the events up to `index`, so read the current state again."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberEvent(ClusterEvent):
+    """One change to the member list."""
+
+    change: answers.EventAnswer | None
+
+
+E = TypeVar("E", bound=ClusterEvent)
+
+
+class ClusterEvents(Iterator[E]):
+    """Iterates over an agent's events until `close` is called, reconnecting when the connection breaks.
+
+    Raises:
+        ClientError: if the first connection fails, or the agent rejects a later one.
+    """
+
+    def __init__(self, feed: EventFeed, item: type[E]) -> None:
+        self._feed = feed
+        self._item = item
+
+    def __next__(self) -> E:
+        for event in self._feed:
+            if event.kind == "gap":
+                return self._item(convert(event.data, dict[str, int])["until"] - 1, None)
+            if event.kind != "end":  # the agent repeats the reason when it rejects the next connection
+                kind = _MESSAGING_TYPES.get(event.kind) or _EVENT_TYPES.get(event.kind.partition("-")[0])
+                change: Any = convert(event.data, kind or answers.EventAnswer)
+                return self._item(change["index"], change)
+        raise StopIteration
+
+    def close(self) -> None:
+        """End the iteration, even if another thread is waiting for the next event."""
+        self._feed.close()
+
+
+class MemberEvents(ClusterEvents[MemberEvent]):
+    """Iterates over changes to the member list."""
+
+    def __init__(self, feed: EventFeed) -> None:
+        super().__init__(feed, MemberEvent)
+
+
+def typed_events(events: Iterable[ServerEvent]) -> Generator[Any]:
+    """Validate the events of the messaging streams, and skip those of other kinds."""
+    for event in events:
+        if event.data is not None and event.kind in _MESSAGING_TYPES:
+            yield convert({"event": event.kind} | convert(event.data, dict), _MESSAGING_TYPES[event.kind])
+
+
+def decode_json(body: bytes, kind: type[T]) -> T:
+    """Decode a body as `kind`, or raise `ClientError`."""
+    try:
+        return msgspec.json.decode(body, type=kind)
+    except msgspec.DecodeError as error:
+        raise _unexpected(error) from None
+
+
+def convert(value: object, kind: type[T]) -> T:
+    """Check that decoded JSON is a `kind`, or raise `ClientError`."""
+    try:
+        return msgspec.convert(value, kind)
+    except msgspec.ValidationError as error:
+        raise _unexpected(error) from None
+
+
+def _unexpected(error: Exception) -> ClientError:
+    return ClientError(f"the response is not from an agent of this version: {error}")

@@ -1,0 +1,114 @@
+"""What the asyncio and blocking interfaces share: reads of the member list, and operations on the facade."""
+
+import threading
+from collections.abc import Callable, Sequence
+from types import TracebackType
+from typing import TypeVar
+
+from shoal.api.facade import Facade
+from shoal.embedding.engine_thread import EngineThread, configure_temporary
+from shoal.embedding.feed import Feed, Source
+from shoal.embedding.instance import Instance, InstanceWatch
+from shoal.embedding.member import Member
+from shoal.embedding.messaging import open_inbox
+from shoal.embedding.trio_node import Node
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.config.config import Config
+from shoal.node.messaging.values import Message
+from shoal.protocol.status import Status
+
+T = TypeVar("T")
+
+Raised = tuple[type[BaseException] | None, BaseException | None, TracebackType | None]
+
+
+class BaseCluster:
+    """A cluster member that runs in a background thread.
+
+    The program can sleep or block its own event loop, but a single call that holds the GIL for several seconds gets the
+    member declared failed.
+
+    The node keeps its state in the configured data directory. Short-lived processes, such as a web server's workers,
+    should pass `is_temporary=True`: each then gets a temporary directory and a unique name suffix, and joins as a new
+    member.
+
+    With `serve_http=True`, the node serves the HTTP API and the dashboard, as `shoal.open_node` describes.
+    """
+
+    def __init__(self, config: Config, *, is_temporary: bool = False, serve_http: bool = False) -> None:
+        self._config = config
+        self._engine = EngineThread(config, configure_temporary if is_temporary else None, serve_http=serve_http)
+        self._inbox: Feed[Message] | None = None
+        self._inbox_lock = threading.Lock()
+
+    @property
+    def config(self) -> Config:
+        """The configuration that the cluster was created with."""
+        return self._config
+
+    @property
+    def http_url(self) -> str | None:
+        """The URL of the HTTP API and the dashboard, or None without `serve_http`. Raises as `members`."""
+        return self._engine.node.http_url
+
+    @property
+    def _facade(self) -> Facade:
+        return self._engine.facade
+
+    def members(self, *statuses: Status) -> list[Member]:
+        """Return all members, or those with the given statuses, oldest first. This never blocks.
+
+        Raises:
+            NodeEnded: the cluster is not started, or has ended, or belongs to the process that this was forked from.
+        """
+        self._engine.check()
+        return [member for member in self._engine.view.members() if not statuses or member.status in statuses]
+
+    def member(self, name: str) -> Member | None:
+        """Return the member with this name or ID, or None. Raises the same errors as `members`."""
+        return next((member for member in self.members() if name in (member.name, member.id)), None)
+
+    @property
+    def local(self) -> Member:
+        """This node itself. Raises as `members`."""
+        return next(member for member in self.members() if member.is_local)
+
+    def read(self, function: Callable[[Node], T]) -> T:
+        """Call a function with the `Node` in the node's thread, and return its result. The function must not block.
+
+        Raises:
+            NodeEnded: as `members`.
+        """
+
+        async def call(node: Node) -> T:
+            return function(node)
+
+        return self._engine.submit(call).result()
+
+    def _open_instances(self, name: str, passing: bool) -> Feed[list[Instance]]:
+        engine = self._engine
+
+        def open_source() -> Source[list[Instance]]:
+            watch = InstanceWatch(engine.facade, name, passing)
+
+            async def pull() -> list[list[Instance]]:
+                return [await anext(watch)]
+
+            return Source(pull)
+
+        return Feed(engine, open_source)
+
+    def _share_inbox(self) -> Feed[Message]:
+        """Return the feed that all readers of messages share, so that one that goes away takes no message with it."""
+        self._engine.check()
+        with self._inbox_lock:
+            self._inbox = self._inbox or open_inbox(self._engine)
+            return self._inbox
+
+
+async def join(facade: Facade, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:
+    """Join through the addresses, and raise `ConnectionError` with the reasons if all of them fail."""
+    report = await facade.cluster.join(addresses, timeout_s)
+    if report.errors and not report.answered:
+        raise ConnectionError("; ".join(report.errors))
+    return list(report.attempts)

@@ -1,0 +1,89 @@
+"""The instances of a service as an embedding program sees them: listing them, and watching the list."""
+
+from dataclasses import dataclass, field
+from math import inf
+from typing import Self
+
+from shoal.api.facade import Facade
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.service_health import NodeChecks
+from shoal.embedding.member import Member, convert_member
+from shoal.node.catalog_sync import CatalogUnavailable
+from shoal.protocol.address import format_host_port, split_host_port
+from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus
+from shoal.protocol.catalog.service import Service
+from shoal.protocol.ulid import MemberId, parse_ulid
+
+
+@dataclass(frozen=True, slots=True)
+class Instance:
+    """An instance of a service, with the member that runs it."""
+
+    member: Member
+    service: Service
+    status: CheckStatus
+    """The worst status of its own checks and its member's; passing if there are none."""
+    # Always derived from the fields above. Pydantic would not encode properties, or fields with init=False.
+    host: str = field(default="", kw_only=True)
+    """The service's address, or else its member's. An IPv6 address has no brackets."""
+    port: int = field(default=0, kw_only=True)
+    """0 if the service has no port."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "host", self.service.address or split_host_port(self.member.address)[0])
+        object.__setattr__(self, "port", self.service.port)
+
+    @property
+    def address(self) -> str:
+        """The address to connect to: `host:port` or `[IPv6]:port`, or the host alone if it has no port."""
+        return format_host_port(self.host, self.port) if self.port else self.host
+
+
+async def list_instances(facade: Facade, name: str, passing: bool = False) -> list[Instance]:
+    """Return the instances of a service on live members, ordered by member name.
+
+    Raises:
+        CatalogUnavailable: the node is leaving in order to exit.
+    """
+    await facade.catalog.sync.require_readable(inf)
+    found = []
+    for node, services in facade.catalog.instances(name):
+        view = None if node.is_external or node.is_failed else facade.members.get(MemberId(parse_ulid(node.member_id)))
+        if view is not None and (member := convert_member(view)).is_live:
+            checks = NodeChecks(one for one in facade.catalog.checks_of(node) if one.check.id != SERF_HEALTH_ID)
+            found += [
+                Instance(member, one.value, checks.status(one.value)) for one in services if one.value.name == name
+            ]
+    return [one for one in found if not passing or one.status is CheckStatus.PASSING]
+
+
+class InstanceWatch:
+    """An async iterator that yields a service's instances at once, and again whenever they differ.
+
+    Nothing is buffered: a slow reader skips to the latest list, and a canceled read loses nothing.
+    """
+
+    def __init__(self, facade: Facade, name: str, passing: bool) -> None:
+        self._facade = facade
+        self._topic = TopicWatch("service", name)
+        self._passing = passing
+        self._index = 0
+        self._seen: list[tuple[str, str, Service, CheckStatus]] | None = None
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> list[Instance]:
+        catalog = self._facade.catalog
+        while True:
+            await catalog.wait(self._topic, self._index)
+            try:
+                instances = await list_instances(self._facade, self._topic.name, self._passing)
+            except CatalogUnavailable:
+                raise StopAsyncIteration from None
+            self._index = catalog.index(self._topic)
+            # A suspicion or a refutation changes the member's snapshot, but not where requests should go.
+            seen = [(one.member.id, one.host, one.service, one.status) for one in instances]
+            if seen != self._seen:
+                self._seen = seen
+                return instances

@@ -1,0 +1,145 @@
+"""Assigns keys to members. Nodes with the same member list agree on every key's owner without communicating.
+
+A ring is not a lock. While member lists differ, as they do during a partition, a key can have two owners. `Ring.fence`
+lets a data store reject writes from an earlier process of the same member, but it cannot decide between two different
+members.
+
+The algorithm is rendezvous hashing: each member scores a key by hashing it with the member's identity, and the highest
+score wins. When a member joins or leaves, only the keys that it gains or loses move. A member of weight n gets n
+scores.
+"""
+
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Generic, TypeVar, overload
+
+from shoal.api.facade.rendezvous import read_weight, score
+from shoal.embedding import aio, blocking
+from shoal.embedding.change import Lost, MemberChange
+from shoal.embedding.member import Member
+
+Key = str | bytes
+K = TypeVar("K", str, bytes)
+C = TypeVar("C", aio.Cluster, blocking.Cluster)
+
+
+def owners(
+    key: Key, members: Iterable[Member], count: int, weigh: Callable[[Member], int] = lambda _: 1
+) -> list[Member]:
+    """Return up to `count` members for a key: its owner, then those that would succeed it.
+
+    `weigh` returns a member's weight, 1 to 100; a member of weight 0 owns nothing.
+    """
+    ranked = sorted(((score(key, member.id, weigh(member)), member.id, member) for member in members), reverse=True)
+    return [member for best, _, member in ranked[: max(0, count)] if best]
+
+
+@dataclass(frozen=True, slots=True)
+class RingChange:
+    """A change to a ring's members, which gives some keys new owners."""
+
+    before: tuple[Member, ...]
+    after: tuple[Member, ...]
+    weigh: Callable[[Member], int]
+
+    def moved(self, keys: Iterable[K]) -> dict[K, tuple[Member | None, Member | None]]:
+        """Return the keys that moved, each with its old and new owner, or None for an empty ring.
+
+        A key also counts as moved if its owner restarted, because the new process has none of the old one's state.
+        """
+        moved: dict[K, tuple[Member | None, Member | None]] = {}
+        for key in keys:
+            old, new = (next(iter(owners(key, members, 1, self.weigh)), None) for members in (self.before, self.after))
+            if _process(old) != _process(new):
+                moved[key] = (old, new)
+        return moved
+
+
+def _process(member: Member | None) -> tuple[str, int] | None:
+    return None if member is None else (member.id, member.begun)
+
+
+class Ring(Generic[C]):
+    """A ring of the live members, optionally filtered by tags. Suspects keep their keys, since most are only slow."""
+
+    def __init__(self, cluster: C, tags: Mapping[str, str] | None = None, weight_tag: str = "") -> None:
+        """`weight_tag` names a tag that holds each member's weight, 1 to 100. A missing or invalid weight is 1."""
+        self._cluster: C = cluster
+        self._tags = dict(tags or {})
+        self._weight_tag = weight_tag
+
+    def members(self) -> tuple[Member, ...]:
+        """Return the members of the ring, by id."""
+        return tuple(
+            member for member in self._cluster.members() if member.is_live and self._tags.items() <= member.tags.items()
+        )
+
+    def owner(self, key: Key) -> Member:
+        """Return the member that owns a key.
+
+        Raises:
+            LookupError: the ring is empty.
+        """
+        found = self.owners(key, 1)
+        if not found:
+            wanted = " ".join(f"{name}={value}" for name, value in self._tags.items())
+            raise LookupError(f"no live member has {wanted}" if wanted else "no member is alive")
+        return found[0]
+
+    def owners(self, key: Key, count: int) -> list[Member]:
+        """Return the owner of a key and its successors, for placing replicas."""
+        return owners(key, self.members(), count, self.weigh)
+
+    def fence(self, key: Key) -> tuple[str, int]:
+        """Return the owner's id and the incarnation at which its process began.
+
+        A store that keeps the fence of the last write for each key should reject the same ID with a lower number,
+        which comes from a replaced process. Raises as `owner`.
+        """
+        owner = self.owner(key)
+        return owner.id, owner.begun
+
+    def weigh(self, member: Member) -> int:
+        """Return a member's weight."""
+        return read_weight(member.tags.get(self._weight_tag, ""))
+
+    @overload
+    def watch(self: "Ring[aio.Cluster]") -> AsyncIterator[RingChange]: ...
+    @overload
+    def watch(self: "Ring[blocking.Cluster]") -> Iterator[RingChange]: ...
+    def watch(self) -> AsyncIterator[RingChange] | Iterator[RingChange]:
+        """Return an iterator over the ring's changes from now on, which is async for a `shoal.aio` cluster."""
+        cluster = self._cluster
+        if isinstance(cluster, aio.Cluster):
+            return _watch_async(cluster.watch().include_local(), _Follower(self))
+        return _watch(cluster.watch().include_local(), _Follower(self))
+
+
+class _Follower:
+    """The ring as one reader last saw it."""
+
+    def __init__(self, ring: "Ring[aio.Cluster] | Ring[blocking.Cluster]") -> None:
+        self._ring = ring
+        self._seen = ring.members()
+
+    def follow(self) -> RingChange | None:
+        """Return the change since the last call, or None if no key can have moved."""
+        ring, before, after = self._ring, self._seen, self._ring.members()
+        self._seen = after
+        if [(_process(member), ring.weigh(member)) for member in before] == [
+            (_process(member), ring.weigh(member)) for member in after
+        ]:
+            return None
+        return RingChange(before, after, ring.weigh)
+
+
+async def _watch_async(changes: aio.Changes[MemberChange], follower: _Follower) -> AsyncIterator[RingChange]:
+    async for _ in changes:
+        if (change := follower.follow()) is not None:
+            yield change
+
+
+def _watch(changes: Iterator[MemberChange | Lost | None], follower: _Follower) -> Iterator[RingChange]:
+    for _ in changes:
+        if (change := follower.follow()) is not None:
+            yield change

@@ -1,0 +1,59 @@
+"""Handlers in the agent: reloading them, and not loading them when there are none."""
+
+import subprocess
+import sys
+
+import pytest
+import trio
+
+from shoal.agent.handler_loader import Handlers
+from shoal.api.facade import Facade
+from shoal.protocol.error import InvalidRequest
+from tests.shoal.agent.test_reload import reloading
+
+HANDLER = "[[handler]]\nname='a'\nevents=['user', 'member-join']\nscript='(echo {}; cat) >> out'\n"
+
+
+async def test_reload_adds_changes_and_rejects_handlers(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    async with reloading(tmp_path, "") as agent, trio.open_nursery() as nursery:
+        facade = Facade(agent.node)
+        handlers = Handlers(facade, nursery)
+        handlers.is_listening.set()
+        agent.reloader.prepare_handlers = handlers.prepare
+
+        async def fire(payload):
+            events = facade.messaging.subscribe()
+            await facade.messaging.fire("e", payload)
+            await anext(events)
+            await handlers.drain()
+
+        await fire(b"before")
+        assert len(await agent.write(HANDLER.format("one"))) == 1
+        await fire(b"1")
+        assert await agent.write(HANDLER.format("one")) == ()
+        with pytest.raises(InvalidRequest):
+            await agent.write(HANDLER.format("bad") * 2)
+        await fire(b"2")
+        await agent.write(HANDLER.format("two"))
+        await fire(b"3")
+        await agent.write("")
+        await fire(b"after")
+        nursery.cancel_scope.cancel()
+    assert (tmp_path / "out").read_text().split() == ["one", "1", "one", "2", "two", "3"]
+
+
+@pytest.mark.long
+def test_agent_without_handlers_does_not_import_them(tmp_path):
+    (tmp_path / "a.toml").write_text("bind='127.0.0.1:0'\nhttp='off'\ndata_dir='d'")
+    program = """
+import os, sys, trio
+from shoal.agent import run_agent
+from shoal.node.config.load import load_config
+from shoal.node.process.systemd import Notifier
+Notifier.ready = lambda *_: os.kill(os.getpid(), 15)
+assert trio.run(run_agent, load_config({"config": "a.toml"}, {})) == 0
+print(*(name for name in sys.modules if name.startswith(("shoal.agent.handlers", "shoal.node.config.handler"))))
+"""
+    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, timeout=60, check=True)
+    assert done.stdout.split() == []

@@ -1,0 +1,244 @@
+"""Webhook sinks against a receiver on loopback."""
+
+import json
+from base64 import b64decode
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from datetime import datetime
+
+import h11
+import pytest
+import trio
+
+from shoal.agent.handlers import webhook_alerts, webhook_courier, webhook_queue
+from shoal.agent.handlers.event import HandlerEvent, Origin
+from shoal.agent.handlers.webhook import check_webhook, try_webhook, webhook_sink
+from shoal.agent.handlers.webhook_sender import sign
+from shoal.node.config.handlers import parse_spec
+from shoal.node.storage.error import StoreError
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.status import Status
+from tests.api.memory_node import MemoryNode, member_id
+
+SECRET = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+
+
+class Receiver:
+    """Responds with `statuses`, and then with 200."""
+
+    def __init__(self):
+        self.statuses = []
+        self._send, self._requests = trio.open_memory_channel(1000)
+
+    async def serve(self, stream):
+        with suppress(trio.BrokenResourceError):  # the sink was canceled
+            await self._respond(stream)
+
+    async def _respond(self, stream):
+        parser, body = h11.Connection(h11.SERVER), b""
+        while not isinstance(event := parser.next_event(), h11.EndOfMessage):
+            if event is h11.NEED_DATA:
+                if not (data := await stream.receive_some()):
+                    return
+                parser.receive_data(data)
+            elif isinstance(event, h11.Request):
+                headers = {name.decode(): value.decode() for name, value in event.headers}
+                headers["target"] = event.target.decode()
+            else:
+                body += event.data
+        self._send.send_nowait((headers, body))
+        status = self.statuses.pop(0) if self.statuses else 200
+        await stream.send_all(b"HTTP/1.1 %d X\r\nLocation: /other\r\nContent-Length: 0\r\n\r\n" % status)
+
+    async def next(self):
+        with trio.fail_after(10):
+            return await self._requests.receive()
+
+    async def next_json(self):
+        return json.loads((await self.next())[1])
+
+
+@pytest.fixture
+async def receiver(nursery, monkeypatch):
+    monkeypatch.setattr(webhook_courier, "BACKOFF_S_MIN", 0.001)
+    receiver = Receiver()
+    listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    await nursery.start(trio.serve_listeners, receiver.serve, listeners)
+    receiver.spec = replace(parse_spec(f"http://127.0.0.1:{listeners[0].socket.getsockname()[1]}"), name="hook")
+    return receiver
+
+
+@asynccontextmanager
+async def running(sink):
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(sink.run)
+        yield sink
+        nursery.cancel_scope.cancel()
+
+
+async def emptied(sink):
+    with trio.fail_after(10):
+        while sink.stats.queued:
+            await trio.sleep(0.002)
+
+
+def user(name, index=1):
+    return HandlerEvent("user", index, 1e9, name=name, payload=b"\xff", id=f"id-{name}")
+
+
+def secret_file(directory, text, mode=0o600):
+    (path := directory / "secret").write_text(text)
+    path.chmod(mode)
+    return path
+
+
+def test_signature_matches_the_standard_webhooks_test_vector():
+    signature = sign(b64decode(SECRET), "msg_p5jXN8AQM9LWM0D4loKWxJek", 1614265330, b'{"test": 2432232314}')
+    assert signature == "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
+
+
+async def test_retries_keep_the_order_and_the_id_and_are_signed(receiver, tmp_path):
+    spec = replace(receiver.spec, secret_file=secret_file(tmp_path, f"whsec_{SECRET}\n{SECRET[::-1]}\n"))
+    receiver.statuses = [503, 302, 400, 200, 422]
+    async with running(webhook_sink(spec, MemoryNode(data_dir=tmp_path))) as sink:
+        for name in "abc":
+            sink.offer(user(name))
+        requests = [await receiver.next() for _ in range(6)]
+        await emptied(sink)
+    assert [json.loads(body)["data"]["name"] for _, body in requests] == list("aaaabc")
+    assert len({headers["webhook-id"] for headers, _ in requests}) == 3
+    for headers, body in requests:
+        signed = (headers["webhook-id"], int(headers["webhook-timestamp"]), body)
+        assert headers["webhook-signature"].split() == [sign(b64decode(key), *signed) for key in (SECRET, SECRET[::-1])]
+    assert (sink.stats.succeeded, sink.stats.failed, sink.stats.dropped) == (2, 4, 1)
+
+
+async def test_the_queue_outlives_its_sink_and_ignores_a_repeated_event(receiver, tmp_path):
+    node, receiver.statuses = MemoryNode(data_dir=tmp_path), [503] * 100
+    async with running(webhook_sink(receiver.spec, node)) as sink:
+        sink.offer(user("a"))
+        sink.offer(user("b"))
+        await sink.flush()
+    second = Receiver()
+    receiver.statuses, receiver._send = [], second._send
+    sink = webhook_sink(receiver.spec, node)
+    sink.offer(user("c"))
+    sink.offer(user("b", index=2))
+    async with running(sink):
+        names = []
+        while "c" not in names:
+            names.append((await second.next_json())["data"]["name"])
+        await emptied(sink)
+    assert (names[-3:], sink.stats.succeeded) == (list("abc"), 3)
+    async with running(webhook_sink(receiver.spec, node)) as sink:
+        sink.offer(user("d"))
+        assert (await second.next_json())["data"]["name"] == "d"
+
+
+async def test_overflow_is_logged_and_counted(receiver, tmp_path, caplog):
+    sink = webhook_sink(replace(receiver.spec, queue_size=2), MemoryNode(data_dir=tmp_path))
+    for name in "abcde":
+        sink.offer(user(name))
+    assert (sink.stats.queued, sink.stats.dropped) == (2, 3)
+    assert [record.levelname for record in caplog.records if record.name == "shoal.handler"] == ["ERROR"]
+
+
+async def test_a_damaged_queue_file_is_reported_and_replaced_once_it_is_removed(tmp_path, nursery, monkeypatch):
+    monkeypatch.setattr(webhook_queue, "RETRY_S", 0.01)
+    (path := tmp_path / "queue.db").write_bytes(b"not a database" * 100)
+    queue = webhook_queue.DiskQueue(path, 10)
+    await nursery.start(queue.run)
+    queue.put("a", b"1")
+    with pytest.raises(StoreError):
+        await queue.flush()
+    path.unlink()
+    with trio.fail_after(10):
+        while queue._failure:
+            await trio.sleep(0.005)
+    await nursery.start((reopened := webhook_queue.DiskQueue(path, 10)).run)
+    assert reopened.entries == {"a": b"1"}
+
+
+@pytest.mark.parametrize(("text", "mode"), [("", 0o600), ("c2hvcnQ=", 0o600), ("not base64!", 0o600), (SECRET, 0o644)])
+def test_an_unusable_secret_is_rejected(tmp_path, text, mode):
+    with pytest.raises(InvalidRequest):
+        check_webhook(replace(parse_spec("http://127.0.0.1:1"), secret_file=secret_file(tmp_path, text, mode)))
+
+
+async def test_a_trial_sends_once_and_never_unsigned_by_accident(receiver, tmp_path):
+    origin, receiver.statuses = Origin("n1", member_id(1), {}), [500]
+    assert [(await try_webhook(receiver.spec, user("a"), origin)).ok for _ in range(2)] == [False, True]
+    assert not (await try_webhook(replace(receiver.spec, secret_file=tmp_path / "gone"), user("a"), origin)).ok
+
+
+async def test_the_cursor_waits_for_the_journal():
+    class Journal(list):
+        record, is_full = list.append, True
+
+        async def flush(self):
+            if self.is_full:
+                raise StoreError("full")
+
+    node = MemoryNode()
+    journal = node.messaging.events.journal = Journal()
+    node.user_event(2, "a")
+    node.user_event(2, "b", coalesce=True)
+    assert ([event.name for event in journal], node.store.load_cursors()) == (["a", "b"], [])
+    journal.is_full = False
+    node.user_event(3, "c")
+    assert sorted(cursor.number for cursor in node.store.load_cursors()) == [1, 1]
+
+
+# --- Alertmanager ---------------------------------------------------------------------------------
+
+
+def alert_sink(receiver, node):
+    return webhook_sink(replace(receiver.spec, format="alertmanager"), node)
+
+
+def is_firing(alert):
+    return datetime.fromisoformat(alert["endsAt"]) > datetime.now().astimezone()
+
+
+@pytest.mark.parametrize(
+    ("kind", "status"), [("member-join", Status.ALIVE), ("member-leave", Status.LEFT), ("member-reap", Status.FAILED)]
+)
+async def test_an_alert_is_raised_and_resolved(receiver, tmp_path, kind, status):
+    node = MemoryNode(data_dir=tmp_path)
+    node.set_status(2, Status.FAILED)
+    member = node.members.named("n2")
+    async with running(alert_sink(receiver, node)) as sink:
+        headers, body = await receiver.next()
+        node.reap(2) if kind == "member-reap" else node.set_status(2, status)
+        sink.offer(HandlerEvent(kind, 1, 1e9, (replace(member, status=status),)))
+        [raised], [resolved] = json.loads(body), await receiver.next_json()
+        await emptied(sink)
+    assert (headers["target"], raised["labels"]["member"]) == ("/api/v2/alerts", "n2")
+    assert (is_firing(raised), is_firing(resolved), resolved["labels"]) == (True, False, raised["labels"])
+
+
+@pytest.mark.parametrize(("tag", "field"), [("dc", "datacenter"), ("region", "region")])
+async def test_alerts_can_be_limited_to_a_datacenter_or_region(receiver, tmp_path, tag, field):
+    node = MemoryNode(data_dir=tmp_path)
+    node.change_member(3, **{field: "west"})
+    node.set_status(2, Status.FAILED)
+    node.set_status(3, Status.FAILED)
+    receiver.spec = replace(receiver.spec, tags=((tag, "west"),))
+    async with running(alert_sink(receiver, node)):
+        assert [alert["labels"]["member"] for alert in await receiver.next_json()] == ["n3"]
+
+
+@pytest.mark.parametrize("meanwhile", ["returned", "reaped", "unknown"])
+async def test_an_alert_is_repeated_and_followed_across_a_restart(receiver, tmp_path, monkeypatch, meanwhile):
+    node = MemoryNode(data_dir=tmp_path)
+    node.set_status(3, Status.FAILED)
+    async with running(alert_sink(receiver, node)):
+        [raised] = await receiver.next_json()
+    monkeypatch.setattr(webhook_alerts, "RESEND_S", 0.001)
+    restarted = MemoryNode({"returned": 3, "reaped": 2, "unknown": 1}[meanwhile], data_dir=tmp_path)
+    monkeypatch.setattr(webhook_alerts, "SYNC_WAIT_S", 60 if meanwhile == "unknown" else 0)
+    async with running(alert_sink(receiver, restarted)):
+        for _ in range(3 if meanwhile == "unknown" else 1):
+            [alert] = await receiver.next_json()
+            assert (alert["labels"], alert["startsAt"]) == (raised["labels"], raised["startsAt"])
+            assert is_firing(alert) == (meanwhile == "unknown")

@@ -1,0 +1,121 @@
+"""What a node measures, the page that lists it, and the alert rules that use it."""
+
+import re
+import shutil
+import subprocess
+from dataclasses import fields
+from pathlib import Path
+
+import pytest
+import trio
+
+from shoal.agent.offering import offer_metrics
+from shoal.api.facade import Facade
+from shoal.api.facade.metrics import Histogram, Sample, measure
+from shoal.node.config.config import Config
+from shoal.node.node import Node
+from shoal.node.startup import bring_up
+from shoal.protocol.address import Address
+from shoal.protocol.swim.context import Counters
+from shoal.protocol.wire.message import Claim, Packet
+from tests.protocol.wire.sample import author
+from tests.shoal.agent.metrics_page import PAGE, RULES, all_metrics, render
+
+MEMBERS = 20
+
+MEASURED_WITHIN_S = 20.0
+"""Real seconds; a probe takes place within one."""
+
+
+async def test_page_lists_what_a_node_measures(tmp_path: Path) -> None:
+    """docs/metrics.md is that of a running node; every metric in the alert rules is one of them."""
+    metrics = await all_metrics(tmp_path)
+    assert PAGE.read_text() == render(metrics), "python -m tests.shoal.agent.metrics_page writes it again"
+    series = {metric.name + ("_bucket" if metric.kind == "histogram" else "") for metric in metrics}
+    expressions = re.findall(r"expr: (.+?)\n +(?:for|labels)", RULES.read_text(), re.DOTALL)
+    named = set(re.findall(r"shoal_[a-z_]+", "\n".join(expressions)))
+    assert named
+    assert named <= series
+
+
+async def test_number_of_series_does_not_grow_with_the_cluster(tmp_path: Path) -> None:
+    """Twenty more members add no series, unless there is to be one for each."""
+    async with bring_up(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
+        alone = _series_count(node)
+        for number in range(MEMBERS):
+            record = author(number).record(name=f"m{number}")
+            node.driver.perform(node.engine.handle_packet(node.driver.now, record.id, Packet((), (Claim(record),))))
+        assert len(node.membership) == MEMBERS + 1
+        assert _series_count(node) == alone
+
+
+async def test_failed_send_is_counted_and_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """Each failure counts, and one warning names the address and the error."""
+    async with bring_up(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
+        for _ in range(50):
+            node.driver.datagrams.send(bytes(70_000), node.address)
+        (metric,) = (one for one in measure(node) if one.name == "shoal_datagram_send_errors_total")
+        (warning,) = (message for message in caplog.messages if "EMSGSIZE" in message)
+    assert metric.samples == (Sample(50.0),)
+    assert str(node.address) in warning
+
+
+async def test_each_counter_of_the_engine_is_measured(tmp_path: Path) -> None:
+    """Each number that the engine counts is the value of a series."""
+    async with bring_up(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
+        counters = node.engine.counters
+        counted = {one.name: 1_000_000 + place for place, one in enumerate(fields(Counters)) if one.type is int}
+        for name, value in counted.items():
+            setattr(counters, name, value)
+        shown = {sample.value for one in measure(node) for sample in one.samples if isinstance(sample, Sample)}
+    assert len(counted) > 10
+    assert {name for name, value in counted.items() if value not in shown} == set()
+
+
+async def test_round_trips_are_measured_per_member_on_request(tmp_path: Path) -> None:
+    """Two nodes that probe each other show the round trip of all probes, and with the setting that of the member."""
+    config = Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path / "n1", metrics_per_member=True)
+    async with bring_up(config) as first:
+        key_file = config.data_dir / "cluster.key"
+        async with bring_up(config.replace(name="n2", data_dir=tmp_path / "n2", key_file=key_file)) as second:
+            await second.join([str(first.address)])
+            with trio.fail_after(MEASURED_WITHIN_S):
+                while first.engine.round_trip_s(second.local.id) is None:
+                    await trio.sleep(0.01)
+            metrics = {metric.name: metric for metric in measure(first)}
+    (member,) = metrics["shoal_member_rtt_seconds"].samples
+    assert member.labels["member"] == "n2"
+    (histogram,) = metrics["shoal_probe_rtt_seconds"].samples
+    assert isinstance(histogram, Histogram)
+    assert histogram.count >= 1
+    assert 0 < histogram.sum < histogram.count
+
+
+def test_alert_rules_fire_when_they_should() -> None:
+    """A dead node and a partition raise alerts, a rolling upgrade raises none: Prometheus' own tool says so."""
+    promtool = shutil.which("promtool")
+    if promtool is None:
+        pytest.skip("promtool is not installed: it comes with Prometheus")
+    command = [promtool, "test", "rules", "alerts_test.yml"]
+    tested = subprocess.run(command, cwd=RULES.parent, capture_output=True, text=True, check=False)
+    assert tested.returncode == 0, tested.stdout + tested.stderr
+
+
+def _series_count(node: Node) -> int:
+    return sum(len(metric.samples) for metric in measure(node))
+
+
+async def test_metrics_are_offered_while_the_setting_is_on(tmp_path: Path) -> None:
+    """The service `shoal` has the listener's port and dialect; without the setting the stored one is removed."""
+    config = Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path, offer_metrics=True)
+    async with bring_up(config) as node:
+        await offer_metrics(Facade(node), node.config, Address("127.0.0.1", 4646), Address("127.0.0.1", 8500))
+        (offered,) = node.services.services().values()
+        assert (offered.name, offered.tags, offered.address, offered.port) == ("shoal", ("nomad",), "127.0.0.1", 4646)
+        await offer_metrics(Facade(node), node.config, None, Address("0.0.0.0", 8500))
+        (offered,) = node.services.services().values()
+        assert (offered.tags, offered.address, offered.port) == (("consul",), "", 8500)
+    async with bring_up(config.replace(offer_metrics=False)) as node:
+        assert node.services.services()
+        await offer_metrics(Facade(node), node.config, Address("127.0.0.1", 4646), None)
+        assert not node.services.services()

@@ -1,0 +1,60 @@
+"""Starting the listener for Serf's RPC, on a real socket."""
+
+import pytest
+import trio
+
+from shoal.agent.dry_run import check_on_this_machine, check_start
+from shoal.agent.rpc import start_rpc
+from shoal.api.serf import server
+from shoal.node.config.config import Config
+from shoal.protocol.error import InvalidRequest
+from tests.api.memory_node import MemoryNode
+from tests.api.serf.client import Client
+
+
+def secret_file(directory, content=b"sesame\n", mode=0o600):
+    path = directory / "rpc.secret"
+    path.write_bytes(content)
+    path.chmod(mode)
+    return path
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        lambda _: {"rpc": "0.0.0.0:0"},
+        lambda _: {"acl": True},
+        lambda directory: {"rpc_auth_file": directory / "missing"},
+        lambda directory: {"rpc_auth_file": secret_file(directory, b"\n")},
+        lambda directory: {"rpc_auth_file": secret_file(directory, mode=0o644)},
+    ],
+    ids=["beyond loopback", "acl", "missing", "empty", "readable"],
+)
+async def test_the_agent_and_config_check_require_a_usable_secret(tmp_path, nursery, settings):
+    config = Config.lan(**{"data_dir": tmp_path, "rpc": "127.0.0.1:0", **settings(tmp_path)})
+    with pytest.raises(InvalidRequest, match="--rpc-auth-file") as checked:
+        check_start(config)
+    with pytest.raises(InvalidRequest) as started:
+        await start_rpc(nursery, MemoryNode(), config, config.rpc)
+    assert str(checked.value) == str(started.value)
+    check_start(config.replace(rpc_auth_file=secret_file(tmp_path)))
+
+
+def test_config_check_finds_a_shared_port(tmp_path):
+    with pytest.raises(InvalidRequest, match="--rpc"):
+        check_on_this_machine(Config.lan(data_dir=tmp_path, http="127.0.0.1:7373", rpc="127.0.0.1"))
+
+
+async def test_the_listener_uses_the_secret_and_limits_connections(tmp_path, nursery, monkeypatch):
+    monkeypatch.setattr(server, "CONNECTIONS_MAX", 1)
+    config = Config.lan(data_dir=tmp_path, rpc="127.0.0.1:0", rpc_auth_file=secret_file(tmp_path))
+    address = await start_rpc(nursery, node := MemoryNode(), config, config.rpc)
+    async with await trio.open_tcp_stream(*address) as first:
+        client = Client(first)
+        assert await client.call("handshake", {"Version": 1}) == ""
+        async with await trio.open_tcp_stream(*address) as second:
+            assert await Client(second).is_closed()
+        assert await client.call("members") == "Authentication required"
+        assert await client.call("auth", {"AuthKey": "sesame"}) == ""
+    with pytest.raises(InvalidRequest, match="in use"):
+        await start_rpc(nursery, node, config, address)

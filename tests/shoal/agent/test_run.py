@@ -1,0 +1,85 @@
+"""The agent's process: what happens before the node starts, and how each failure ends."""
+
+import importlib
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from types import ModuleType
+
+import pytest
+
+from shoal.agent import run
+from shoal.node.cluster.seeds import JoinRefused
+from shoal.node.config.config import Config
+from shoal.node.node import Node, NodeEnded
+from shoal.node.storage.error import StoreError
+from shoal.protocol.error import InvalidRequest
+
+
+def _raising(error: Exception) -> object:
+    @asynccontextmanager
+    async def bring_up(config: Config) -> AsyncIterator[Node]:
+        raise error
+        yield  # type: ignore[unreachable]
+
+    return bring_up
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        InvalidRequest("the port is in use"),
+        StoreError("the disk is full"),
+        NodeEnded("its data directory was copied"),
+        JoinRefused("the peer refuses"),
+        ExceptionGroup("tasks", [ExceptionGroup("more", [JoinRefused("the peer refuses")])]),
+    ],
+)
+async def test_known_failure_is_one_sentence_and_exit_code_1(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], error: Exception
+) -> None:
+    """A known failure, however deep in exception groups, is one line and exit code 1, without a traceback."""
+    monkeypatch.setattr(run, "bring_up", _raising(error))
+    config = Config.local(name="n1", data_dir=tmp_path, http="off", log_json=True)
+    assert await run.run_agent(config) == 1
+    captured = capsys.readouterr()
+    assert len(captured.err.splitlines()) == 1
+    assert captured.err.startswith("shoal: the ") or captured.err.startswith("shoal: its ")
+    assert "Traceback" not in captured.out + captured.err
+
+
+async def test_unknown_failure_is_not_hidden(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An unknown exception is raised as it is."""
+    monkeypatch.setattr(run, "bring_up", _raising(KeyError("a bug")))
+    with pytest.raises(KeyError, match="a bug"):
+        await run.run_agent(Config.local(name="n1", data_dir=tmp_path, http="off"))
+
+
+@pytest.mark.parametrize("http", ["off", "127.0.0.1:0"])
+async def test_http_is_imported_before_the_node_starts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, http: str
+) -> None:
+    """HTTP is imported before the node starts, as its 0.4 s would be a stall; without HTTP it is not imported."""
+    imported: list[str] = []
+
+    def import_module(name: str) -> ModuleType:
+        imported.append(name)
+        return importlib.import_module(name)
+
+    monkeypatch.setattr(run, "import_module", import_module)
+    monkeypatch.setattr(run, "bring_up", _raising(StoreError("here the node would speak")))
+    await run.run_agent(Config.local(name="n1", data_dir=tmp_path, http=http))
+    assert imported == ([] if http == "off" else ["shoal.agent.http"])
+    assert http == "off" or "shoal.agent.http" in sys.modules
+
+
+async def test_failure_at_once_is_no_traceback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A failure before the signal handler's task has started is no traceback."""
+
+    async def refuse(self: object, nursery: object) -> None:
+        raise InvalidRequest("HTTP cannot listen")
+
+    monkeypatch.setattr(run._Agent, "_start_listeners", refuse)
+    config = Config.local(name="n1", data_dir=tmp_path / "d", bind="127.0.0.1:0", http="off")
+    assert await run.run_agent(config) == 1

@@ -1,0 +1,46 @@
+"""`shoal backup` and `shoal restore`."""
+
+from pathlib import Path
+
+import pytest
+import trio
+
+from shoal.node.storage.state import open_state
+from shoal.protocol.ulid import format_ulid
+from tests.shoal.cli.conftest import Run
+
+
+async def _make_node(directory: Path) -> str:
+    state = await open_state(directory)
+    await state.commit_start(0)
+    await state.aclose()
+    return format_ulid(state.identity.id)
+
+
+@pytest.mark.parametrize("inner", ["", "shoal"], ids=["directory", "inner directory"])
+def test_backup_and_restore_name_the_node(run: Run, tmp_path: Path, inner: str) -> None:
+    """Both print whose data they wrote, and the second that the former node must not run."""
+    id = trio.run(_make_node, tmp_path / "former" / inner)
+    written = run("backup", str(tmp_path / "file"), "--data-dir", str(tmp_path / "former"))
+    assert (written.exit_code, id in written.stdout) == (0, True)
+    restored = run("restore", str(tmp_path / "file"), "--data-dir", str(tmp_path / "new"))
+    assert (restored.exit_code, id in restored.stdout) == (0, True)
+    assert "original node is stopped" in restored.stdout
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "sentence"),
+    [
+        (("backup", "{}/file", "--data-dir", "{}/none"), 1, "there is no "),
+        (("restore", "{}/none", "--data-dir", "{}/new"), 1, "there is no "),
+        (("restore", "{}/none"), 2, "--data-dir"),
+        (("backup",), 2, "FILE"),
+    ],
+    ids=["no node", "no backup", "no directory", "no file"],
+)
+def test_bad_input_is_one_sentence(run: Run, tmp_path: Path, words: tuple[str, ...], code: int, sentence: str) -> None:
+    """A missing file or argument ends the command with a sentence that names it, and writes nothing."""
+    result = run(*(word.format(tmp_path) for word in words))
+    assert result.exit_code == code
+    assert sentence in result.stderr
+    assert list(tmp_path.iterdir()) == []

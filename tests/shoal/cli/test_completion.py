@@ -1,0 +1,132 @@
+"""What a shell completes: commands without an import, and names that the agent knows."""
+
+import os
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from click.shell_completion import ShellComplete
+
+from shoal.cli.root import COMMANDS, shoal
+from tests.shoal.cli.fake_agent import ID_1, ID_2, FakeAgent, Reply, three_members
+
+Complete = Callable[[str], list[str]]
+
+NAMES = {
+    "explain n": ["n1", "n2", "n3"],
+    "force-leave n3": ["n3"],
+    "members --name ": ["n1", "n2", "n3"],
+    "services ": ["db", "web"],
+    "services w": ["web"],
+    "keys use ": ["1f2e", "9a8b"],
+    "keys retire 9": ["9a8b"],
+    "peers get ": ["n1", "rack-3"],
+    "peers delete r": ["rack-3"],
+    "peers revoke ": [ID_1, ID_2],
+    "peers delete n1 --without ": [ID_1, ID_2],
+    "peers reinstate ": [ID_2],
+    "token revoke ": ["77"],
+    "token rev": ["revoke"],
+    "me": ["members"],
+}
+"""By what is typed: the words that follow."""
+
+
+@pytest.fixture
+def complete(agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> Complete:
+    """Return the function that completes a line behind `shoal`, with an agent that has a name of each kind."""
+    monkeypatch.setenv("SHOAL_HTTP_ADDR", agent.url)
+    monkeypatch.setattr("shoal.client.token_file.default_data_dir", lambda: None)
+    agent.answer("GET /v1/cluster/members", three_members())
+    agent.answer(
+        "GET /v1/cluster/services",
+        {"services": [{"name": "web"}, {"name": "db"}, {"name": "two words"}, {"name": "--all"}, {}]},
+    )
+    agent.answer("GET /v1/cluster/keys", {"keys": [{"id": "1f2e", "state": "primary"}, {"id": "9a8b"}]})
+    agent.answer("GET /v1/cluster/tokens", {"tokens": [{"id": "77", "name": "ci"}]})
+    agent.answer("GET /v1/cluster/revocations", {"revocations": [{"id": ID_2, "revoked": True}]})
+    peers = [{"id": ID_1, "name": "n1"}, {"id": ID_2, "name": "rack-3"}, {"id": ID_1, "name": "$(reboot)"}]
+    agent.answer("GET /v1/peers", {"peers": peers})
+
+    def complete_line(line: str) -> list[str]:
+        *typed, incomplete = line.split(" ")
+        found = ShellComplete(shoal, {}, "shoal", "_SHOAL_COMPLETE").get_completions(typed, incomplete)
+        return [item.value for item in found]
+
+    return complete_line
+
+
+@pytest.mark.parametrize("line", NAMES)
+def test_completion_offers_what_the_agent_knows(complete: Complete, line: str) -> None:
+    """Members, services, keys, peers and tokens are completed; names that a shell would read otherwise are not."""
+    assert complete(line) == NAMES[line]
+
+
+def test_completion_uses_the_options_typed_before(complete: Complete, agent: FakeAgent, closed_address: str) -> None:
+    """--http and --token of the unfinished line count."""
+    complete(f"explain --http {agent.url} --token t n")
+    assert agent.last().headers["Authorization"] == "Bearer t"
+    assert complete(f"explain --http {closed_address} n") == []
+
+
+@pytest.mark.parametrize(
+    "line", ["explain --http ftp://x n", "explain --token a --token-file b n", "explain --data-dir /nowhere n"]
+)
+def test_completion_with_wrong_options_is_empty(
+    complete: Complete, line: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    """Options that the command would refuse complete nothing, and print nothing."""
+    assert complete(line) == []
+    assert capfd.readouterr() == ("", "")
+
+
+@pytest.mark.parametrize(
+    "reply", [Reply(403, b"Permission denied"), Reply(200, b"<html>"), Reply(200, b'{"members":3}')]
+)
+def test_completion_of_a_refusal_is_empty(
+    complete: Complete, agent: FakeAgent, reply: Reply, capfd: pytest.CaptureFixture[str]
+) -> None:
+    """An agent that refuses, or another server, completes nothing, and no error is shown."""
+    agent.routes["GET /v1/cluster/members"] = reply
+    assert complete("explain n") == []
+    assert capfd.readouterr() == ("", "")
+
+
+@pytest.fixture
+def silent_server() -> Iterator[str]:
+    """Listen on a port and never answer."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        yield f"http://127.0.0.1:{server.getsockname()[1]}"
+
+
+def test_completion_gives_up_on_a_silent_agent(complete: Complete, silent_server: str) -> None:
+    """An agent that does not answer is given up after 0.3 s."""
+    begun = time.monotonic()
+    assert complete(f"explain --http {silent_server} n") == []
+    assert 0.3 <= time.monotonic() - begun < 2
+
+
+def test_completion_of_a_bash_line(complete: Complete, agent: FakeAgent, tmp_path: Path) -> None:
+    """The program itself answers as bash asks it, and imports no command to complete the name of one."""
+    program = (
+        "import sys\nfrom shoal.cli.root import run\n"
+        "try:\n    run()\nfinally:\n    print('msgspec' in sys.modules, file=sys.stderr)\n"
+    )
+
+    def press_tab(line: str) -> tuple[list[str], str]:
+        asked = {
+            "_SHOAL_COMPLETE": "bash_complete",
+            "COMP_WORDS": f"shoal {line}",
+            "COMP_CWORD": str(line.count(" ") + 1),
+        }
+        environ = os.environ | asked | {"HOME": str(tmp_path)}
+        command = [sys.executable, "-c", program]
+        done = subprocess.run(command, capture_output=True, text=True, check=False, env=environ)
+        return done.stdout.splitlines(), done.stderr.strip()
+
+    assert press_tab("explain n") == ([f"plain,n{number}" for number in (1, 2, 3)], "True")
+    assert press_tab("") == ([f"plain,{name}" for name in COMMANDS], "False")

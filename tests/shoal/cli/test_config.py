@@ -1,0 +1,224 @@
+"""`shoal config check`, `shoal config show` and `shoal reload`."""
+
+import json
+import random
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+
+from shoal.agent import run as agent_run
+from shoal.node.config.config import SETTINGS, Config
+from shoal.node.node import Node, NodeEnded
+from shoal.node.storage.key_file import write_key_file
+from tests.shoal.cli.conftest import Run
+from tests.shoal.cli.fake_agent import FakeAgent
+
+MUTATIONS = 200
+SEED = 20_261
+FILES = {
+    "10-node.toml": """name = "n1"
+bind = "127.0.0.1:7946"
+join = ["10.0.0.1:7946", "seed.example"]
+log_level = "debug"
+reap_after = "2h"
+tags = {role = "web", rack = "b2"}
+[http]
+bind = "127.0.0.1:4646"
+allowed_hosts = ["n1.example"]
+""",
+    "20-web.toml": """enable_script_checks = true
+[[service]]
+name = "web"
+port = 80
+tags = ["v1"]
+meta = {team = "a"}
+[[service.checks]]
+http = "http://127.0.0.1/health"
+interval = "10s"
+[[check]]
+name = "disk"
+args = ["df", "/"]
+interval = "1m"
+""",
+    "30-db.json": """{
+  "service": {"name": "db", "port": 5432, "check": {"tcp": "127.0.0.1:5432", "interval": "10s"}},
+  "checks": [{"name": "replica", "service_id": "db", "ttl": "30s", "status": "passing"}]
+}
+""",
+}
+"""A valid configuration with everything that files may hold."""
+PIECES = ("\n", *'x0"[]{}=,é', "-1", "true", "null", "1e400", "\\ud800", "\x00", "70000")
+
+
+@pytest.fixture(autouse=True)
+def starts(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
+    """Note each configuration that an agent would begin to run with, and end it there."""
+    seen: list[Config] = []
+
+    @asynccontextmanager
+    async def bring_up(config: Config) -> AsyncIterator[Node]:
+        seen.append(config)
+        raise NodeEnded("it would run")
+        yield  # type: ignore[unreachable]
+
+    monkeypatch.setattr(agent_run, "bring_up", bring_up)
+    monkeypatch.delenv("SHOAL_HTTP_ADDR", raising=False)
+    return seen
+
+
+@pytest.fixture
+def directory(tmp_path: Path) -> Path:
+    """Return a directory with the valid files."""
+    for name, text in FILES.items():
+        (tmp_path / name).write_text(text)
+    return tmp_path
+
+
+def _mutate(rng: random.Random, text: str) -> str:
+    """Change a text in one place: a piece is deleted, doubled, moved, or another one stands there."""
+    begin = rng.randrange(len(text))
+    end = min(len(text), begin + rng.choice((1, 1, 2, 5, 20)))
+    lines = text.splitlines(keepends=True)
+    line = rng.randrange(len(lines))
+    words = text.split(" ")
+    word = rng.randrange(len(words))
+    return rng.choice(
+        (
+            text[:begin] + text[end:],
+            text[:begin] + rng.choice(PIECES) + text[end:],
+            text[:begin] + rng.choice(PIECES) + text[begin:],
+            "".join(lines[:line] + lines[line + 1 :]),
+            "".join([*lines, lines[line]]),
+            " ".join([*words[:word], rng.choice(words), *words[word + 1 :]]),
+        )
+    )
+
+
+def test_check_says_what_the_agent_says(run: Run, starts: list[Config], directory: Path) -> None:
+    """For 200 changes of valid files the check has the agent's sentence and exit code, or passes where it starts."""
+    rng = random.Random(SEED)
+    refused = 0
+    for number in range(MUTATIONS):
+        name = rng.choice(list(FILES))
+        (directory / name).write_text(text := _mutate(rng, FILES[name]))
+        starts.clear()
+        agent = run("agent", "--config-dir", str(directory))
+        check = run("config", "check", "--config-dir", str(directory))
+        if starts:
+            assert check.exit_code == 0, (number, text)
+            assert all(name in warning for warning in check.stderr.splitlines()), (number, text)
+        else:
+            assert (check.exit_code, check.stderr) == (agent.exit_code, agent.stderr) == (2, agent.stderr), (
+                number,
+                text,
+            )
+            assert check.stderr.count("\n") == 1
+            assert name in check.stderr
+            refused += 1
+        (directory / name).write_text(FILES[name])
+    assert MUTATIONS / 4 < refused < MUTATIONS
+
+
+@pytest.mark.parametrize(
+    ("arguments", "sentence"),
+    [
+        (["--bind", "nowhere"], "--bind: 'nowhere' is not an IP address"),
+        (["--http-tls-cert", "/no/c", "--http-tls-key", "/no/k"], "http_tls_cert: /no/c cannot be read"),
+        (["--license", "/no/license"], "/no/license"),
+        (["--key-file", "/no/cluster.key"], "there is no key file /no/cluster.key"),
+        (["--http", "0.0.0.0:4646"], "HTTP will not listen on 0.0.0.0:4646"),
+        (["--config-dir", "/no/conf.d"], "the config directory /no/conf.d cannot be read: No such file"),
+    ],
+)
+def test_check_finds_what_a_start_would(run: Run, arguments: list[str], sentence: str) -> None:
+    """Files that settings name are read, too; each refusal is one sentence with exit code 2."""
+    result = run("config", "check", *arguments)
+    assert result.exit_code == 2
+    assert sentence in result.stderr
+    assert result.stderr.count("\n") == 1
+
+
+def test_check_applies_the_service_quota(run: Run, directory: Path) -> None:
+    (directory / "many.toml").write_text("\n".join(f"[[service]]\nname = 's{n}'" for n in range(2_049)))
+    result = run("config", "check", "--config-dir", str(directory))
+    assert result.exit_code == 2
+    assert "at most 2048" in result.stderr
+
+
+def test_check_prints_warnings_and_succeeds(run: Run, directory: Path) -> None:
+    (directory / "40-consul.hcl").write_text('bootstrap_expect = 3\nservice { name = "cache", owner = "me" }')
+    result = run("config", "check", "--config-dir", str(directory))
+    assert (result.exit_code, result.stderr.count("bootstrap_expect"), result.stderr.count("owner")) == (0, 1, 1)
+
+
+def test_check_starts_and_writes_nothing(run: Run, starts: list[Config], directory: Path, tmp_path: Path) -> None:
+    """A valid configuration is exit code 0, and neither data directory nor key file is touched."""
+    write_key_file(tmp_path / "cluster.key")
+    flags = (
+        "--config-dir",
+        str(directory),
+        "--data-dir",
+        str(tmp_path / "d"),
+        "--key-file",
+        str(tmp_path / "cluster.key"),
+    )
+    result = run("config", "check", *flags)
+    assert (result.exit_code, result.stderr) == (0, "")
+    assert result.stdout == "the configuration is valid; its files define services: 2, checks: 4\n"
+    assert not (tmp_path / "d").exists()
+    assert starts == []
+
+
+def test_show_names_the_source_of_each_setting(run: Run, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each setting is shown with its value and where it is from: flag, variable, file or default."""
+    monkeypatch.setenv("SHOAL_DATACENTER", "eu1")
+    monkeypatch.setenv("SHOAL_CONFIG_DIR", str(directory))
+    arguments = ("config", "show", "--name", "n9")
+    rows = {line.split("  ")[0]: line.split() for line in run(*arguments).stdout.splitlines()[1:]}
+    assert rows["name"] == ["name", "n9", "flag", "--name"]
+    assert rows["datacenter"] == ["datacenter", "eu1", "variable", "SHOAL_DATACENTER"]
+    assert rows["reap_after"] == ["reap_after", "2h", "file", str(directory / "10-node.toml")]
+    assert rows["consul_http"] == ["consul_http", "off", "default"]
+    assert rows["service db"] == ["service", "db", "db,", "port", "5432", "file", str(directory / "30-db.json")]
+
+    shown = json.loads(run(*arguments, "--json").stdout)
+    assert list(shown["settings"]) == [setting.key for setting in SETTINGS]
+    assert shown["settings"]["tags"]["value"] == {"role": "web", "rack": "b2"}
+    assert shown["settings"]["http"] == {
+        "value": "127.0.0.1:4646", "source": "file", "name": str(directory / "10-node.toml"),
+    }  # fmt: skip
+
+
+def test_show_masks_secrets(run: Run, tmp_path: Path) -> None:
+    """Passwords, headers, bodies, queries and arguments of checks are masked in both forms."""
+    secret = "hunter2"
+    checks = [
+        {"name": "a", "http": f"http://u:{secret}@h/x?token={secret}", "interval": "9s", "body": secret,
+         "header": {"Authorization": [f"Bearer {secret}"]}},
+        {"name": "b", "args": ["psql", f"--password={secret}"], "interval": "9s"},
+        {"name": "c", "script": f"curl -u {secret} h", "interval": "9s"},
+    ]  # fmt: skip
+    (tmp_path / "a.json").write_text(json.dumps({"checks": checks}))
+    for form in ((), ("--json",)):
+        result = run("config", "show", "--enable-script-checks", "--config-dir", str(tmp_path), *form)
+        assert result.exit_code == 0
+        assert secret not in result.stdout
+        assert "http://***@h/x?***" in result.stdout
+
+
+def test_reload_prints_each_change(agent: FakeAgent, run: Run) -> None:
+    """`shoal reload` prints the changes, and what takes a restart; a refusal is one sentence and exit code 1."""
+    agent.answer("POST /v1/cluster/reload", {"changes": ["tags.role: web -> api"], "restart": ["bind", "name"]})
+    result = run("reload", "--http", agent.url)
+    assert result.exit_code == 0
+    assert result.stdout == "tags.role: web -> api\nrestart the agent to apply: bind, name\n"
+
+    agent.answer("POST /v1/cluster/reload", {"changes": [], "restart": []})
+    assert run("reload", "--http", agent.url).stdout == "nothing changed\n"
+
+    agent.answer("POST /v1/cluster/reload", {"error": "bind is wrong", "code": "CONFIGURATION_REFUSED"}, 422)
+    result = run("reload", "--http", agent.url)
+    assert (result.exit_code, result.stderr.count("\n")) == (1, 1)
+    assert "bind is wrong" in result.stderr

@@ -1,0 +1,75 @@
+"""Arguments that are empty, as those of a shell's unset variable are."""
+
+from pathlib import Path
+
+import pytest
+
+from shoal.up.cluster import ClusterPlan
+from tests.shoal.cli.conftest import Run
+from tests.shoal.cli.fake_agent import FakeAgent, three_members
+
+
+@pytest.mark.parametrize(
+    "flag", ["--token", "--token-file", "--data-dir", "--ca-file", "--client-cert", "--client-key", "--name"]
+)
+def test_empty_flag_counts_as_not_given(agent: FakeAgent, run: Run, flag: str) -> None:
+    """The members are listed as without the flag, whose empty path is not the current directory."""
+    agent.answer("GET /v1/cluster/members", three_members())
+
+    result = run("members", flag, "")
+
+    assert (result.exit_code, len(result.stdout.splitlines())) == (0, 4)
+    assert "Authorization" not in agent.last().headers
+
+
+def test_empty_token_file_is_none_beside_a_token(agent: FakeAgent, run: Run) -> None:
+    """--token with an empty --token-file is no contradiction."""
+    agent.answer("GET /v1/cluster/members", three_members())
+    assert run("members", "--token", "t", "--token-file", "").exit_code == 0
+    assert agent.last().headers["Authorization"] == "Bearer t"
+
+
+def test_empty_path_is_never_the_current_directory(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """`up` makes a temporary directory for an empty one, and what needs a path refuses it. Nothing is written."""
+    plans: list[ClusterPlan] = []
+
+    def run_up(plan: ClusterPlan, _open_screen: object) -> int:
+        plans.append(plan)
+        return 0
+
+    monkeypatch.setattr("shoal.up.cluster.run_up", run_up)
+    monkeypatch.chdir(tmp_path)
+    assert run("up", "--base-dir", "").exit_code == 0
+    assert plans[0].base_dir is None
+    for arguments in (
+        ["restore", "x", "--data-dir", ""],
+        ["backup", ""],
+        ["keys", "new", ""],
+        ["license", "apply", ""],
+    ):
+        result = run(*arguments)
+        assert (result.exit_code, "it is empty" in result.stderr) == (2, True), arguments
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("arguments", [["explain", ""], ["token", "revoke", ""], ["keys", "use", ""]])
+def test_empty_name_is_no_request(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
+    """An empty name or id is one sentence, and no request for another path."""
+    result = run(*arguments)
+    assert (result.exit_code, result.stderr) == (1, "shoal: the name or id is empty\n")
+    assert agent.asked == []
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ["token", "create", "--name", "x", "--scope", "admin"],
+        ["license", "issue", "x", "--id", "x", "--max-nodes", "1", "--new-issuer", "y"],
+    ],
+)
+def test_empty_time_is_refused_with_the_word_for_none(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
+    """What would never expire by an unset variable is refused; the sentence has the word that means it."""
+    result = run(*arguments, "--expires", "")
+    assert result.exit_code == 2
+    assert "or never" in result.stderr
+    assert agent.asked == []

@@ -1,0 +1,128 @@
+"""`shoal explain`: the history of a member."""
+
+import json
+import re
+import time
+from typing import Any
+
+import pytest
+
+from shoal.cli.output import fold
+from tests.shoal.cli.conftest import Run
+from tests.shoal.cli.fake_agent import ID_3, FakeAgent, moment
+
+
+def evidence(**changes: Any) -> dict[str, Any]:
+    """Return the evidence about n3: suspected, then failed."""
+    now = time.time()
+    suspected = {
+        "time": moment(now - 5), "change": "member-suspect", "status": "suspect", "incarnation": 7, "by": ["n1", "n2"],
+        "paths": ["direct ping: no answer in 120 ms", "through n4: nack after 80 ms"],
+        "rtt_s": 0.0012, "awareness": 2, "stall_s": 0.75, "text": "no path led to an answer",
+    }  # fmt: skip
+    failed = {
+        "time": moment(now), "change": "member-failed", "status": "failed", "incarnation": 7, "by": [], "paths": [],
+        "rtt_s": None, "awareness": 0, "stall_s": 0.0, "text": "",
+    }  # fmt: skip
+    return {"id": ID_3, "name": "n3", "status": "failed", "forgotten": 4, "entries": [suspected, failed]} | changes
+
+
+def test_explain_prints_each_change_with_its_evidence(agent: FakeAgent, run: Run) -> None:
+    """Each change is printed with its accusers, the paths tried and the agent's health, in order of time."""
+    agent.answer("GET /v1/cluster/explain/n3", evidence())
+
+    lines = run("explain", "n3", "--all").stdout.splitlines()
+
+    assert lines[0] == f"n3 ({ID_3}) is failed, as seen by this agent"
+    assert lines[1] == "4 older events were discarded"
+    assert re.match(r"\d\d:\d\d:\d\d\.\d{3}  ", lines[3])
+    assert lines[3].endswith("member-suspect, suspect at incarnation 7")
+    assert lines[4:12] == [
+        "  no path led to an answer",
+        "  by: n1, n2",
+        "  tried:",
+        "    direct ping: no answer in 120 ms",
+        "    through n4: nack after 80 ms",
+        "  last round-trip time: 1.2 ms",
+        "  this agent's awareness: 2 (0 is healthy)",
+        "  this agent had stalled for 750 ms",
+    ]
+    assert lines[13].endswith("member-failed, failed at incarnation 7")
+    assert len(lines) == 14
+
+
+def test_explain_of_a_member_without_changes_says_so(agent: FakeAgent, run: Run) -> None:
+    """A member of which no change is recorded is one sentence more, and no error."""
+    agent.answer("GET /v1/cluster/explain/n3", evidence(status="alive", entries=[], forgotten=0))
+
+    assert run("explain", "n3").stdout.splitlines() == [
+        f"n3 ({ID_3}) is alive, as seen by this agent",
+        "no events are recorded for this member",
+    ]
+
+
+def test_explain_json_is_the_agents_answer(agent: FakeAgent, run: Run) -> None:
+    """With --json the agent's answer is printed unchanged."""
+    answer = evidence()
+    agent.answer("GET /v1/cluster/explain/n3", answer)
+
+    assert json.loads(run("explain", "--json", "n3").stdout) == answer
+
+
+@pytest.mark.parametrize("flags", [(), ("--all",)])
+def test_explain_shows_the_deadline_and_the_watch(agent: FakeAgent, run: Run, flags: tuple[str, ...]) -> None:
+    """Both appear only if the agent reports them, and a deadline that has arrived is still a deadline."""
+    outputs = []
+    for changes in ({}, {"watched": True}, {"fails_in_s": 1.5}, {"fails_in_s": 0.0}):
+        agent.answer("GET /v1/cluster/explain/n3", evidence(status="suspect", **changes))
+        outputs.append(run("explain", "n3", *flags).stdout)
+
+    assert [output.count("\n") - outputs[0].count("\n") for output in outputs] == [0, 1, 1, 1]
+    assert "watch" in outputs[1]
+    assert "1.5" in outputs[2]
+
+
+def test_explain_quotes_the_name(agent: FakeAgent, run: Run) -> None:
+    """A slash or a question mark in the argument is sent as part of the name."""
+    assert run("explain", "a/b?c").exit_code == 1
+    assert agent.last().path == "/v1/cluster/explain/a%2Fb%3Fc"
+
+
+def test_explain_of_an_unknown_member_exits_1(agent: FakeAgent, run: Run) -> None:
+    """An unknown member is exit code 1 with the sentence of the agent's 404."""
+    agent.answer("GET /v1/cluster/explain/n9", {"error": "no member 'n9' is known here", "code": "NOT_FOUND"}, 404)
+
+    result = run("explain", "n9")
+
+    assert result.exit_code == 1
+    assert "no member 'n9' is known here" in result.stderr
+
+
+@pytest.mark.parametrize("answer", [[], {}, {"entries": 1}, evidence(entries=[{"time": "x"}]), None, 3])
+def test_explain_refuses_another_shape_in_one_sentence(agent: FakeAgent, run: Run, answer: Any) -> None:
+    """An answer that is JSON, but no evidence, is one sentence and no traceback."""
+    agent.answer("GET /v1/cluster/explain/n3", answer)
+
+    result = run("explain", "n3")
+
+    assert result.exit_code == 1
+    assert "not a member's history" in result.stderr
+
+
+@pytest.mark.parametrize("name_length", [2, 64])
+def test_explain_fits_one_screen(agent: FakeAgent, run: Run, name_length: int) -> None:
+    """However long the history is, the summary begins with the verdict and its reason, and fits 24 by 80."""
+    name = "n" * name_length
+    suspected, failed = evidence()["entries"]
+    suspected |= {"by": [name], "paths": [f"through {name}: the relay itself did not answer"] * 9}
+    namesakes = [{"name": f"{name}~ABCD", "address": "127.0.0.1:9", "status": "left"}] * 8
+    entries = [suspected] * 60 + [failed | {"text": "timed out"}]
+    agent.answer("GET /v1/cluster/explain/n3", evidence(name=name, entries=entries, namesakes=namesakes))
+
+    lines = run("explain", "n3").stdout.splitlines()
+
+    assert "failed" in lines[0]
+    assert "timed out" in lines[1]
+    assert "~ABCD" in lines[2]
+    assert sum(len(fold(line, 80)) for line in lines) < 24
+    assert run("explain", "n3", "--all").stdout.count("member-suspect") == 60

@@ -1,0 +1,277 @@
+"""Agents that are absent, slow, broken, or another server: what each command prints."""
+
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from shoal.client import exchange
+from shoal.client.error import ClientError
+from shoal.client.token_file import find_token_file, read_token
+from shoal.simulations.processes.port_block import free_address
+from tests.shoal.cli.conftest import Run
+from tests.shoal.cli.fake_agent import FakeAgent, Reply
+
+SPEAKING = [
+    ["members"], ["join", "x:1"], ["leave"], ["force-leave", "n3"], ["tags"], ["tags", "--set", "a=b"], ["info"],
+    ["health"], ["explain", "n3"], ["monitor"], ["keys", "list"], ["keys", "add"], ["keys", "use", "1"],
+    ["keys", "retire", "1"],
+]  # fmt: skip
+ALL = [*SPEAKING, ["agent"], ["up"], ["keys"], ["keys", "new"], ["version"]]
+
+
+def one_sentence(stderr: str) -> bool:
+    """Return whether stderr is a single line that begins with "shoal: "."""
+    return stderr.startswith("shoal: ") and stderr.count("\n") == 1
+
+
+@pytest.fixture
+def silent_server() -> Iterator[str]:
+    """Listen on a port and never answer."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        yield f"http://127.0.0.1:{server.getsockname()[1]}"
+
+
+@pytest.mark.parametrize("arguments", SPEAKING, ids=" ".join)
+def test_refused_connection_names_address_and_remedy(run: Run, arguments: list[str]) -> None:
+    """If nothing listens, the error names the address, and how to start an agent."""
+    address = free_address()
+    result = run(*arguments, "--http", address)
+
+    assert result.exit_code == 1
+    assert one_sentence(result.stderr)
+    assert address in result.stderr
+    assert "`shoal agent`" in result.stderr
+
+
+@pytest.mark.parametrize("arguments", SPEAKING, ids=" ".join)
+@pytest.mark.parametrize("body", [b"\x00\xff<html>", b"", b"[1, 2", b"[]", b"3", b'{"members": 4}'])
+def test_garbage_is_one_sentence(agent: FakeAgent, run: Run, arguments: list[str], body: bytes) -> None:
+    """Any body with status 404 becomes one sentence with exit code 1, and nothing on stdout."""
+    for asked in ("GET", "POST", "PUT"):
+        for path in ("/v1/agent/join", "/v1/cluster/members"):
+            agent.routes[f"{asked} {path}"] = Reply(404, body)
+
+    result = run(*arguments)
+
+    assert result.exit_code == 1
+    assert one_sentence(result.stderr)
+    assert result.stdout == ""
+
+
+READING = {
+    "members": "/v1/cluster/members", "tags": "/v1/cluster/members", "info": "/v1/cluster/identity",
+    "health": "/v1/agent/health", "explain n3": "/v1/cluster/explain/n3", "keys list": "/v1/cluster/keys",
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("arguments", READING)
+@pytest.mark.parametrize("body", [b"\x00\xff<html>", b"", b"[1, 2", b"[3]", b"3", b'{"members": 4, "keys": 4}'])
+def test_garbage_with_status_200_is_one_sentence(agent: FakeAgent, run: Run, arguments: str, body: bytes) -> None:
+    """A server that answers 200 to every request is refused as no agent."""
+    agent.routes[f"GET {READING[arguments]}"] = Reply(200, body)
+
+    result = run(*arguments.split())
+
+    assert result.exit_code == 1
+    assert one_sentence(result.stderr)
+    assert result.stdout == ""
+
+
+@pytest.mark.parametrize("arguments", SPEAKING, ids=" ".join)
+def test_silence_ends_within_the_time(
+    run: Run, silent_server: str, monkeypatch: pytest.MonkeyPatch, arguments: list[str]
+) -> None:
+    """A command ends after its timeout if the server never answers."""
+    for name in ("REQUEST_TIMEOUT_S", "EVENTS_SILENCE_MAX_S"):
+        monkeypatch.setattr(exchange, name, 0.05)
+    monkeypatch.setattr("shoal.cli.membership.JOIN_TIMEOUT_S", 0.05)
+
+    result = run(*arguments, "--http", silent_server)
+
+    assert result.exit_code == 1
+    assert "did not respond within 0.05 s" in result.stderr
+    assert one_sentence(result.stderr)
+
+
+def test_help_lists_every_command(run: Run) -> None:
+    """`shoal --help` lists all commands, and how to enable completion."""
+    text = run("--help").stdout
+
+    assert all(f"\n  {arguments[0]} " in text for arguments in ALL)
+    assert "_SHOAL_COMPLETE" in text
+
+
+@pytest.mark.parametrize(
+    ("arguments", "hint"), [("membres", "'members'"), ("keys lsit", "'list'"), ("pu", "'up'"), ("ps", "")]
+)
+def test_unknown_command_suggests_the_nearest(run: Run, arguments: str, hint: str) -> None:
+    """An unknown command is exit code 2, with a suggestion if a known one is near."""
+    result = run(*arguments.split())
+
+    assert result.exit_code == 2
+    assert result.stderr.endswith(f"; did you mean {hint}?\n" if hint else f"there is no command {arguments!r}\n")
+
+
+@pytest.mark.parametrize(("option", "hint"), [("--joni", "Did you mean '--join'?"), ("--nodes", ""), ("--port", "")])
+def test_unknown_option_suggests_only_what_is_near(run: Run, option: str, hint: str) -> None:
+    """An unknown option gets a suggestion only if a known one is near."""
+    result = run("agent", option, "x")
+
+    assert result.exit_code == 2
+    assert "No such option" in result.stderr
+    assert hint in result.stderr
+    assert ("Did you mean" in result.stderr) is bool(hint)
+
+
+@pytest.mark.parametrize(
+    "url", ["ftp://x", "http://", "http://h:port", "http://h:1/path", "http://[::1", "h:99999", ""]
+)
+def test_invalid_url_is_a_usage_error(run: Run, url: str) -> None:
+    """An invalid --http is a usage error that quotes it, and shows the expected form."""
+    result = run("members", "--http", url)
+
+    assert result.exit_code == 2
+    assert "use http://host:port" in result.stderr
+
+
+def test_token_is_found_in_the_data_directory(agent: FakeAgent, run: Run, tmp_path: Path) -> None:
+    """The admin token is read from --data-dir, unless --token is given."""
+    (tmp_path / "admin.token").write_text("found\n")
+    (tmp_path / "admin.token").chmod(0o600)
+    agent.answer("GET /v1/cluster/keys", {"keys": []})
+
+    run("keys", "list", "--data-dir", str(tmp_path))
+    found = agent.last().headers["Authorization"]
+    run("keys", "list", "--data-dir", str(tmp_path), "--token", "given")
+
+    assert (found, agent.last().headers["Authorization"]) == ("Bearer found", "Bearer given")
+
+
+@pytest.mark.parametrize(
+    ("options", "variables", "sent"),
+    [
+        ("--token-file {file}", "", "of-file"),
+        ("", "SHOAL_TOKEN_FILE", "of-file"),
+        ("--token typed", "SHOAL_TOKEN_FILE", "typed"),
+        ("--token-file {file}", "SHOAL_TOKEN", "of-file"),
+        ("", "SHOAL_TOKEN SHOAL_TOKEN_FILE", "of-variable"),
+        ("--data-dir /nowhere --token-file {file}", "", "of-file"),
+    ],
+)
+def test_token_of_an_option_wins_over_a_variable(
+    agent: FakeAgent, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
+    options: str, variables: str, sent: str,
+) -> None:  # fmt: skip
+    """What is typed wins over the environment, and a token over its file, and both over the data directory."""
+    file = tmp_path / "token"
+    file.write_text("of-file\n")
+    file.chmod(0o600)
+    for variable in variables.split():
+        monkeypatch.setenv(variable, str(file) if variable.endswith("FILE") else "of-variable")
+    agent.answer("GET /v1/cluster/keys", {"keys": []})
+
+    run("keys", "list", *options.format(file=file).split())
+
+    assert agent.last().headers["Authorization"] == f"Bearer {sent}"
+
+
+def test_token_given_twice_is_a_usage_error(agent: FakeAgent, run: Run) -> None:
+    """--token with --token-file is a usage error."""
+    result = run("keys", "list", "--token", "a", "--token-file", "b")
+
+    assert (result.exit_code, agent.asked) == (2, [])
+    assert "pass either --token or --token-file, not both" in result.stderr
+
+
+def test_named_data_directory_without_token_is_one_sentence(run: Run, agent: FakeAgent, tmp_path: Path) -> None:
+    """A --data-dir without a readable token is one sentence, and no request is made."""
+    result = run("keys", "list", "--data-dir", str(tmp_path))
+
+    assert result.exit_code == 1
+    hint = "give the data directory of an agent on this machine, or --token"
+    assert f"there is no {tmp_path}/admin.token: {hint}" in result.stderr
+    assert agent.asked == []
+
+
+def test_data_directory_of_a_variable_may_be_without_token(
+    run: Run, agent: FakeAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With SHOAL_DATA_DIR, as an image sets it, `health` works also after the admin token was revoked."""
+    agent.answer("GET /livez", "ok")
+
+    monkeypatch.setenv("SHOAL_DATA_DIR", str(tmp_path))
+    result = run("health", "--live")
+
+    assert (result.exit_code, result.stderr) == (0, "")
+    assert "Authorization" not in agent.last().headers
+
+
+def test_token_that_was_not_named_is_not_sent_to_another_machine(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The token of the default data directory is sent to loopback addresses alone."""
+    monkeypatch.setattr("shoal.client.token_file.default_data_dir", lambda: tmp_path)
+
+    for host in ("127.0.0.1", "[::1]", "localhost"):
+        assert find_token_file(f"http://{host}:4646", None) == tmp_path / "admin.token"
+    for host in ("192.0.2.1", "example.test"):
+        assert find_token_file(f"http://{host}:4646", None) is None
+
+
+def test_token_is_found_where_a_node_has_a_directory_of_its_own(tmp_path: Path) -> None:
+    """The token is also found in the inner directory of a data directory that others can write to."""
+    (tmp_path / "shoal").mkdir()
+    (tmp_path / "shoal" / "admin.token").write_text("x")
+
+    assert find_token_file("http://127.0.0.1:4646", tmp_path) == tmp_path / "shoal" / "admin.token"
+
+
+@pytest.mark.parametrize("content", [b"x" * 5000, b"\xff\xfe", b"a\nb", b""])
+def test_file_that_holds_no_token_is_refused(tmp_path: Path, content: bytes) -> None:
+    """The content of a file that holds no token is never sent in a header."""
+    path = tmp_path / "admin.token"
+    path.write_bytes(content)
+    path.chmod(0o600)
+
+    with pytest.raises(ClientError, match="does not contain a token"):
+        read_token(path, is_named=False)
+
+
+@pytest.mark.parametrize(
+    ("status", "reason", "given", "sentence"),
+    [
+        (401, "this route needs a token: send `Authorization: Bearer TOKEN`", "",
+         "requires a token: pass --token, set SHOAL_TOKEN, or on its machine pass --data-dir DIR"),
+        (401, "this token is not known here, or has expired", "file",
+         "does not know the token in {path}: pass one that it issued, with --token or --data-dir"),
+        (401, "this token is not known here, or has expired", "flag", "does not know the token given with --token: "),
+        (403, "ACL token not found", "variable", "does not know the token in SHOAL_TOKEN: "),
+        (403, "this token does not carry the right peers.read", "file",
+         "the token in {path} does not carry the right peers.read"),
+        (403, "Permission denied", "flag", "the token given with --token does not carry the right to do this"),
+        (403, "the Host 'n1.example' is neither an IP address, localhost nor a name that the agent allows", "flag",
+         "answers: the Host 'n1.example' is neither"),
+    ],
+)  # fmt: skip
+def test_refused_token_is_named_by_where_it_is_from(
+    agent: FakeAgent, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
+    status: int, reason: str, given: str, sentence: str,
+) -> None:  # fmt: skip
+    """If the agent refuses a token, the error states which file, variable or option it came from."""
+    path = tmp_path / "admin.token"
+    agent.answer("GET /v1/cluster/keys", {"error": reason, "code": "X"}, status)
+    if given == "file":
+        path.write_text("found")
+        path.chmod(0o600)
+        monkeypatch.setattr("shoal.client.token_file.default_data_dir", lambda: tmp_path)
+    if given == "variable":
+        monkeypatch.setenv("SHOAL_TOKEN", "x")
+
+    result = run("keys", "list", *(["--token", "x"] if given == "flag" else []))
+
+    assert result.exit_code == 1
+    assert one_sentence(result.stderr)
+    assert sentence.format(path=path) in result.stderr
+    assert "Authorization" not in result.stderr

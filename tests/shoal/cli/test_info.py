@@ -1,0 +1,101 @@
+"""`shoal info`, `health` and `version`."""
+
+import json
+import subprocess
+import sys
+
+from tests.shoal.cli.conftest import Run
+from tests.shoal.cli.fake_agent import ID_1, FakeAgent, Reply
+
+
+def test_info_prints_groups(agent: FakeAgent, run: Run) -> None:
+    """Identity, configuration and each group of counters are printed below a heading."""
+    agent.answer("GET /v1/cluster/identity", {"peer_id": ID_1, "license_id": ""})
+    config = {"AdvertiseAddrs": {"HTTP": "a:1", "Serf": "a:2"}, "LeaveOnTerm": True, "Vault": {}}
+    stats = {"serf": {"members": "5"}, "raft": {"term": "0"}}
+    agent.answer("GET /v1/agent/self", {"config": config, "member": {}, "stats": stats})
+
+    lines = run("info").stdout.splitlines()
+
+    assert [line for line in lines if not line.startswith(" ")] == ["identity", "config", "serf"]
+    assert f"  peer_id     {ID_1}" in lines
+    assert "  LeaveOnTerm     true" in lines
+    assert "  AdvertiseAddrs  HTTP a:1, Serf a:2" in lines
+    assert not any("Vault" in line for line in lines)
+
+
+def test_info_json_joins_both_answers(agent: FakeAgent, run: Run) -> None:
+    """With --json one object has identity, config, member and stats."""
+    agent.answer("GET /v1/cluster/identity", {"peer_id": ID_1})
+    agent.answer("GET /v1/agent/self", {"config": {}, "member": {}, "stats": {}})
+
+    assert json.loads(run("info", "--json").stdout) == {
+        "identity": {"peer_id": ID_1}, "config": {}, "member": {}, "stats": {}
+    }  # fmt: skip
+
+
+def test_health_of_a_healthy_agent_exits_0(agent: FakeAgent, run: Run) -> None:
+    """A healthy agent is exit code 0 with both halves listed; --type selects one of them."""
+    agent.answer("GET /v1/agent/health", {"client": {"ok": True, "message": "ok"}})
+
+    result = run("health", "--type", "client")
+
+    assert (result.exit_code, result.stdout) == (0, "client  ok\n")
+    assert agent.last().params == [("type", "client")]
+
+
+def test_health_of_an_unhealthy_agent_exits_1(agent: FakeAgent, run: Run) -> None:
+    """An agent that answers 500 is exit code 1, with the reason that the agent states."""
+    answer = {"client": {"ok": True, "message": "ok"}, "server": {"ok": False, "message": "not joined"}}
+    agent.answer("GET /v1/agent/health", answer, 500)
+
+    plain, as_json = run("health"), run("health", "--json")
+
+    assert (plain.exit_code, plain.stderr) == (1, "shoal: the agent is not healthy: not joined\n")
+    assert (as_json.exit_code, json.loads(as_json.stdout)) == (1, answer)
+
+
+def test_health_live_asks_what_a_supervisor_asks(agent: FakeAgent, run: Run) -> None:
+    """`health --live` is exit code 0 while /livez answers 200, also where the agent is not ready, and else 1."""
+    agent.answer("GET /livez", {"status": "ok"})
+    assert run("health", "--live").exit_code == 0
+
+    agent.answer("GET /livez", {"error": {"code": "NOT_LIVE", "message": "the timer is overdue"}}, 503)
+    result = run("health", "--live")
+    assert (result.exit_code, "the timer is overdue" in result.stderr) == (1, True)
+
+
+def test_health_500_without_json_is_one_sentence(agent: FakeAgent, run: Run) -> None:
+    """A 500 with an HTML page is one sentence."""
+    agent.routes["GET /v1/agent/health"] = Reply(500, b"<html>oops", "text/html")
+
+    result = run("health")
+
+    assert result.exit_code == 1
+    assert "not JSON" in result.stderr
+
+
+def test_version_prints_shoal_and_python(run: Run) -> None:
+    """The versions of shoal and Python are printed as a line, or with --json as an object."""
+    plain, as_json = run("version"), run("version", "--json")
+
+    shown = json.loads(as_json.stdout)
+    assert plain.stdout == run("--version").stdout == f"shoal {shown['version']} (Python {shown['python']})\n"
+    assert shown["python"] == ".".join(map(str, sys.version_info[:3]))
+
+
+def test_version_and_help_import_neither_trio_nor_tables() -> None:
+    """`shoal version` and `shoal --help` import neither trio, nor an HTTP client, nor tables."""
+    program = (
+        "import sys\n"
+        "from shoal.cli.root import run\n"
+        "try:\n"
+        "    run(sys.argv[1:])\n"
+        "finally:\n"
+        "    heavy = {'trio', 'rich', 'http.client', 'msgspec', 'nacl', 'quart', 'asyncio'} & set(sys.modules)\n"
+        "    print(sorted(heavy), file=sys.stderr)\n"
+    )
+    for arguments in (["version"], ["--version"], ["--help"]):
+        done = subprocess.run([sys.executable, "-c", program, *arguments], capture_output=True, text=True, check=True)
+
+        assert done.stderr.strip() == "[]", arguments

@@ -1,0 +1,34 @@
+"""docs/man: the pages are those of the commands, and programs that show them find nothing wrong."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from tests.shoal.cli.man_pages import PAGES, read_pages, render
+
+READERS = {
+    "man": ("man", "--warnings", "-E", "UTF-8", "-l"),
+    "mandoc": ("mandoc", "-T", "lint", "-W", "warning"),
+}
+
+
+def _is_man_db() -> bool:
+    """Return whether `man` knows -l and --warnings; that of macOS, and a minimal image's stub, do not."""
+    return subprocess.run(["man", "--version"], capture_output=True, check=False).stdout.startswith(b"man 2.")
+
+
+def test_man_pages_are_those_of_the_commands() -> None:
+    """The pages are up to date: `python -m tests.shoal.cli.man_pages` has nothing to change."""
+    assert read_pages() == render()
+
+
+@pytest.mark.parametrize("reader", READERS)
+def test_man_pages_are_read_without_a_warning(reader: str) -> None:
+    """`man` and `mandoc` read each page without a warning."""
+    if shutil.which(reader) is None or (reader == "man" and not _is_man_db()):
+        pytest.skip(f"{reader} is not here, or is another one")
+    for page in PAGES.glob("*.1"):
+        read = subprocess.run([*READERS[reader], page], capture_output=True, text=True, check=False)
+        warnings = read.stderr if reader == "man" else read.stdout + read.stderr
+        assert (read.returncode, warnings) == (0, ""), page.name

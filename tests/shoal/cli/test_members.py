@@ -1,0 +1,123 @@
+"""`shoal members`: the table, its order and its filters."""
+
+import json
+
+import pytest
+
+from shoal.cli import output
+from tests.shoal.cli.conftest import Run
+from tests.shoal.cli.fake_agent import ID_2, FakeAgent, three_members
+
+MEMBERS = "GET /v1/cluster/members"
+
+
+def names(text: str) -> list[str]:
+    """Return the names in JSON output."""
+    return [entry["name"] for entry in json.loads(text)]
+
+
+def test_members_prints_aligned_text_into_a_pipe(agent: FakeAgent, run: Run) -> None:
+    """In a pipe each member is a line without colours, with its columns below their headings."""
+    agent.answer(MEMBERS, three_members())
+
+    result = run("members")
+
+    lines = result.stdout.splitlines()
+    assert result.exit_code == 0
+    assert lines[0].split() == ["Name", "Address", "Status", "Since", "RTT", "Tags"]
+    assert [line.split()[0] for line in lines[1:]] == ["n1", "n2", "n3"]
+    assert {line.index(word) for line, word in zip(lines[1:], ("alive", "alive", "failed"), strict=True)} == {
+        lines[0].index("Status")
+    }
+    assert "rack=a1,role=web" in lines[1]
+    assert "1.2 ms" in lines[2]
+    assert "\x1b" not in result.stdout
+
+
+def test_members_json_is_the_agents_answer(agent: FakeAgent, run: Run) -> None:
+    """With --json the list is printed with every field that the agent sent."""
+    agent.answer(MEMBERS, three_members())
+
+    result = run("members", "--json")
+
+    assert json.loads(result.stdout) == three_members()["members"]
+
+
+def test_members_reads_in_the_order_of_names(agent: FakeAgent, run: Run) -> None:
+    """Rows are sorted by name with n2 before n10; --json keeps the agent's order."""
+    answer = three_members()
+    for entry, name in zip(answer["members"], ("n10", "n2", "4n"), strict=True):
+        entry["name"] = name
+    agent.answer(MEMBERS, answer)
+
+    table = run("members").stdout.splitlines()[1:]
+
+    assert [line.split()[0] for line in table] == ["4n", "n2", "n10"]
+    assert names(run("members", "--json").stdout) == ["n10", "n2", "4n"]
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        (["--status", "failed"], ["n3"]),
+        (["--status", "failed", "--status", "alive"], ["n1", "n2", "n3"]),
+        (["--name", "n[12]"], ["n1", "n2"]),
+        (["--name", "n"], []),
+        (["--tag", "role=web"], ["n1", "n2"]),
+        (["--tag", "role=web", "--tag", "rack=a1"], ["n1"]),
+        (["--status", "left"], []),
+    ],
+)
+def test_members_filters_narrow_the_list(agent: FakeAgent, run: Run, flags: list[str], expected: list[str]) -> None:
+    """--status may be repeated for more, --name matches whole names, and members must have all --tag."""
+    agent.answer(MEMBERS, three_members())
+
+    assert names(run("members", "--json", *flags).stdout) == expected
+
+
+def test_members_detailed_shows_ids(agent: FakeAgent, run: Run) -> None:
+    """--detailed adds id, incarnation, and the protocol version in use beside a later one that is held down."""
+    listed = three_members()
+    listed["members"][1]["protocol"] = {"min": 1, "max": 3, "current": 2}
+    agent.answer(MEMBERS, listed)
+
+    text = run("members", "--detailed").stdout
+
+    assert ID_2 in text
+    assert "1700000000000" in text
+    assert "2 (up to 3)" in text
+
+
+@pytest.mark.parametrize("flags", [["--status", "gone"], ["--name", "("], ["--tag", "role"], ["extra"]])
+def test_members_usage_errors_exit_2_before_asking(agent: FakeAgent, run: Run, flags: list[str]) -> None:
+    """An invalid option is a usage error, and no request is made."""
+    result = run("members", *flags)
+
+    assert result.exit_code == 2
+    assert result.stdout == ""
+    assert agent.asked == []
+
+
+def test_members_on_a_terminal_is_a_coloured_table(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a terminal each status has its colour."""
+    monkeypatch.setattr(output, "is_terminal", lambda: True)
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    monkeypatch.setenv("COLUMNS", "120")
+    agent.answer(MEMBERS, three_members())
+
+    text = run("members").stdout
+
+    assert "\x1b[31mfailed" in text
+    assert "\x1b[32malive" in text
+
+
+def test_members_shows_control_characters_as_escapes(agent: FakeAgent, run: Run) -> None:
+    """Control characters in an answer are printed as escapes, and cannot move the cursor."""
+    answer = three_members()
+    answer["members"][1]["tags"] = {"x": "\x1b[2J"}
+    agent.answer(MEMBERS, answer)
+
+    text = run("members").stdout
+
+    assert "\x1b" not in text
+    assert r"x=\x1b[2J" in text

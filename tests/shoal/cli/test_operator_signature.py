@@ -1,0 +1,172 @@
+"""Statements that commands sign with the operator's key."""
+
+import json
+from base64 import b64decode
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from shoal.protocol.license.signing_key import SigningKey, format_public_key
+from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.ulid import ClusterId, format_ulid, parse_ulid
+from shoal.protocol.wire.key_change import KeyChange, KeyStep
+from shoal.protocol.wire.statement import Revocation
+from tests.shoal.cli.conftest import Run
+from tests.shoal.cli.fake_agent import ID_1, ID_2, ID_3, FakeAgent
+from tests.shoal.cli.test_peers import revocation
+
+PEERS = "/v1/peers"
+MEMBERS = "/v1/cluster/members"
+REVOCATIONS = "/v1/cluster/revocations"
+ROTATE = "/v1/cluster/keys/rotate"
+OPERATOR = SigningKey.generate(lambda size: b"\3" * size)
+FUTURE_MS = 4_000_000_000_000
+"""In 2096."""
+
+
+@pytest.fixture
+def operator_key(tmp_path: Path) -> Path:
+    """Return the path of an operator's key."""
+    path = tmp_path / "operator.key"
+    path.write_text(OPERATOR.encode_file())
+    path.chmod(0o600)
+    return path
+
+
+def _open(agent: FakeAgent) -> Revocation:
+    """Return the statement in the newest request, verified as by an agent with this operator key."""
+    body = agent.last().body
+    assert set(body) == {"statement"}
+    verifier = Verifier(
+        ClusterId(parse_ulid(ID_1)), lambda _: None, unix_ms=lambda: FUTURE_MS, operator_key=OPERATOR.public_key
+    )
+    statement = verifier.open_statement(b64decode(body["statement"]))
+    assert isinstance(statement, Revocation)
+    return statement
+
+
+def _set_revocations(agent: FakeAgent, *arguments: dict[str, Any]) -> None:
+    agent.answer("GET /v1/cluster/identity", {"peer_id": ID_2, "cluster_id": ID_1})
+    agent.answer(f"GET {REVOCATIONS}", {"revocations": list(arguments)})
+    agent.answer(f"POST {REVOCATIONS}", revocation(ID_3, issuer=ID_2))
+
+
+@pytest.mark.parametrize(("command", "revoked"), [("delete", True), ("revoke", True), ("reinstate", False)])
+def test_operators_revocation_is_signed_here(
+    agent: FakeAgent, run: Run, operator_key: Path, command: str, revoked: bool
+) -> None:
+    """A revocation is sent as a statement that is valid for this cluster and id, and the key is never sent."""
+    _set_revocations(agent)
+    result = run("peers", command, ID_3, "--operator-key", str(operator_key))
+    assert result.exit_code == 0, result.stderr
+    statement = _open(agent)
+    assert (format_ulid(statement.subject), statement.revoked) == (ID_3, revoked)
+    seed = OPERATOR.seed.hex()
+    assert all(seed not in json.dumps(asked.body) for asked in agent.asked)
+
+
+def test_operators_revocation_is_newer_than_the_held_one(agent: FakeAgent, run: Run, operator_key: Path) -> None:
+    """The version is above the held one, even if that is in the future; the id may be in lower case."""
+    _set_revocations(
+        agent, revocation(ID_3, revoked=False, version=FUTURE_MS - 1), revocation(ID_2, version=FUTURE_MS + 9)
+    )
+    assert run("peers", "revoke", ID_3.lower(), "--operator-key", str(operator_key)).exit_code == 0
+    assert _open(agent).version == FUTURE_MS
+
+
+def _no_file(path: Path) -> None:
+    path.unlink()
+
+
+def _a_folder(path: Path) -> None:
+    path.unlink()
+    path.mkdir()
+
+
+@pytest.mark.parametrize(
+    ("spoil", "expected"),
+    [
+        (_no_file, "cannot be read: there is no such file"),
+        (lambda path: path.chmod(0o644), "chmod 600"),
+        (lambda path: path.write_bytes(b"\x80"), "it is not text"),
+        (lambda path: path.write_text("nonsense"), "not a signing key file"),
+        (lambda path: path.write_text("x" * 100_000), "is larger than"),
+        (lambda path: path.write_text(OPERATOR.encode_file().replace("\nkey: ", "\nkey: 0")), "damaged or was edited"),
+    ],
+)
+def test_operators_key_that_cannot_be_used_is_one_sentence(
+    agent: FakeAgent, run: Run, operator_key: Path, spoil: Callable[[Path], object], expected: str
+) -> None:
+    """An invalid key file is named in one sentence that quotes nothing of it, and nothing is sent."""
+    spoil(operator_key)
+    result = run("peers", "delete", ID_3, "--operator-key", str(operator_key))
+    assert result.exit_code == 1
+    assert expected in result.stderr
+    assert str(operator_key) in result.stderr
+    assert len(result.stderr.splitlines()) == 1
+    assert all(asked.method == "GET" for asked in agent.asked)
+
+
+def test_operators_revocation_of_an_invalid_id_is_refused(agent: FakeAgent, run: Run, operator_key: Path) -> None:
+    """An invalid id is refused before a request is made."""
+    for id in ("n3", "", "0" * 27, "8" * 26):
+        result = run("peers", "revoke", id, "--operator-key", str(operator_key))
+        assert result.exit_code == 2, id
+        assert "not a peer ID" in result.stderr
+    assert agent.asked == []
+
+
+def test_keys_operator_writes_a_key_for_its_owner_alone(agent: FakeAgent, run: Run, tmp_path: Path) -> None:
+    """`keys operator` writes a new file of mode 0600, and prints its public key for --revocation-operator-key."""
+    file = tmp_path / "operator.key"
+    result = run("keys", "operator", str(file))
+    assert result.exit_code == 0
+    assert file.stat().st_mode & 0o777 == 0o600
+    key = SigningKey.parse_file(file.read_text())
+    assert f"--revocation-operator-key {format_public_key(key.public_key)}" in result.stdout
+    again = run("keys", "operator", str(file))
+    assert (again.exit_code, "never overwritten" in again.stderr) == (1, True)
+    assert SigningKey.parse_file(file.read_text()) == key
+    nowhere = run("keys", "operator", str(tmp_path / "none" / "operator.key"))
+    assert (nowhere.exit_code, "cannot be written" in nowhere.stderr) == (1, True)
+    assert agent.asked == []
+
+
+# --- invalid answers --------------------------------------------------------------------------------
+
+
+def test_peers_delete_rotates_with_the_operators_key(agent: FakeAgent, run: Run, operator_key: Path) -> None:
+    """With --rotate the command signs the new key, its use, and the retirement of all others."""
+    _set_revocations(agent)
+    agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
+    agent.answer("GET /v1/cluster/keys", {"keys": [{"id": "01020304"}, {"id": "0a0b0c0d"}]})
+    agent.answer(f"POST {ROTATE}", {"key": "05060708"})
+    result = run("peers", "delete", ID_3, "--rotate", "--operator-key", str(operator_key))
+    assert result.exit_code == 0, result.stderr
+    verifier = Verifier(ClusterId(parse_ulid(ID_1)), lambda _: None, operator_key=OPERATOR.public_key)
+    changes = [verifier.open_statement(b64decode(text)) for text in agent.last().body["statements"]]
+    assert all(isinstance(change, KeyChange) and change.rotates for change in changes)
+    steps = [(change.step, change.key_id.hex()) for change in changes if isinstance(change, KeyChange)]
+    new = steps[0][1]
+    assert steps == [
+        (KeyStep.ADD, new), (KeyStep.USE, new), (KeyStep.RETIRE, "01020304"), (KeyStep.RETIRE, "0a0b0c0d"),
+    ]  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("identity", "version"),
+    [([], 1), ({}, 1), ({"cluster_id": "x"}, 1), ({"cluster_id": 5}, 1), ({"cluster_id": ID_1}, "x"),
+     ({"cluster_id": ID_1}, None), ({"cluster_id": ID_1}, -1), ({"cluster_id": ID_1}, 1 << 63)],
+)  # fmt: skip
+def test_operators_revocation_without_a_cluster_is_not_signed(
+    agent: FakeAgent, run: Run, operator_key: Path, identity: object, version: object
+) -> None:
+    """Nothing is signed if the answer has no cluster id, or no list of keys and revocations."""
+    _set_revocations(agent, {"id": ID_3, "version": version})
+    agent.answer("GET /v1/cluster/identity", identity)
+    result = run("peers", "revoke", ID_3, "--operator-key", str(operator_key))
+    assert result.exit_code == 1
+    assert "is this a Shoal agent?" in result.stderr
+    assert all(asked.method == "GET" for asked in agent.asked)

@@ -1,0 +1,401 @@
+"""`shoal peers`: listing, finding, naming, revoking and reinstating peers."""
+
+import json
+import time
+from typing import Any
+
+import pytest
+
+from shoal.cli import peer_lookup
+from tests.shoal.cli.conftest import Run
+from tests.shoal.cli.fake_agent import ID_1, ID_2, ID_3, Asked, FakeAgent, Reply, listing, member, moment
+
+PEERS = "/v1/peers"
+MEMBERS = "/v1/cluster/members"
+REVOCATIONS = "/v1/cluster/revocations"
+ROTATE = "/v1/cluster/keys/rotate"
+
+
+def peer(id: str, member: str, **changes: Any) -> dict[str, Any]:
+    """Return a peer as in the agent's answer."""
+    return {
+        "id": id, "name": member, "public_key": "AAAA", "is_local": False, "address": f"127.0.0.1:794{member[-1]}",
+        "created_at": "2026-11-21T02:28:23Z",
+    } | changes  # fmt: skip
+
+
+def revocation(id: str, revoked: bool = True, version: int = 1_763_000_001_234, issuer: str = ID_1) -> dict[str, Any]:
+    """Return a revocation as in the agent's answer."""
+    return {"id": id, "revoked": revoked, "version": version, "issuer": issuer, "at": "2025-11-13T02:13:21.234Z"}
+
+
+# --- listing ----------------------------------------------------------------------------------------
+
+
+def test_peers_list_shows_a_table(agent: FakeAgent, run: Run) -> None:
+    """Each peer is one line with control characters escaped; --json prints the agent's answer."""
+    rows = [peer(ID_1, "n1", is_local=True), peer(ID_2, "n2", name="evil\x1b[2J")]
+    agent.answer(f"GET {PEERS}", rows)
+    plain = run("peers", "list")
+    assert plain.exit_code == 0
+    head, first, second = plain.stdout.splitlines()
+    assert head.split() == ["Name", "Id", "Address", "Local", "Created"]
+    assert first.split() == ["n1", ID_1, "127.0.0.1:7941", "yes", "2026-11-21T02:28:23Z"]
+    assert second.startswith(r"evil\x1b[2J")
+    assert json.loads(run("peers", "list", "--json").stdout) == rows
+    assert agent.last().params == []
+
+
+@pytest.mark.parametrize(("flag", "sent"), [("--local", "true"), ("--remote", "false")])
+def test_peers_list_filters(agent: FakeAgent, run: Run, flag: str, sent: str) -> None:
+    """--local and --remote are sent to the agent as a parameter."""
+    agent.answer(f"GET {PEERS}", [])
+    assert run("peers", "list", flag).exit_code == 0
+    assert agent.last().params == [("is_local", sent)]
+
+
+def test_peers_get_shows_one(agent: FakeAgent, run: Run) -> None:
+    """All fields of the peer are printed; for an unknown one the agent's sentence, with exit code 1."""
+    agent.answer(f"GET {PEERS}/{ID_2}", peer(ID_2, "n2"))
+    plain = run("peers", "get", ID_2)
+    assert {"n2", ID_2, "no", "AAAA", "127.0.0.1:7942"} <= set(plain.stdout.split())
+    assert json.loads(run("peers", "get", ID_2, "--json").stdout) == peer(ID_2, "n2")
+    agent.answer(f"GET {PEERS}/{ID_3}", {"error": "there is no peer of this id", "code": "NOT_FOUND"}, 404)
+    missing = run("peers", "get", ID_3)
+    assert (missing.exit_code, missing.stdout) == (1, "")
+    assert "there is no peer of this id" in missing.stderr
+
+
+@pytest.mark.parametrize("command", ["revoke", "reinstate"])
+@pytest.mark.parametrize("id", ["self", "n2", "../cluster/leave", "?x", "%2F", "", ID_2[:-1], f"{ID_2}/"])
+def test_peers_argument_that_is_no_id_is_a_usage_error(agent: FakeAgent, run: Run, command: str, id: str) -> None:
+    """`revoke` and `reinstate` accept ids alone, and make no request for another text."""
+    result = run("peers", command, id)
+    assert (result.exit_code, result.stdout) == (2, "")
+    assert "not a peer ID" in result.stderr
+    assert agent.asked == []
+
+
+@pytest.mark.parametrize(
+    "command", [("get",), ("update", "--name", "x"), ("delete",), ("delete", "--rotate")], ids=" ".join
+)
+@pytest.mark.parametrize("name", ["self", "../cluster/leave", "?x", "%2F", "", ID_2[:-1], f"{ID_2}/"])
+def test_peers_unknown_name_changes_nothing(agent: FakeAgent, run: Run, command: tuple[str, ...], name: str) -> None:
+    """An unknown name is never sent as a path: `/v1/peers/self` would make the agent leave."""
+    _listing(agent, member(ID_2, "n2"))
+    result = run("peers", *command, name)
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert result.stderr == f"shoal: no peer is named {name!r}: `shoal peers list` lists them\n"
+    assert {(asked.method, asked.path) for asked in agent.asked} == {("GET", MEMBERS), ("GET", PEERS)}
+
+
+# --- names ------------------------------------------------------------------------------------------
+
+
+def _listing(agent: FakeAgent, *members: dict[str, Any], events: str = "", shown: dict[str, str] | None = None) -> None:
+    """Set the agent's members, and as peers those that have not left; `shown` has the peers' display names."""
+    agent.answer(f"GET {MEMBERS}", listing(*members))
+    alive = [row for row in members if row["status"] != "left"]
+    agent.answer(f"GET {PEERS}", [peer(row["id"], row["name"], name=(shown or {}).get(row["id"], row["name"]))
+                                  for row in alive])  # fmt: skip
+    end = "id: 1\n\n"
+    agent.routes["GET /v1/cluster/events"] = Reply(
+        200, f"retry: 2000\nid: 0\n\n{events}{end}".encode(), "text/event-stream"
+    )
+
+
+def test_peers_are_found_by_member_name_and_by_display_name(agent: FakeAgent, run: Run) -> None:
+    """A peer is found by its member name and by its display name."""
+    _listing(agent, member(ID_1, "n1", is_local=True), member(ID_2, "n2"), shown={ID_2: "Rack 3"})
+    agent.answer(f"GET {PEERS}/{ID_2}", peer(ID_2, "n2"))
+    agent.answer(f"PUT {PEERS}/{ID_2}", peer(ID_2, "n2"))
+    for name in ("n2", "Rack 3"):
+        assert ID_2 in run("peers", "get", name).stdout
+        assert run("peers", "update", name, "--name", "x").exit_code == 0
+
+
+def test_peers_of_one_name_need_an_id(agent: FakeAgent, run: Run) -> None:
+    """A name that two peers have is refused with the ids of both."""
+    _listing(agent, member(ID_2, "n2"), member(ID_3, "n3"), shown={ID_3: "n2"})
+    result = run("peers", "get", "n2")
+    assert result.exit_code == 1
+    assert f"2 peers are named 'n2': pass an ID ({ID_2} at 127.0.0.1:7942, {ID_3} at 127.0.0.1:7943)" in result.stderr
+
+
+def test_peers_delete_by_name_is_confirmed_by_id(agent: FakeAgent, run: Run) -> None:
+    """Without a terminal a name needs --yes with the peer's id; another id changes nothing."""
+    _listing(agent, member(ID_1, "n1"), member(ID_2, "n2"))
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
+    for arguments, sentence in {
+        (): f"n2 is {ID_2} at 127.0.0.1:7942: confirm it with --yes {ID_2}",
+        ("--yes", ID_3): f"n2 is {ID_2} at 127.0.0.1:7942, not {ID_3}: nothing was done",
+    }.items():
+        refused = run("peers", "delete", "n2", *arguments)
+        assert (refused.exit_code, refused.stderr) == (1, f"shoal: {sentence}\n")
+    assert {asked.method for asked in agent.asked} == {"GET"}
+    assert run("peers", "delete", "n2", "--yes", ID_2.lower()).stdout == f"{ID_2} is revoked\n"
+    assert run("peers", "delete", ID_2, "--yes", ID_3).exit_code == 1
+
+
+@pytest.mark.parametrize(("typed", "code"), [("y\n", 0), ("n\n", 1), ("\n", 1)])
+def test_peers_delete_by_name_asks_at_a_terminal(
+    agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch, typed: str, code: int
+) -> None:
+    """On a terminal the command shows the id and asks, and any answer but yes changes nothing."""
+    _listing(agent, member(ID_2, "n2"))
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
+    monkeypatch.setattr(peer_lookup, "_is_interactive", lambda: True)
+    result = run("peers", "delete", "n2", typed=typed)
+    assert result.exit_code == code
+    assert f"n2 is {ID_2} at 127.0.0.1:7942\nRevoke it? [y/N]: " in result.stderr
+    assert ("nothing was done" in result.stderr) is bool(code)
+    assert any(asked.method == "DELETE" for asked in agent.asked) is not bool(code)
+
+
+def test_peers_delete_refuses_a_name_that_changed_hands_within_a_day(agent: FakeAgent, run: Run) -> None:
+    """A name that another node had within a day is refused, even if that node is off all lists."""
+    hour_ago = time.time() - 3_600
+    event = f'id: 1\nevent: member-leave\ndata: {{"id": "{ID_3}", "name": "n2", "time": "{moment(hour_ago)}"}}\n\n'
+    sentence = f"shoal: n2 was {ID_3} until 1 h ago, and is {ID_2} now: pass the ID that you mean\n"
+    for former, events in (([member(ID_3, "n2~8X41", "left", changed_at=moment(hour_ago))], ""), ([], event)):
+        _listing(agent, member(ID_2, "n2"), *former, events=events)
+        result = run("peers", "delete", "n2", "--yes", ID_2)
+        assert (result.exit_code, result.stderr) == (1, sentence)
+    _listing(agent, member(ID_2, "n2"), member(ID_3, "n2~8X41", "left", changed_at=moment(hour_ago - 86_400)))
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
+    assert run("peers", "delete", "n2", "--yes", ID_2).exit_code == 0
+
+
+def test_peers_invalid_id_in_an_answer_becomes_no_path(agent: FakeAgent, run: Run) -> None:
+    """An answer whose peer has the id `self` is refused, as its path would make the agent leave."""
+    _listing(agent, member("self", "n2"))
+    result = run("peers", "delete", "n2", "--yes", "self")
+    assert "is this a Shoal agent?" in result.stderr
+    assert {asked.method for asked in agent.asked} == {"GET"}
+
+
+def test_peers_delete_of_the_agent_itself_names_the_command(agent: FakeAgent, run: Run) -> None:
+    """A route in the agent's refusal is printed as the command that does the same."""
+    sentence = "this is the local peer: use DELETE /v1/peers/self"
+    agent.answer(f"DELETE {PEERS}/{ID_1}", {"error": sentence, "code": "CANNOT_DELETE_LOCAL"}, 422)
+    assert "this is the local peer: use `shoal peers remove-self`" in run("peers", "delete", ID_1).stderr
+
+
+# --- adding, naming, leaving ------------------------------------------------------------------------
+
+
+def test_peers_add_shows_the_new_peer(agent: FakeAgent, run: Run) -> None:
+    """`peers add` is one POST with the address as typed, and prints the new peer."""
+    agent.answer(f"POST {PEERS}", peer(ID_2, "n2"), 201)
+    result = run("peers", "add", "10.0.0.2:7946")
+    assert (result.exit_code, ID_2 in result.stdout) == (0, True)
+    assert agent.last().body == {"address": "10.0.0.2:7946"}
+
+
+def test_peers_add_of_a_member_is_no_error(agent: FakeAgent, run: Run) -> None:
+    """To add a member again is exit code 0 with a sentence."""
+    agent.answer(f"POST {PEERS}", {"error": "it is in the cluster already", "code": "ALREADY_EXISTS"}, 409)
+    plain, as_json = run("peers", "add", "10.0.0.2:7946"), run("peers", "add", "10.0.0.2:7946", "--json")
+    assert (plain.exit_code, plain.stdout) == (0, "10.0.0.2:7946 is already in the cluster\n")
+    assert json.loads(as_json.stdout) == {"already": True}
+
+
+def test_peers_add_by_an_agent_that_left_is_an_error(agent: FakeAgent, run: Run) -> None:
+    """A 409 of an agent that has left is exit code 1."""
+    agent.answer(f"POST {PEERS}", {"error": "this node has left the cluster", "code": "NOT_ACTIVE"}, 409)
+    result = run("peers", "add", "10.0.0.2:7946")
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert "this node has left the cluster" in result.stderr
+
+
+def test_peers_add_that_fails_prints_the_reason(agent: FakeAgent, run: Run) -> None:
+    """If an invitation fails, the agent's reason is printed with exit code 1."""
+    agent.answer(f"POST {PEERS}", {"error": "10.0.0.2:7946: connection refused", "code": "HANDSHAKE_FAILED"}, 422)
+    result = run("peers", "add", "10.0.0.2:7946")
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert "connection refused" in result.stderr
+
+
+@pytest.mark.parametrize("name", ["Rack 3", ""])
+def test_peers_update_names(agent: FakeAgent, run: Run, name: str) -> None:
+    """`peers update` sets a display name, and an empty one removes it."""
+    agent.answer(f"PUT {PEERS}/{ID_2}", peer(ID_2, "n2", name=name))
+    assert run("peers", "update", ID_2, "--name", name).exit_code == 0
+    assert agent.last().body == {"name": name}
+
+
+def test_peers_update_needs_a_name(agent: FakeAgent, run: Run) -> None:
+    """`peers update` without --name is a usage error, and no request is made."""
+    assert run("peers", "update", ID_2).exit_code == 2
+    assert agent.asked == []
+
+
+def test_peers_remove_self(agent: FakeAgent, run: Run) -> None:
+    """`peers remove-self` is one DELETE, and prints how to return."""
+    answer = {"peer_id": ID_1, "version": 7, "is_active": False, "deactivated_at": "2026-11-21T02:28:23Z"}
+    agent.answer(f"DELETE {PEERS}/self", answer)
+    assert "`shoal join ADDRESS`" in run("peers", "remove-self").stdout
+    assert json.loads(run("peers", "remove-self", "--json").stdout) == answer
+
+
+# --- revoking ---------------------------------------------------------------------------------------
+
+
+def test_peers_delete(agent: FakeAgent, run: Run) -> None:
+    """`peers delete` is one DELETE, and changes no key."""
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
+    assert run("peers", "delete", ID_2).stdout == f"{ID_2} is revoked\n"
+    assert json.loads(run("peers", "delete", ID_2, "--json").stdout) == {"deleted": True}
+    assert {asked.method for asked in agent.asked} == {"DELETE"}
+
+
+def test_peers_delete_rotates_the_key_afterwards(agent: FakeAgent, run: Run) -> None:
+    """With --rotate the key is replaced after the revocation, and members without the new key are listed."""
+    done = {"key": "0a0b0c0d", "retired": ["01020304"], "added": [], "missing": ["n6"], "away": ["n7", "n8"]}
+    agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
+    agent.answer(f"POST {ROTATE}", done | {"left_out": ["n9"]})
+    plain = run("peers", "delete", ID_2, "--rotate")
+    first, second, *others = plain.stdout.splitlines()
+    assert first == f"{ID_2} is revoked"
+    assert second == "the cluster key is now 0a0b0c0d; new nodes need a copy of a member's `cluster.key`"
+    assert [line.rpartition(": ")[2] for line in others] == ["n6", "n7, n8", "n9"]
+    assert [asked.method for asked in agent.asked] == ["GET", "DELETE", "POST"]
+    as_json = run("peers", "delete", ID_2, "--rotate", "--json")
+    assert json.loads(as_json.stdout) == {"deleted": True, **done, "left_out": ["n9"]}
+
+
+def came(id: str, member: str, first_seen: float, created_at: int = 5, **changes: Any) -> dict[str, Any]:
+    """Return a member with the times that show who joined first."""
+    row = {"id": id, "name": member, "status": "alive", "is_local": False}
+    return row | {"first_seen_at": moment(first_seen), "created_at": moment(created_at)} | changes
+
+
+def test_peers_delete_lists_members_that_joined_later(agent: FakeAgent, run: Run) -> None:
+    """Members that joined after the peer are listed; for an agent younger than both, by the times in their ids."""
+    known = [
+        came(ID_1, "n1", 50.0, is_local=True),
+        came(ID_2, "n2", 100.0),
+        came("01HF7YAT03J5H9TKGZ2Q3W8X4H", "older", 20.0, 9),
+        came("01HF7YAT04J5H9TKGZ2Q3W8X4J", "later", 300.0, 1),
+        came("01HF7YAT05J5H9TKGZ2Q3W8X4K", "same-start-older-id", 100.5, 4),
+        came("01HF7YAT06J5H9TKGZ2Q3W8X4M", "same-start-younger-id", 100.5, 6),
+        came("01HF7YAT07J5H9TKGZ2Q3W8X4N", "gone", 300.0, status="left"),
+        came(ID_3, "unwanted", 300.0),
+    ]
+    agent.answer(f"GET {MEMBERS}", {"index": 1, "members": known})
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
+    agent.answer(f"POST {REVOCATIONS}", revocation(ID_3))
+    agent.answer(f"POST {ROTATE}", {"key": "0a0b0c0d"})
+    result = run("peers", "delete", ID_2, "--rotate", "--without", ID_3)
+    assert result.exit_code == 0
+    shown = result.stderr.splitlines()[0]
+    assert "later (01HF7YAT04J5H9TKGZ2Q3W8X4J), same-start-younger-id (01HF7YAT06J5H9TKGZ2Q3W8X4M)" in shown
+    assert "--without" not in result.stderr  # too late for that: this run hands out the key
+    assert not any(name in shown for name in ("older,", "gone", "unwanted", "same-start-older-id", "n1"))
+    assert [(asked.method, asked.path) for asked in agent.asked[1:]] == [
+        ("DELETE", f"{PEERS}/{ID_2}"), ("POST", REVOCATIONS), ("POST", ROTATE),
+    ]  # fmt: skip
+    assert agent.asked[2].body == {"id": ID_3, "revoked": True}
+
+
+def test_peers_delete_without_goes_with_rotate(agent: FakeAgent, run: Run) -> None:
+    """--without needs --rotate."""
+    assert run("peers", "delete", ID_2, "--without", ID_3).exit_code == 2
+    assert run("peers", "delete", ID_2, "--rotate", "--without", "n3").exit_code == 2
+    assert agent.asked == []
+
+
+def test_peers_delete_that_fails_rotates_nothing(agent: FakeAgent, run: Run) -> None:
+    """If the revocation fails, the key is not replaced."""
+    agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"error": "there is no peer of this id", "code": "NOT_FOUND"}, 404)
+    agent.answer(f"GET {REVOCATIONS}", {"revocations": [revocation(ID_3), revocation(ID_2, revoked=False)]})
+    assert run("peers", "delete", ID_2, "--rotate").exit_code == 1
+    assert [asked.method for asked in agent.asked] == ["GET", "DELETE", "GET"]
+
+
+def test_peers_delete_rotates_for_a_revoked_peer(agent: FakeAgent, run: Run) -> None:
+    """The same command replaces the key for a peer that is revoked already, as the first rotation may have failed."""
+    agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"error": "there is no peer of this id", "code": "NOT_FOUND"}, 404)
+    agent.answer(f"GET {REVOCATIONS}", {"revocations": [revocation(ID_2)]})
+    agent.answer(f"POST {ROTATE}", {"key": "0a0b0c0d"})
+    assert run("peers", "delete", ID_2, "--rotate").exit_code == 0
+    assert run("peers", "delete", ID_2).exit_code == 1
+
+
+def test_peers_empty_list_is_a_sentence(agent: FakeAgent, run: Run) -> None:
+    """An empty list is printed as a sentence instead of a table."""
+    agent.answer(f"GET {REVOCATIONS}", {"revocations": []})
+    agent.answer(f"GET {PEERS}", {"peers": []})
+    assert run("peers", "revoked").stdout == "no revocations\n"
+    assert run("peers", "list", "--remote").stdout == "no other peers\n"
+
+
+def test_peers_delete_prints_what_an_incomplete_rotation_left(agent: FakeAgent, run: Run) -> None:
+    """An incomplete rotation is exit code 1 with the agent's sentence on what is left to do."""
+    agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
+    agent.answer(f"POST {ROTATE}", {"error": "n3 did not show the new key", "code": "ROTATION_INCOMPLETE"}, 409)
+    result = run("peers", "delete", ID_2, "--rotate")
+    assert result.exit_code == 1
+    assert "n3 did not show the new key" in result.stderr
+    assert f"{ID_2} is revoked, but the cluster key was not replaced" in result.stderr
+
+
+def test_peers_revoke_and_reinstate_any_id(agent: FakeAgent, run: Run) -> None:
+    """`revoke` and `reinstate` accept any id, on the list or not."""
+    agent.routes[f"POST {REVOCATIONS}"] = lambda asked: Reply(
+        200, json.dumps(revocation(ID_3, asked.body["revoked"])).encode()
+    )
+    assert run("peers", "revoke", ID_3).stdout == f"{ID_3} is revoked\n"
+    assert agent.last().body == {"id": ID_3, "revoked": True}
+    assert "is reinstated" in run("peers", "reinstate", ID_3).stdout
+    assert json.loads(run("peers", "reinstate", ID_3, "--json").stdout)["revoked"] is False
+
+
+def test_peers_revoked_lists_revocations(agent: FakeAgent, run: Run) -> None:
+    """The table has the id, whether it is revoked or reinstated, since when, and by whom."""
+    revocations = [revocation(ID_2), revocation(ID_3, revoked=False)]
+    agent.answer(f"GET {REVOCATIONS}", {"revocations": revocations})
+    head, first, second = run("peers", "revoked").stdout.splitlines()
+    assert head.split() == ["Id", "State", "Since", "By"]
+    assert first.split() == [ID_2, "revoked", "2025-11-13T02:13:21.234Z", ID_1]
+    assert "reinstated" in second
+    assert json.loads(run("peers", "revoked", "--json").stdout) == revocations
+
+
+@pytest.mark.parametrize("answer", [{}, [1], "x", None, {"revocations": 5}, {"revocations": ["x"]}])
+@pytest.mark.parametrize("arguments", [["list"], ["revoked"]])
+def test_peers_answer_of_something_else_is_a_sentence(
+    agent: FakeAgent, run: Run, arguments: list[str], answer: object
+) -> None:
+    """An answer that is no list is one sentence."""
+    agent.answer(f"GET {PEERS}", answer)
+    agent.answer(f"GET {REVOCATIONS}", answer)
+    result = run("peers", *arguments)
+    assert result.exit_code == 1
+    noun = {"list": "peers", "revoked": "revocations"}[arguments[0]]
+    assert f"the response is not a list of {noun}" in result.stderr
+
+
+@pytest.mark.parametrize(
+    "arguments", [["get", ID_2], ["add", "x:1"], ["update", ID_2, "--name", "x"], ["delete", ID_2, "--rotate"]]
+)
+@pytest.mark.parametrize("answer", [[], 5, "x", None])
+def test_peers_one_answer_of_something_else_is_a_sentence(
+    agent: FakeAgent, run: Run, arguments: list[str], answer: object
+) -> None:
+    """An answer that is no peer is one sentence."""
+
+    def reply(asked: Asked) -> Reply:
+        return Reply(200, json.dumps(answer).encode())
+
+    for method, path in (("GET", f"{PEERS}/{ID_2}"), ("POST", PEERS), ("PUT", f"{PEERS}/{ID_2}"),
+                         ("DELETE", f"{PEERS}/{ID_2}"), ("POST", ROTATE)):  # fmt: skip
+        agent.routes[f"{method} {path}"] = reply
+    agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
+    result = run("peers", *arguments)
+    assert result.exit_code == 1
+    assert "is this a Shoal agent?" in result.stderr

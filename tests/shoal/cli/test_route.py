@@ -1,0 +1,41 @@
+"""Routes in an agent's sentences, printed as commands."""
+
+import ast
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from shoal.api.facade.errors import CannotDeleteLocal
+from shoal.api.http.errors import as_problem
+from shoal.cli.session import name_commands
+
+ROOT = Path(__file__).parents[3]
+SPEAKING = ("api/native", "api/peers", "api/facade")
+"""The source of all answers to commands."""
+
+
+def _refusals() -> Iterator[str]:
+    """Yield the constant text of all refusals in the source that name a route."""
+    for file in sorted(file for folder in SPEAKING for file in (ROOT / folder).glob("*.py")):
+        for node in ast.walk(ast.parse(file.read_text())):
+            if isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("Problem", "InvalidRequest"):
+                for part in ast.walk(node):
+                    if isinstance(part, ast.Constant) and isinstance(part.value, str) and "/v1/" in part.value:
+                        yield part.value
+
+
+REFUSALS = sorted({*_refusals(), str(as_problem(CannotDeleteLocal("this is the local peer")))})
+
+
+@pytest.mark.parametrize("sentence", REFUSALS)
+def test_route_that_an_agent_names_is_a_command(sentence: str) -> None:
+    """Every route that a refusal names is replaced by a command."""
+    named = name_commands(sentence)
+    assert "`shoal " in named
+    assert "/v1/" not in named
+
+
+def test_routes_are_named_by_some_refusals() -> None:
+    """The search above finds the refusals that are known to name a route."""
+    assert len(REFUSALS) >= 4

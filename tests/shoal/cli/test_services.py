@@ -1,0 +1,397 @@
+"""`shoal services`: tables, filters, and following changes."""
+
+import json
+import os
+import pty
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from select import select
+from time import monotonic
+from typing import Any
+
+import msgspec
+import pytest
+
+from shoal.cli import output
+from shoal.cli.services import WAIT_S
+from tests.shoal.cli.conftest import Run
+from tests.shoal.cli.fake_agent import ID_1, ID_2, Asked, FakeAgent, Reply
+
+SERVICES = "GET /v1/cluster/services"
+WEB = "GET /v1/cluster/services/web"
+PATIENCE_S = 60.0
+"""For a busy machine; the run takes under a second."""
+
+
+def service(name: str, passing: int = 0, warning: int = 0, critical: int = 0, *tags: str) -> dict[str, Any]:
+    """Return a service as in the agent's answer."""
+    return {"name": name, "tags": list(tags), "instances": passing + warning + critical,
+            "passing": passing, "warning": warning, "critical": critical}  # fmt: skip
+
+
+def check(id: str, status: str, text: str = "") -> dict[str, Any]:
+    """Return a check as in the agent's answer."""
+    return {"id": id, "name": id, "status": status, "notes": "", "output": text, "service_id": "", "kind": "ttl"}
+
+
+def instance(node_id: str, node: str, status: str, *checks: dict[str, Any], **changes: Any) -> dict[str, Any]:
+    """Return an instance as in the agent's answer."""
+    return {"node": node, "node_id": node_id, "address": "10.0.0.1", "port": 80, "id": "web-1", "tags": ["v2"],
+            "meta": {}, "status": status, "checks": list(checks)} | changes  # fmt: skip
+
+
+LISTING = {"index": 7, "services": [service("db", 1), service("web", 2, 0, 1, "v1", "v2"), service("x", 0, 1, 0, "v2")]}
+INSTANCES = {
+    "index": 9,
+    "service": "web",
+    "instances": [
+        instance(ID_1, "n1", "passing", check("serfHealth", "passing")),
+        instance(
+            ID_2,
+            "n2",
+            "critical",
+            check("disk", "warning", "full"),
+            check("service:web-1", "critical", "HTTP GET:\n  500 \x1b[2J"),
+            address="::1",
+            tags=[],
+        ),
+    ],
+}
+
+
+@pytest.fixture
+def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Replace pauses by notes of their lengths."""
+    made: list[float] = []
+    monkeypatch.setattr("shoal.cli.services.sleep", made.append)
+    return made
+
+
+def in_turn(agent: FakeAgent, route: str, *replies: Any) -> None:
+    """Return a route that sends one answer after the other, then interrupts the reader."""
+    left = list(replies)
+
+    def reply(_: Asked) -> Reply:
+        found = left.pop(0)
+        return found if isinstance(found, Reply) else Reply(200, msgspec.json.encode(found))
+
+    agent.routes[route] = reply
+
+
+def interrupt_after(monkeypatch: pytest.MonkeyPatch, count: int) -> list[float]:
+    """Interrupt in place of a pause, and return the lengths of all pauses."""
+    made: list[float] = []
+
+    def pause(seconds: float) -> None:
+        made.append(seconds)
+        if len(made) == count:
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr("shoal.cli.services.sleep", pause)
+    return made
+
+
+def lines_of(text: str) -> list[str]:
+    """Return the lines of a watch without their times."""
+    assert all(re.match(r"\d\d:\d\d:\d\d  ", line) for line in text.splitlines())
+    return [line[10:] for line in text.splitlines()]
+
+
+def test_services_are_rows_with_counts(agent: FakeAgent, run: Run) -> None:
+    """In a pipe each service is one aligned line with its counts, without colours."""
+    agent.answer(SERVICES, LISTING)
+
+    result = run("services")
+
+    assert result.exit_code == 0
+    assert [line.split() for line in result.stdout.splitlines()] == [
+        ["Service", "Instances", "Passing", "Warning", "Critical", "Tags"],
+        ["db", "1", "1", "0", "0"],
+        ["web", "3", "2", "0", "1", "v1,v2"],
+        ["x", "1", "0", "1", "0", "v2"],
+    ]
+    assert "\x1b" not in result.stdout
+
+
+def test_services_of_a_name_are_instances_with_failing_checks(agent: FakeAgent, run: Run) -> None:
+    """Each instance is a line with the output of its worst check, escaped; IPv6 addresses are in brackets."""
+    agent.answer(WEB, INSTANCES)
+
+    result = run("services", "web")
+
+    heading, first, second = result.stdout.splitlines()
+    assert heading.split() == ["Node", "Address", "Id", "Tags", "Status", "Output"]
+    assert first.split() == ["n1", "10.0.0.1:80", "web-1", "v2", "passing"]
+    assert second.split()[:4] == ["n2", "[::1]:80", "web-1", "critical"]
+    assert second.endswith(r"service:web-1: HTTP GET: 500 \x1b[2J (and 1 more)")
+
+
+def test_services_output_is_one_bounded_line(agent: FakeAgent, run: Run) -> None:
+    """Long output is cut, a check without output shows its status, and port 0 is left out."""
+    long = instance(ID_1, "n1", "critical", check("a", "critical", "x\n" * 4_000), port=0)
+    silent = instance(ID_2, "n2", "warning", check("b", "warning"))
+    agent.answer(WEB, {"index": 1, "service": "web", "instances": [long, silent]})
+
+    _, first, second = run("services", "web").stdout.splitlines()
+
+    assert len(first) < 260
+    assert first.endswith("...")
+    assert " 10.0.0.1 " in first
+    assert second.endswith("b: warning")
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ([], ["db", "web", "x"]),
+        (["--tag", "v2"], ["web", "x"]),
+        (["--tag", "v2", "--tag", "v1"], ["web"]),
+        (["--passing"], ["db", "web"]),
+        (["--passing", "--tag", "v2"], ["web"]),
+        (["--tag", "v3"], []),
+    ],
+)
+def test_services_filters_narrow_the_list(agent: FakeAgent, run: Run, flags: list[str], expected: list[str]) -> None:
+    """Services need all tags, and with --passing a passing instance; --json prints those as received."""
+    agent.answer(SERVICES, LISTING)
+
+    found = json.loads(run("services", "--json", *flags).stdout)
+
+    assert found == [one for one in LISTING["services"] if one["name"] in expected]  # type: ignore[attr-defined]
+
+
+def test_services_of_a_name_lets_the_agent_filter(agent: FakeAgent, run: Run) -> None:
+    """Tags and --passing are sent in the query, and the name as one segment of the path."""
+    agent.routes["GET /v1/cluster/services/a%2Fb%20c"] = Reply(200, msgspec.json.encode(INSTANCES))
+
+    result = run("services", "a/b c", "--tag", "v1", "--tag", "v 2", "--passing", "--json")
+
+    assert json.loads(result.stdout) == INSTANCES["instances"]
+    assert agent.last().params == [("tag", "v1"), ("tag", "v 2"), ("passing", "true")]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "sentence"),
+    [
+        ([], "no services are registered"),
+        (["--passing"], "no services match"),
+        (["web", "--tag", "a"], "no instances of web match"),
+    ],
+)
+def test_services_without_a_row_is_a_sentence(agent: FakeAgent, run: Run, arguments: list[str], sentence: str) -> None:
+    """If there is no row, a sentence is on stderr, and with --json an empty list on stdout."""
+    agent.answer(SERVICES, {"index": 1, "services": []})
+    agent.routes[WEB] = lambda asked: Reply(
+        200, msgspec.json.encode(INSTANCES | ({"instances": []} if asked.params else {}))
+    )
+
+    result = run("services", *arguments)
+
+    assert (result.exit_code, result.stdout, result.stderr) == (0, "", f"shoal: {sentence}\n")
+    assert json.loads(run("services", *arguments, "--json").stdout) == []
+
+
+@pytest.mark.parametrize("flags", [[], ["--tag", "a"], ["--passing"]])
+def test_services_of_an_unknown_name_is_a_failure(agent: FakeAgent, run: Run, flags: list[str]) -> None:
+    """An unknown service is exit code 1 with the command that lists them, and with --json an empty list as well."""
+    agent.answer(WEB, {"index": 1, "service": "web", "instances": []})
+
+    plain, as_json = run("services", "web", *flags), run("services", "web", *flags, "--json")
+
+    assert (plain.exit_code, plain.stdout) == (1, "")
+    assert plain.stderr == as_json.stderr == "shoal: no service is named 'web': `shoal services` lists them\n"
+    assert (as_json.exit_code, json.loads(as_json.stdout)) == (1, [])
+
+
+@pytest.mark.parametrize("answer", [[], {}, {"index": 1}, {"index": 1, "services": [{"name": 5}]}, {"index": "x"}])
+@pytest.mark.parametrize("flags", [[], ["--watch"]])
+def test_services_refuses_other_answers(agent: FakeAgent, run: Run, answer: Any, flags: list[str]) -> None:
+    """An answer that is no list of services is one sentence with exit code 1."""
+    agent.answer(SERVICES, answer)
+
+    result = run("services", *flags)
+
+    assert result.exit_code == 1
+    assert "the response is not a list of services" in result.stderr
+    assert result.stdout == ""
+
+
+@pytest.mark.parametrize("arguments", [[""], ["web", "db"], ["--tag"]])
+def test_services_usage_errors_exit_2_before_asking(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
+    """An empty name, two names, or a flag without its value is a usage error, and no request is made."""
+    assert run("services", *arguments).exit_code == 2
+    assert agent.asked == []
+
+
+def test_services_on_a_terminal_is_coloured(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a terminal statuses are coloured, and counts above 0."""
+    monkeypatch.setattr(output, "is_terminal", lambda: True)
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    monkeypatch.setenv("COLUMNS", "120")
+    agent.answer(SERVICES, {"index": 1, "services": [service("web", 2, 0, 4)]})
+    agent.answer(WEB, INSTANCES)
+
+    listed, instances = run("services").stdout, run("services", "web").stdout
+
+    assert "\x1b[32m2" in listed
+    assert "\x1b[31m4" in listed
+    assert "\x1b[33m0" not in listed
+    assert "\x1b[31mcritical" in instances
+    assert "\x1b[2J" not in instances
+
+
+def test_watch_prints_rows_that_changed(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """--watch prints all rows, then those that changed or are gone, and an empty list once."""
+    later = {"index": 8, "services": [service("db", 1), service("web", 3, 0, 0, "v1")]}
+    in_turn(agent, SERVICES, LISTING, LISTING, later, {"index": 9, "services": []}, {"index": 10, "services": []})
+    interrupt_after(monkeypatch, 5)
+
+    result = run("services", "--watch")
+
+    assert lines_of(result.stdout) == [
+        "db  1 instance  1 passing  0 warning  0 critical",
+        "web  3 instances  2 passing  0 warning  1 critical  v1,v2",
+        "x  1 instance  0 passing  1 warning  0 critical  v2",
+        "web  3 instances  3 passing  0 warning  0 critical  v1",
+        "x  1 instance  0 passing  1 warning  0 critical  v2  gone",
+        "db  1 instance  1 passing  0 warning  0 critical  gone",
+        "web  3 instances  3 passing  0 warning  0 critical  v1  gone",
+        "no services are registered",
+    ]
+    assert (result.exit_code, result.stderr) == (130, "")
+
+
+def test_watch_waits_at_the_agent_for_what_comes_next(
+    agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first request is answered at once, and each later one waits for a change after the index shown."""
+    in_turn(agent, WEB, INSTANCES, INSTANCES, INSTANCES | {"index": 12}, INSTANCES)
+    interrupt_after(monkeypatch, 4)
+
+    run("services", "web", "--tag", "v1", "--watch")
+
+    assert [asked.params for asked in agent.asked] == [
+        [("tag", "v1")],
+        *([("tag", "v1"), ("index", index), ("wait", f"{WAIT_S}s")] for index in ("9", "9", "12")),
+    ]
+
+
+def test_watch_pauses_longer_without_news(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An agent that answers at once is asked at most four times a second, without changes once a second."""
+    made = interrupt_after(monkeypatch, 3)
+    in_turn(agent, SERVICES, LISTING, LISTING, LISTING | {"index": 8})
+
+    run("services", "--watch")
+
+    assert made == [0.25, 1.0, 0.25]
+
+
+def test_watch_json_is_a_line_each(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With --json each new list is one line with its index, filtered as without --watch."""
+    in_turn(agent, SERVICES, LISTING, LISTING | {"index": 8})
+    interrupt_after(monkeypatch, 2)
+
+    lines = run("services", "--watch", "--json", "--tag", "v1").stdout.splitlines()
+
+    web = [LISTING["services"][1]]  # type: ignore[index]
+    assert [json.loads(line) for line in lines] == [{"index": 7, "services": web}, {"index": 8, "services": web}]
+
+
+def test_watch_finds_the_agent_again(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a lost connection it retries with growing pauses, and without an index, as the agent may have restarted."""
+    in_turn(agent, SERVICES, LISTING, LISTING | {"index": 3})
+    interrupt_after(monkeypatch, 4)
+    asked = agent.routes[SERVICES]
+    assert callable(asked)
+    calls: list[int] = []
+
+    def drop_two(one: Asked) -> Reply:
+        calls.append(1)
+        if len(calls) in (2, 3):
+            raise TimeoutError  # at which the server ends the connection without an answer
+        return asked(one)
+
+    agent.routes[SERVICES] = drop_two
+
+    result = run("services", "--watch")
+
+    assert "trying again in 1 s" in result.stderr
+    assert "trying again in 2 s" in result.stderr
+    assert [len(one.params) for one in agent.asked] == [0, 2, 0, 0]
+    assert "Traceback" not in result.stderr
+    assert result.exit_code == 130
+
+
+def test_watch_ends_where_nothing_listens(run: Run, closed_address: str) -> None:
+    """If the first request fails, the command ends instead of retrying."""
+    result = run("services", "--watch", "--http", closed_address)
+
+    assert result.exit_code == 1
+    assert "nothing is listening" in result.stderr
+
+
+def test_watch_ends_when_the_agent_refuses(agent: FakeAgent, run: Run, pauses: list[float]) -> None:
+    """A refused request ends the command instead of being repeated."""
+    in_turn(agent, SERVICES, LISTING, Reply(403, b"Permission denied", "text/plain"))
+
+    result = run("services", "--watch")
+
+    assert result.exit_code == 1
+    assert "requires a token" in result.stderr
+    assert pauses == [0.25]
+
+
+@pytest.fixture
+def terminal() -> Iterator[tuple[int, int]]:
+    """Open a pseudo-terminal."""
+    reading, writing = pty.openpty()
+    yield reading, writing
+    os.close(reading)
+
+
+def test_watch_on_a_terminal_is_drawn_again_until_ctrl_c(agent: FakeAgent, terminal: tuple[int, int]) -> None:
+    """On a terminal the table is redrawn in place, and Ctrl-C leaves it with the cursor visible."""
+    reading, writing = terminal
+    in_turn(agent, SERVICES, LISTING, {"index": 8, "services": [service("later", 5)]}, Reply(holds=True))
+    environ = os.environ | {"SHOAL_HTTP_ADDR": agent.url, "TERM": "xterm", "COLUMNS": "120", "LINES": "40"}
+    command = [sys.executable, "-m", "shoal", "services", "--watch", "--token", "t"]
+    process = subprocess.Popen(
+        command, cwd=Path(__file__).parents[3], env=environ, stdout=writing, stderr=writing, start_new_session=True
+    )
+    os.close(writing)
+    try:
+        text = _read_until(reading, "", r"later.*Ctrl-C")
+        process.send_signal(signal.SIGINT)
+        assert process.wait(PATIENCE_S) == 130
+        text = _read_rest(reading, text)
+    finally:
+        if process.poll() is None:
+            process.kill()
+            process.wait()
+
+    assert "web" in text.partition("later")[0]
+    assert text.rindex("\x1b[?25h") > text.rindex("\x1b[?25l")
+    assert "Traceback" not in text
+
+
+def _read_until(reading: int, text: str, pattern: str) -> str:
+    deadline = monotonic() + PATIENCE_S
+    while not re.search(pattern, text, re.DOTALL):
+        ready, _, _ = select([reading], [], [], max(0.0, deadline - monotonic()))
+        assert ready, f"{pattern!r} is not in {text!r}"
+        text += os.read(reading, 65_536).decode()
+    return text
+
+
+def _read_rest(reading: int, text: str) -> str:
+    while select([reading], [], [], 0.2)[0]:
+        try:
+            piece = os.read(reading, 65_536)
+        except OSError:  # the end of a terminal whose other end is closed
+            break
+        text += piece.decode()
+    return text

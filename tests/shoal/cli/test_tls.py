@@ -1,0 +1,90 @@
+"""HTTPS and HTTP mixed up, and certificates that this machine does not trust."""
+
+import ssl
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.certificate import make_certificate
+from tests.shoal.cli.conftest import Run
+from tests.shoal.cli.fake_agent import FakeAgent, serve, three_members
+
+
+@contextmanager
+def _serve_tls(folder: Path, names: str, *, asks_clients: bool = False) -> Iterator[tuple[str, str]]:
+    """Serve a member list by TLS, to clients of the same certificate alone or to all; yield URL and certificate."""
+    certificate, key = make_certificate(folder, names)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    if asks_clients:
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.load_verify_locations(certificate)
+    with serve(context) as agent:
+        agent.answer("GET /v1/cluster/members", three_members())
+        yield agent.url, str(certificate)
+
+
+@pytest.fixture(scope="module")
+def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str]]:
+    """Serve with a certificate for the requested address."""
+    with _serve_tls(tmp_path_factory.mktemp("secure"), "IP:127.0.0.1") as served:
+        yield served
+
+
+def test_tls_certificate_of_a_private_authority_is_trusted_by_its_file(
+    run: Run, secure: tuple[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An untrusted certificate is refused with a hint to --ca-file, and accepted with it or SHOAL_CA_FILE."""
+    url, certificate = secure
+    refused = run("members", "--http", url)
+    assert refused.exit_code == 1
+    assert refused.stderr == (
+        f"shoal: the certificate of {url} is signed by an authority that this machine does not trust: name its "
+        "authority's certificate with --ca-file FILE or SHOAL_CA_FILE\n"
+    )
+    assert "n2" in run("members", "--http", url, "--ca-file", certificate).stdout
+    monkeypatch.setenv("SHOAL_CA_FILE", certificate)
+    assert "n2" in run("members", "--http", url).stdout
+
+
+def test_tls_wrong_scheme_is_refused(run: Run, secure: tuple[str, str], agent: FakeAgent) -> None:
+    """http:// to a TLS port, and https:// to a plain one, are refused with the scheme to use."""
+    url, _ = secure
+    plain = url.replace("https", "http")
+    assert run("members", "--http", plain).stderr == f"shoal: {plain} speaks TLS: use https:// instead of http://\n"
+    wrong = agent.url.replace("http", "https")
+    assert run("members", "--http", wrong).stderr == (
+        f"shoal: {wrong} does not speak TLS: use http:// instead of https://\n"
+    )
+
+
+def test_tls_certificate_for_another_name_is_refused(run: Run, tmp_path: Path) -> None:
+    """A trusted certificate for another name is refused with that reason."""
+    with _serve_tls(tmp_path, "DNS:n1.example") as (url, certificate):
+        result = run("members", "--http", url, "--ca-file", certificate)
+    assert result.exit_code == 1
+    assert "is for another name: call the agent by one that the certificate has" in result.stderr
+
+
+def test_tls_client_certificate_is_shown(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An agent that asks for a certificate gets that of --client-cert and --client-key, or of their variables."""
+    with _serve_tls(tmp_path, "IP:127.0.0.1", asks_clients=True) as (url, certificate):
+        monkeypatch.setenv("SHOAL_CA_FILE", certificate)
+        key = str(tmp_path / "key.pem")
+        assert run("members", "--http", url).exit_code == 1
+        assert "n2" in run("members", "--http", url, "--client-cert", certificate, "--client-key", key).stdout
+        both = tmp_path / "both.pem"
+        both.write_text(Path(certificate).read_text() + Path(key).read_text())
+        both.chmod(0o600)
+        assert "n2" in run("members", "--http", url, "--client-cert", str(both)).stdout
+        monkeypatch.setenv("SHOAL_CLIENT_CERT", certificate)
+        monkeypatch.setenv("SHOAL_CLIENT_KEY", key)
+        assert "n2" in run("members", "--http", url).stdout
+
+
+def test_tls_client_key_alone_is_refused(run: Run, secure: tuple[str, str]) -> None:
+    """--client-key without --client-cert is refused before a request is made."""
+    result = run("members", "--http", secure[0], "--client-key", "key.pem")
+    assert result.stderr == "shoal: --client-key requires --client-cert\n"

@@ -1,0 +1,350 @@
+"""A node in programs on asyncio and on threads: what they read, ask and follow, and what cannot disturb the others."""
+
+import asyncio
+import os
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import shoal
+from shoal import aio, blocking
+from shoal.embedding.change import HELD_MAX, Lost, MemberChange, Subscription
+from shoal.embedding.member import Member
+from shoal.node.storage.key_file import write_key_file
+from shoal.ring import Ring
+
+pytestmark = pytest.mark.end_to_end
+
+SOON_S = 20.0
+PAUSED_S = 4.0
+"""Longer than a suspicion among two lasts in the local profile."""
+
+
+@pytest.fixture
+def make_config(tmp_path: Path) -> Callable[..., shoal.Config]:
+    """Return a function that makes the configuration of a node in one cluster."""
+    write_key_file(tmp_path / "cluster.key")
+
+    def make(name: str, *join: str, **settings: Any) -> shoal.Config:
+        return shoal.Config.local(
+            name=name, bind="127.0.0.1:0", join=list(join), key_file=tmp_path / "cluster.key",
+            data_dir=tmp_path / name, **settings,
+        )  # fmt: skip
+
+    return make
+
+
+@pytest.fixture
+def seed(make_config: Callable[..., shoal.Config]) -> Iterator[blocking.Cluster]:
+    """Run a first node."""
+    with blocking.Cluster(make_config("seed")) as cluster:
+        yield cluster
+
+
+def run(main: Callable[[], Awaitable[None]]) -> None:
+    """Run a test's program on asyncio, for so long at most."""
+
+    async def bounded() -> None:
+        async with asyncio.timeout(2 * SOON_S):
+            await main()
+
+    asyncio.run(bounded())
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    """Wait until a condition holds."""
+    deadline = time.monotonic() + SOON_S
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
+
+
+def test_asyncio_program_has_the_whole_surface(
+    seed: blocking.Cluster, make_config: Callable[..., shoal.Config]
+) -> None:
+    """A program on asyncio joins, reads members, changes tags, offers a service, follows the changes, and leaves."""
+
+    async def main() -> None:
+        async with aio.Cluster(make_config("a", seed.local.address)) as cluster:
+            await cluster.joined()
+            assert {member.name for member in cluster.members(shoal.Status.ALIVE)} == {"seed", "a"}
+            changes = cluster.watch()
+            assert await cluster.set_tags({"role": "web"}) == {"role": "web"}
+            change = await anext(changes)
+            assert isinstance(change, MemberChange)
+            assert change.kind is shoal.ChangeKind.UPDATE
+            assert change.old is not None
+            assert (dict(change.old.tags), dict(change.member.tags)) == ({}, {"role": "web"})
+            await cluster.publish(shoal.Service("web", "web", port=80), [shoal.CheckDefinition(ttl_s=60.0)])
+            (instance,) = await cluster.services("web")
+            assert (instance.address, instance.status) == ("127.0.0.1:80", shoal.CheckStatus.CRITICAL)
+            wait_until(lambda: seed.services("web"))
+            assert await cluster.withdraw("web")
+            assert await cluster.services("web") == []
+            assert await cluster.ask(lambda node: node.set_tags({}, ["role"])) == {}
+
+    run(main)
+    wait_until(lambda: [member.name for member in seed.members(shoal.Status.LEFT)] == ["a"])
+
+
+def test_handler_that_sleeps_makes_nobody_suspect(
+    seed: blocking.Cluster, make_config: Callable[..., shoal.Config]
+) -> None:
+    """While the loop of a program stands still for seconds, its node answers the others."""
+    changes = seed.watch(timeout=SOON_S)
+
+    async def main() -> None:
+        async with aio.Cluster(make_config("a", seed.local.address)) as cluster:
+            await cluster.joined()
+            time.sleep(PAUSED_S)
+
+    run(main)
+    seen = []
+    for change in changes:
+        assert isinstance(change, MemberChange)
+        seen.append(change.kind)
+        if change.kind is shoal.ChangeKind.LEAVE:
+            break
+    assert seen == [shoal.ChangeKind.JOIN, shoal.ChangeKind.LEAVE]
+
+
+def test_workers_need_no_directory(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
+    """Processes without a past get a data directory that is gone with them, though their configurations are equal."""
+    config = make_config("worker", seed.local.address)
+    with blocking.Cluster(config, is_temporary=True) as one, blocking.Cluster(config, is_temporary=True) as other:
+        one.joined()
+        other.joined()
+        wait_until(lambda: len(seed.members(shoal.Status.ALIVE)) == 3)
+        assert one.local.id != other.local.id
+    assert not config.data_dir.exists()
+
+
+def test_joined_says_what_is_missing(make_config: Callable[..., shoal.Config], closed_address: str) -> None:
+    """A node whose seed does not answer says so after its time; one without seeds is the first, and does not wait."""
+    with blocking.Cluster(make_config("first")) as first:
+        first.joined(timeout=0.0)
+    alone = blocking.Cluster(make_config("a", closed_address))
+    with alone, pytest.raises(TimeoutError, match=closed_address):
+        alone.joined(timeout=0.5)
+
+
+def test_errors_are_those_of_the_node(make_config: Callable[..., shoal.Config], seed: blocking.Cluster) -> None:
+    """What a node refuses is raised where it was asked for, with the same classes, and the cluster goes on."""
+    with pytest.raises(shoal.InvalidRequest, match="--region"):
+        seed.set_tags({"region": "x"})
+    with pytest.raises(shoal.StoreError, match="in use"):
+        blocking.Cluster(make_config("seed")).start()
+    assert [member.name for member in seed.members()] == ["seed"]
+
+
+@pytest.mark.parametrize("call", [aio.Cluster.members, blocking.Cluster.members])
+def test_cluster_that_does_not_run_says_so(
+    make_config: Callable[..., shoal.Config], call: Callable[[Any], object]
+) -> None:
+    """Before its start and after its end a cluster is no list of members, but a sentence."""
+    cluster = blocking.Cluster(make_config("a"))
+    with pytest.raises(shoal.NodeEnded, match="not started"):
+        call(cluster)
+    cluster.start()
+    cluster.close()
+    cluster.close()
+    with pytest.raises(shoal.NodeEnded, match="closed"):
+        call(cluster)
+    with pytest.raises(RuntimeError, match="another one"):
+        cluster.start()
+
+
+def test_forked_process_is_refused_in_words(seed: blocking.Cluster) -> None:
+    """A child that was forked after the start has no part in the cluster, and its end does not touch the node."""
+    reading, writing = os.pipe()
+    pid = os.fork()
+    if pid == 0:
+        try:
+            seed.members()
+        except shoal.NodeEnded as refused:
+            os.write(writing, str(refused).encode())
+        seed.close()
+        os._exit(0)
+    os.waitpid(pid, 0)
+    assert b"after the fork" in os.read(reading, 1_000)
+    assert seed.local.name == "seed"
+
+
+def test_cancelled_question_is_cancelled_in_the_node(seed: blocking.Cluster) -> None:
+    """A task that is cancelled while it waits for the node ends there, too."""
+    begun, ended = threading.Event(), threading.Event()
+
+    async def wait_for_ever(node: shoal.Node) -> None:
+        try:
+            begun.set()
+            await node.ending.wait()
+        finally:
+            ended.set()
+
+    future = seed._engine.submit(wait_for_ever)
+    assert begun.wait(SOON_S)
+    future.cancel()
+    assert ended.wait(SOON_S)
+
+
+def test_question_that_waits_at_the_end_is_answered(make_config: Callable[..., shoal.Config]) -> None:
+    """A thread that waits for the node when another closes it gets an error, and does not wait for ever."""
+    cluster = blocking.Cluster(make_config("a")).start()
+    future = cluster._engine.submit(lambda node: node.ending.wait())
+    changes = cluster.watch()
+    cluster.close()
+    with pytest.raises(shoal.NodeEnded):
+        future.result(SOON_S)
+    assert list(changes) == []
+
+
+def test_node_that_left_and_returned_is_in_its_own_ring(
+    seed: blocking.Cluster, make_config: Callable[..., shoal.Config]
+) -> None:
+    """A node sees its own leave and return, so that its ring is that of the others."""
+    with blocking.Cluster(make_config("a", seed.local.address)) as cluster:
+        cluster.joined()
+        cluster.leave()
+        assert [member.name for member in cluster.members(shoal.Status.LEFT)] == ["a"]
+        cluster.join([seed.local.address])
+        assert cluster.local.status is shoal.Status.ALIVE
+        wait_until(lambda: len(Ring(seed).members()) == len(Ring(cluster).members()) == 2)
+
+
+def test_ring_of_a_lone_node_reports_its_leave(seed: blocking.Cluster) -> None:
+    """No member event accompanies this leave, and yet every key loses its owner."""
+    moves, events = Ring(seed).watch(), seed.watch(timeout=0)
+    seed.leave()
+    timer = threading.Timer(SOON_S, seed.close)  # ends the iterator if nothing is reported
+    timer.start()
+    move = next(moves)
+    timer.cancel()
+    assert (len(move.before), len(move.after)) == (1, 0)
+    assert next(events) is None
+
+
+def test_pruned_member_ends_as_left(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
+    """A failed member that goes from the list at once is a change like another leave."""
+    gone = blocking.Cluster(make_config("a", seed.local.address)).start()
+    gone.joined()
+    gone.close()
+    wait_until(lambda: seed.members(shoal.Status.FAILED))
+    changes = seed.watch(timeout=SOON_S)
+    seed.ask(lambda node: node.force_leave("a", prune=True))
+    change = next(changes)
+    assert isinstance(change, MemberChange)
+    assert (change.member.name, change.member.status) == ("a", shoal.Status.LEFT)
+
+
+def test_start_that_is_cancelled_stops_the_node(make_config: Callable[..., shoal.Config]) -> None:
+    """A task that is cancelled while its cluster starts leaves no member behind."""
+    cluster = aio.Cluster(make_config("a"))
+
+    async def main() -> None:
+        starting = asyncio.create_task(cluster.start())
+        await asyncio.sleep(0)
+        wait_until(cluster._engine._started.done)  # the loop is busy while the node comes up
+        starting.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await starting
+
+    run(main)
+    with pytest.raises(shoal.NodeEnded, match="closed"):
+        cluster.members()
+
+
+def test_child_that_ends_leaves_the_data_directory(make_config: Callable[..., shoal.Config]) -> None:
+    """A process that was forked from one with a temporary cluster ends without removing its files."""
+    with blocking.Cluster(make_config("a"), is_temporary=True) as cluster:
+        directory = cluster.read(lambda node: node.config.data_dir)
+        child = subprocess.run(
+            [sys.executable, "-c", FORKS, str(make_config("b").key_file)], capture_output=True, text=True, check=False
+        )
+        assert child.stdout == "True\n", child.stderr
+    assert not directory.exists()
+
+
+FORKS = """
+import os, sys
+import shoal
+from shoal import blocking
+
+config = shoal.Config.local(name="b", bind="127.0.0.1:0", key_file=sys.argv[1])
+with blocking.Cluster(config, is_temporary=True) as cluster:
+    directory = cluster.read(lambda node: node.config.data_dir)
+    if os.fork() == 0:
+        sys.exit()  # with all that is done at the end of a program
+    os.wait()
+    print(directory.exists())
+"""
+
+
+def test_directory_of_a_killed_process_is_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A process that was killed leaves its node's keys behind; the next temporary node removes them, and no others."""
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    code = (
+        "import os, shoal; from shoal import blocking; config = shoal.Config.local(bind='127.0.0.1:0')\n"
+        "blocking.Cluster(config, is_temporary=True).start(); os.kill(os.getpid(), 9)"
+    )
+    environ = os.environ | {"TMPDIR": str(tmp_path)}
+    subprocess.run([sys.executable, "-c", code], env=environ, check=False)
+    (left,) = tmp_path.glob("shoal-*")
+    config = shoal.Config.local(bind="127.0.0.1:0")
+    with blocking.Cluster(config, is_temporary=True) as running:
+        assert left.exists(), "it is too young to tell"
+        for directory in tmp_path.glob("shoal-*"):
+            os.utime(directory, (0, 0))
+        with blocking.Cluster(config, is_temporary=True):
+            assert not left.exists()
+            assert running.read(lambda node: node.config.data_dir).exists()
+
+
+def test_node_is_not_asked_in_its_own_thread(seed: blocking.Cluster) -> None:
+    """A function that runs in the node's thread and waits for the node would wait for ever, and is refused."""
+    with pytest.raises(RuntimeError, match="own thread"):
+        seed.read(lambda node: seed.services("web"))
+
+
+def test_join_that_nobody_answers_raises(seed: blocking.Cluster, closed_address: str) -> None:
+    """A join through dead addresses alone is an error with the reasons."""
+    with pytest.raises(ConnectionError, match=closed_address):
+        seed.join([closed_address])
+
+
+def test_slow_reader_loses_the_oldest_and_how_many() -> None:
+    """A reader that is behind by more than is held gets first how many are lost, then the newest in their order."""
+    subscription = Subscription(lambda: None)
+    member = Member("id", "a", "", shoal.Status.ALIVE, {}, 0, 0, "", "", 0.0, False)
+    for _ in range(HELD_MAX + 7):
+        subscription.add(MemberChange(shoal.ChangeKind.UPDATE, member, member))
+    assert subscription.take() == Lost(7)
+    assert [subscription.take() for _ in range(HELD_MAX + 1)].count(None) == 1
+    subscription.add(MemberChange(shoal.ChangeKind.UPDATE, member, member))
+    subscription.lose(1)
+    assert (subscription.take(), subscription.take()) == (Lost(2), None)
+
+
+def test_watch_reports_services_and_checks_only_on_request(seed, make_config):
+    """A reader that asks for them sees another member's registration; a default reader sees only members."""
+    members, services = seed.watch(0.0), seed.watch(SOON_S, kinds=["service"])
+    checks = seed.watch(SOON_S, kinds="check")
+    with blocking.Cluster(make_config("other", seed.local.address)) as other:
+        other.joined()
+        other.publish(shoal.Service("web", "web", port=80), [shoal.CheckDefinition(id="up", name="up", ttl_s=60.0)])
+        registered = next(services)
+        assert (registered.kind, registered.node) == (shoal.ServiceChangeKind.REGISTERED, "other")
+        assert registered.service.port == 80
+        change = next(change for change in checks if change is None or change.check.id == "up")
+        assert (change.previous, change.status) == (None, shoal.CheckStatus.CRITICAL)
+        other.withdraw("web")
+        assert next(services).kind is shoal.ServiceChangeKind.DEREGISTERED
+    assert {type(change) for change in iter(members.__next__, None)} == {MemberChange}
+    with pytest.raises(shoal.InvalidRequest):
+        seed.watch(kinds="nothing")

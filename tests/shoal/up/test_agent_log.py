@@ -1,0 +1,33 @@
+"""An agent's log is read while it is written, line by line."""
+
+import json
+from pathlib import Path
+
+from shoal.up.agent_log import AgentLog
+
+
+def _line(name: str) -> str:
+    return json.dumps({"time": "2026-01-01T00:00:01.250Z", "event": "member-failed", "name": name})
+
+
+def test_log_is_read_on_from_the_last_complete_line(tmp_path: Path) -> None:
+    """Half a line waits for its end; what is no JSON object is skipped."""
+    path = tmp_path / "n1.log"
+    path.write_text(f"Traceback (most recent call last):\n{_line('n3')}\n{_line('n4')[:20]}")
+    log = AgentLog(path)
+    assert [entry["name"] for entry in log.latest()] == ["n3"]
+    with path.open("a") as file:
+        file.write(_line("n4")[20:] + "\n")
+    assert [entry["name"] for entry in log.latest()] == ["n3", "n4"]
+
+
+def test_entries_of_the_latest_process_begin_where_it_was_started(tmp_path: Path) -> None:
+    """A line that a killed process did not complete does not spoil the first one of the next process."""
+    path = tmp_path / "n1.log"
+    path.write_text(f"{_line('n3')}\n{_line('n4')[:20]}")
+    log = AgentLog(path)
+    log.begin_process()
+    with path.open("a") as file:
+        file.write(_line("n5") + "\n")
+    assert [entry["name"] for entry in log.latest()] == ["n5"]
+    assert [entry["name"] for entry in log.all()] == ["n3", "n5"]

@@ -1,0 +1,119 @@
+"""Command lines of `shoal` that are forked from a process with everything imported."""
+
+import os
+import resource
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import IO
+
+import pytest
+
+from shoal.node.process import parent_death
+from shoal.node.version import VERSION
+from shoal.up.forked_process import ForkedProcess, ForkServer, fork_server
+from tests.shoal.cli.fake_node import is_running, wait_for_end
+
+pytestmark = [
+    pytest.mark.end_to_end,
+    pytest.mark.skipif(sys.platform != "linux", reason="only Linux's libraries are known to outlive a fork"),
+]
+
+END_TIMEOUT_S = 60.0
+LISTENING = b'"listening"'
+
+DRAWING_CHILDREN = """
+import os, socket, sys
+from random import Random
+from shoal.up.fork_server import serve
+held = Random(5)
+order = serve(socket.socket(fileno=os.dup(0)))
+if order is not None:
+    print(held.random())
+"""
+"""A server whose children print a random number of a generator that existed before them."""
+
+
+@pytest.fixture
+def output() -> Iterator[IO[bytes]]:
+    """Open a file for the output of a process."""
+    with tempfile.TemporaryFile() as file:
+        yield file
+
+
+def _environ() -> dict[str, str]:
+    return {**os.environ, parent_death.VARIABLE: str(os.getpid())}
+
+
+def _start_agent(server: ForkServer, directory: Path) -> ForkedProcess:
+    """Start an agent without HTTP, and wait until it listens."""
+    words = ["agent", "--http", "off", "--bind", "127.0.0.1:0", "--data-dir", str(directory / "data"), "--log-json"]
+    with (directory / "log").open("wb") as log:
+        process = server.start(words, stdout=log, stderr=log, env=_environ())
+    while LISTENING not in (directory / "log").read_bytes():
+        assert process.poll() is None, (directory / "log").read_text()
+        with pytest.raises(subprocess.TimeoutExpired):
+            process.wait(0.02)
+    return process
+
+
+@pytest.mark.parametrize(("word", "code", "text"), [("version", 0, VERSION), ("nonsense", 2, "no command 'nonsense'")])
+def test_forked_command_prints_and_ends_as_an_executed_one(output: IO[bytes], word: str, code: int, text: str) -> None:
+    """A forked command has the same output, errors and exit code as one started by exec."""
+    process = fork_server().start([word], stdout=output, stderr=output, env=_environ())
+    assert (process.wait(END_TIMEOUT_S), process.poll(), process.returncode) == (code, code, code)
+    output.seek(0)
+    printed = output.read().decode()
+    assert text in printed
+    executed = subprocess.run([sys.executable, "-m", "shoal", word], capture_output=True, text=True, check=False)
+    assert printed == executed.stdout + executed.stderr
+
+
+def test_forked_agent_shows_its_own_command_line_and_limits(tmp_path: Path) -> None:
+    """A forked agent has its own command line in `ps`, and the limit of open files of its starter."""
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limits[0] - 1, limits[1]))
+    try:
+        process = _start_agent(fork_server(), tmp_path)
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    try:
+        shown = Path(f"/proc/{process.pid}/cmdline").read_text().rstrip("\0").split("\0")
+        assert shown[:6] == [sys.executable, "-m", "shoal", "agent", "--http", "off"]
+        assert shown[-1] == "--log-json"
+        assert resource.prlimit(process.pid, resource.RLIMIT_NOFILE) == (limits[0] - 1, limits[1])
+        assert os.getpgid(process.pid) == process.pid
+    finally:
+        process.kill()
+    assert process.wait(END_TIMEOUT_S) == -signal.SIGKILL
+    process.kill()  # the process is gone
+
+
+def test_forked_agents_end_with_their_server(tmp_path: Path, output: IO[bytes]) -> None:
+    """When the starting process is killed, the fork server and its agents end."""
+    server = ForkServer()
+    process = _start_agent(server, tmp_path)
+    assert is_running(process.pid)
+    server.close()
+    assert process.wait(END_TIMEOUT_S) == -signal.SIGKILL
+    wait_for_end(process.pid)
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        server.start(["version"], stdout=output, stderr=output, env={})
+
+
+def test_forked_processes_draw_their_own_random_numbers(output: IO[bytes], monkeypatch: pytest.MonkeyPatch) -> None:
+    """Random generators that modules created at import are seeded again in each child."""
+    popen = subprocess.Popen
+    monkeypatch.setattr(
+        subprocess, "Popen", lambda command, **how: popen([sys.executable, "-c", DRAWING_CHILDREN, command[-1]], **how)
+    )
+    server = ForkServer()
+    monkeypatch.undo()
+    for _ in range(3):
+        assert server.start([], stdout=output, stderr=output, env=_environ()).wait(END_TIMEOUT_S) == 0
+    server.close()
+    output.seek(0)
+    assert len(set(output.read().split())) == 3
