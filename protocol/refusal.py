@@ -59,26 +59,27 @@ class Refusal(Enum):
 
 _SENTENCES = {
     Refusal.VERSION: (
-        "the peer has no protocol version in common with this node: upgrade the older of the two; or what answers "
-        "there is no member"
+        "the peer has no protocol version in common with this node: upgrade the older of the two, or check that the "
+        "address belongs to a member"
     ),
     Refusal.UNKNOWN_KEY: (
-        "the peer does not hold this node's cluster key, which is another cluster's or was retired: start this node "
-        "with a copy of the peer's `cluster.key` (`shoal agent --key-file FILE`); or what answers there is no member"
+        "the peer does not have this node's cluster key, which was retired or belongs to another cluster: start this "
+        "node with a copy of the peer's `cluster.key` (`shoal agent --key-file FILE`), or check that the address "
+        "belongs to a member"
     ),
-    Refusal.CLUSTER_MISMATCH: "the peer belongs to another cluster: its key file names another cluster id",
-    Refusal.BAD_SIGNATURE: "the peer found that this node could not prove its identity",
+    Refusal.CLUSTER_MISMATCH: "the peer belongs to another cluster: its key file has a different cluster ID",
+    Refusal.BAD_SIGNATURE: "the peer could not verify this node's identity",
     Refusal.REVOKED: "this node's identity was revoked in the cluster: an operator must add it again",
-    Refusal.LICENSE_MISMATCH: "the peer runs under another license",
-    Refusal.LICENSE_EXPIRED: "the cluster's license has expired: no new member is let in until it is replaced",
-    Refusal.NODE_LIMIT: "the license's node limit is reached",
+    Refusal.LICENSE_MISMATCH: "the peer uses a different license",
+    Refusal.LICENSE_EXPIRED: "the cluster's license has expired: no new member can join until it is replaced",
+    Refusal.NODE_LIMIT: "the license's node limit has been reached",
     Refusal.NAME_IN_USE: "another live member uses this node's name: choose another with --name",
     Refusal.ID_IN_USE: (
-        "another process with this node's identity is alive: its data directory was copied; start this node with "
-        "one of its own (`shoal agent --data-dir DIR`)"
+        "another running process has this node's identity: its data directory was copied; start this node with its "
+        "own directory (`shoal agent --data-dir DIR`)"
     ),
     Refusal.LEFT: "the peer has left its cluster: join through another member",
-    Refusal.BUSY: "the peer has no place free, or the cluster's key is being rotated: try again later",
+    Refusal.BUSY: "the peer is at capacity, or the cluster key is being rotated: try again later",
 }
 
 _OWN_SENTENCES = {
@@ -86,8 +87,8 @@ _OWN_SENTENCES = {
     Refusal.REVOKED: "the peer's identity was revoked in the cluster: an operator must add it again",
     Refusal.NAME_IN_USE: "the peer has the name of another live member: start it with another --name",
     Refusal.ID_IN_USE: "the peer has the identity of a live member: its data directory was copied",
-    Refusal.LEFT: "this node has left its cluster: the peer joins through another member",
-    Refusal.BUSY: "this node has no place free, or the cluster's key is being rotated: try again later",
+    Refusal.LEFT: "this node has left its cluster: the peer must join through another member",
+    Refusal.BUSY: "this node is at capacity, or the cluster key is being rotated: try again later",
 }
 """The messages that differ on the rejecting side."""
 

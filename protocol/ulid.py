@@ -33,22 +33,22 @@ def parse_ulid(text: str) -> bytes:
         ValueError: the length is wrong, a character is not in Crockford's alphabet, or the value exceeds 128 bits.
     """
     if len(text) != ULID_TEXT_LENGTH:
-        raise ValueError(f"an id has {ULID_TEXT_LENGTH} letters, not {len(text)}")
+        raise ValueError(f"an ID must have {ULID_TEXT_LENGTH} characters, not {len(text)}")
     number = 0
     for char in text:
         value = _VALUES.get(char)
         if value is None:
-            raise ValueError(f"{char!r} is no letter of an id")
+            raise ValueError(f"invalid character {char!r} in ID")
         number = number << 5 | value
     if number >> 128:
-        raise ValueError("an id has at most 128 bits: its first letter is 0 to 7")
+        raise ValueError("ID exceeds 128 bits: its first character must be 0 to 7")
     return number.to_bytes(ULID_SIZE, "big")
 
 
 def compose_ulid(time_ms: int, tail: bytes) -> bytes:
     """Join a creation time (unix ms, 0 to 2**48 - 1) and 10 hashed or random bytes."""
     if len(tail) != ULID_SIZE - TIME_SIZE:
-        raise ValueError(f"a tail of {len(tail)} bytes, not {ULID_SIZE - TIME_SIZE}")
+        raise ValueError(f"an ID's tail must be {ULID_SIZE - TIME_SIZE} bytes, not {len(tail)}")
     return time_ms.to_bytes(TIME_SIZE, "big") + tail
 
 

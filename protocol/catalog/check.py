@@ -122,12 +122,14 @@ class Check:
         """
         expect_text_id(id, "check id", CHECK_ID_LENGTH_MAX, CHECK_ID_SIZE_MAX)
         if (size := 1 + len(id.encode()) + len(data)) > FACT_SIZE_MAX:
-            raise MalformedMessage(f"a check of {size} bytes with its notes and definition, at most {FACT_SIZE_MAX}")
+            raise MalformedMessage(
+                f"check is too large: {size} bytes with notes and definition (the limit is {FACT_SIZE_MAX})"
+            )
         fields = unpack(data, FIELDS_MAX)
         name, status, notes, output, service_id, kind = expect_fields(fields, "check", _FIELD_COUNT)
         expect_any_text(output, "output", OUTPUT_SIZE_MAX)
         if len(output.encode()) > OUTPUT_SIZE_MAX:
-            raise MalformedMessage(f"output is not at most {OUTPUT_SIZE_MAX} bytes")
+            raise MalformedMessage(f"output must be at most {OUTPUT_SIZE_MAX} bytes")
         return cls(
             id,
             expect_any_text(name, "check name", CHECK_NAME_LENGTH_MAX, 1),
@@ -153,7 +155,7 @@ class Check:
         try:
             self.decode(self.id, replace(self, output="x" * OUTPUT_SIZE_MAX).encode())
         except UnicodeEncodeError:
-            raise InvalidRequest("a check with text that is no Unicode") from None
+            raise InvalidRequest("check contains invalid Unicode") from None
         except MalformedMessage as error:
             raise InvalidRequest(f"check {self.id[:CHECK_ID_LENGTH_MAX]!r}: {error}") from None
         return self

@@ -117,31 +117,33 @@ class CheckDefinition:
         ways = (self.ttl_s != 0, self.http, self.tcp, self.grpc, program, mirrored)
         if list(map(bool, ways)).count(True) != 1:
             raise InvalidRequest(
-                f"check {self.id!r} must have exactly one of a TTL, an HTTP, TCP or gRPC address, a program, "
-                "or a service that it mirrors"
+                f"check {self.id!r} must have exactly one of: a TTL, an HTTP, TCP or gRPC address, a command, or an "
+                "alias service"
             )
         for what, value in (
             ("TTL", self.ttl_s),
             ("interval", self.interval_s),
             ("timeout", self.timeout_s),
-            ("time until its service is deregistered", self.deregister_after_s),
+            ("deregistration timeout", self.deregister_after_s),
         ):
             if not 0 <= value <= DURATION_MAX_S:  # NaN too
-                raise InvalidRequest(f"check {self.id!r}: its {what} is not a time of 0 to 100 years")
+                raise InvalidRequest(f"check {self.id!r}: the {what} must be between 0 and 100 years")
         for what, count in (
-            ("successes before it passes", self.success_before_passing),
-            ("failures before it is critical", self.failures_before_critical),
-            ("failures before it warns", self.failures_before_warning),
-            ("size of its output", self.output_max_size),
+            ("number of successes before passing", self.success_before_passing),
+            ("number of failures before critical", self.failures_before_critical),
+            ("number of failures before warning", self.failures_before_warning),
+            ("maximum output size", self.output_max_size),
         ):
             if count < 0:
-                raise InvalidRequest(f"check {self.id!r}: the {what} is {count}, at least 0")
+                raise InvalidRequest(f"check {self.id!r}: the {what} must be at least 0, not {count}")
         if not self.is_awaited and not self.interval_s:
             raise InvalidRequest(f"check {self.id!r} must have an interval")
         if self.docker_container and not self.args:
-            raise InvalidRequest(f"check {self.id!r} must say what to run in the container")
+            raise InvalidRequest(f"check {self.id!r} must specify a command to run in the container")
         if len(self.http) > URL_LENGTH_MAX:
-            raise InvalidRequest(f"check {self.id!r}: a URL of {len(self.http)} characters, at most {URL_LENGTH_MAX}")
+            raise InvalidRequest(
+                f"check {self.id!r}: URL is too long: {len(self.http)} characters (the limit is {URL_LENGTH_MAX})"
+            )
         return replace(
             self,
             interval_s=0.0 if self.is_awaited else max(self.interval_s, INTERVAL_MIN_S),
@@ -194,6 +196,6 @@ def check_definition(definition: CheckDefinition) -> CheckDefinition:
         raise InvalidRequest("a check must have a name")
     named = replace(definition, id=definition.id or definition.name)
     if named.id == SERF_HEALTH_ID or Check(named.id, named.name).is_maintenance or is_pending_id(named.id):
-        raise InvalidRequest(f"the node itself makes the check {named.id!r}: give this one another id")
+        raise InvalidRequest(f"check ID {named.id!r} is reserved for a built-in check: choose another ID")
     named.begin()
     return named.checked()

@@ -38,18 +38,18 @@ def parse_duration(text: str) -> int:
     if rest == "0":
         return 0
     if not rest or len(text) > TEXT_LENGTH_MAX:
-        raise ValueError(f"{text[:TEXT_LENGTH_MAX]!a} is no duration: write 300ms, 1.5h or 1h30m")
+        raise ValueError(f"invalid duration {text[:TEXT_LENGTH_MAX]!a}: use a value such as 300ms, 1.5h or 1h30m")
     total = 0
     position = 0
     while position < len(rest):
         part = _PART.match(rest, position)
         if part is None or not (part[1] or part[2]):
-            raise ValueError(f"{text!a} is no duration: write 300ms, 1.5h or 1h30m")
+            raise ValueError(f"invalid duration {text!a}: use a value such as 300ms, 1.5h or 1h30m")
         whole, fraction, unit = part[1] or "0", part[2] or "", _UNITS[part[3]]
         total += int(whole) * unit + int(fraction or "0") * unit // 10 ** len(fraction)
         position = part.end()
     if total > DURATION_MAX:
-        raise ValueError(f"{text!a} is longer than any duration")
+        raise ValueError(f"{text!a} exceeds the maximum duration")
     return -total if text.startswith("-") else total
 
 

@@ -75,7 +75,7 @@ class ExternalKey:
         try:
             return self._encode_strictly()
         except UnicodeEncodeError:
-            raise InvalidRequest("a name or id of an external node that is no Unicode") from None
+            raise InvalidRequest("external node name or ID contains invalid Unicode") from None
         except MalformedMessage as error:
             raise InvalidRequest(str(error)) from None
 
@@ -84,7 +84,7 @@ class ExternalKey:
         key = EXTERNAL_PREFIX + self.part.value + self.node.encode() + _SEPARATOR.encode() + self.id.encode()
         if len(key) > FACT_KEY_SIZE_MAX:
             raise MalformedMessage(
-                f"an external node's name and an id of {len(key)} bytes, at most {FACT_KEY_SIZE_MAX}"
+                f"external node name and ID are too long: {len(key)} bytes (the limit is {FACT_KEY_SIZE_MAX})"
             )
         return key
 
@@ -106,9 +106,9 @@ class ExternalKey:
             part = Part(key[1:2])
             node, separator, id = key[2:].decode().partition(_SEPARATOR)
         except ValueError:
-            raise MalformedMessage("an entry of an external node that is not UTF-8, or of an unknown kind") from None
+            raise MalformedMessage("external node entry is not UTF-8 or has an unknown kind") from None
         if not separator or node != fold_name(node):
-            raise MalformedMessage("an entry whose node is not named in lower case")
+            raise MalformedMessage("external node name must be lowercase in an entry's key")
         _check_names(node, part, id)
         return cls(node, part, id)
 
@@ -116,9 +116,9 @@ class ExternalKey:
 def _check_names(node: str, part: Part, id: str) -> None:
     expect_any_text(node, "external node's name", EXTERNAL_NODE_NAME_LENGTH_MAX, 1)
     named = part in (Part.SERVICE, Part.CHECK)
-    expect_any_text(id, "id at an external node", CHECK_ID_LENGTH_MAX if named else 0, int(named))
+    expect_any_text(id, "external service or check ID", CHECK_ID_LENGTH_MAX if named else 0, int(named))
     if _SEPARATOR in node or _SEPARATOR in id:
-        raise MalformedMessage("a name or id with a NUL in it")
+        raise MalformedMessage("a name or ID must not contain NUL")
 
 
 def external_id(name: str) -> MemberId:
@@ -146,8 +146,8 @@ class ExternalEntry:
         Raises:
             MalformedMessage: a field has the wrong type or exceeds its limit.
         """
-        written_at, body = expect_fields(unpack(data, FIELDS_MAX), "entry of an external node", 2)
-        return cls(expect_int(written_at, "time of an entry", WRITTEN_MAX), expect_blob(body, "entry", FACT_SIZE_MAX))
+        written_at, body = expect_fields(unpack(data, FIELDS_MAX), "external node entry", 2)
+        return cls(expect_int(written_at, "entry timestamp", WRITTEN_MAX), expect_blob(body, "entry", FACT_SIZE_MAX))
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,6 +202,6 @@ class ExternalNode:
         try:
             return self.decode(self.encode())
         except UnicodeEncodeError:
-            raise InvalidRequest("an external node with text that is no Unicode") from None
+            raise InvalidRequest("external node contains invalid Unicode") from None
         except MalformedMessage as error:
             raise InvalidRequest(str(error)) from None

@@ -111,7 +111,7 @@ class Fields:
         """Return a name or an id, which must be Unicode."""
         value = self._raw_text(name)
         if not is_unicode(value):
-            raise Undecoded(f"{name} is not UTF-8, and names and ids must be")
+            raise Undecoded(f"{name} must be valid UTF-8")
         return value
 
     def first_name(self, *names: str) -> str:
@@ -171,39 +171,39 @@ class Fields:
         if isinstance(value, bool) or not isinstance(value, int | float):
             raise _wrong(name, "a duration", value)
         if abs(value) > DURATION_MAX or not isfinite(value):
-            raise Undecoded(f"{name} is longer than any duration")
+            raise Undecoded(f"{name} exceeds the maximum duration")
         return value
 
     def texts(self, name: str) -> tuple[str, ...]:
         """Return a list of strings, reading null as ""."""
         value = self._get(name, [])
         if not isinstance(value, list) or not all(item is None or isinstance(item, str) for item in value):
-            raise _wrong(name, "a list of text", value)
+            raise _wrong(name, "a list of strings", value)
         return tuple(replace_surrogates(item or "") for item in value)
 
     def text_map(self, name: str) -> dict[str, str]:
         """Return a map of strings, reading null as "". Keys keep their case."""
         value = self._get(name, {})
         if not isinstance(value, dict) or not all(item is None or isinstance(item, str) for item in value.values()):
-            raise _wrong(name, "an object of text", value)
+            raise _wrong(name, "a map of strings", value)
         return {_key(name, key): replace_surrogates(item or "") for key, item in value.items()}
 
     def texts_map(self, name: str) -> dict[str, tuple[str, ...]]:
         """Return a map of string lists, reading null as empty. Keys keep their case."""
         value = self._get(name, {})
         if not isinstance(value, dict):
-            raise _wrong(name, "an object of lists of text", value)
+            raise _wrong(name, "a map of string lists", value)
         lists = {_key(name, key): items or [] for key, items in value.items()}
         for items in lists.values():
             if not isinstance(items, list) or not all(item is None or isinstance(item, str) for item in items):
-                raise _wrong(name, "an object of lists of text", items)
+                raise _wrong(name, "a map of string lists", items)
         return {key: tuple(replace_surrogates(item or "") for item in items) for key, items in lists.items()}
 
     def part_map(self, name: str) -> "dict[str, Fields]":
         """Return a map of objects, reading null as an empty object. Keys keep their case."""
         value = self._get(name, {})
         if not isinstance(value, dict) or not all(item is None or isinstance(item, dict) for item in value.values()):
-            raise _wrong(name, "an object of objects", value)
+            raise _wrong(name, "a map of objects", value)
         _check_count(name, len(value))
         parts = {_key(name, key): Fields(item or {}) for key, item in value.items()}
         self._parts[name] = list(parts.values())
@@ -241,7 +241,7 @@ def _is_blank(value: object) -> bool:
 
 def _check_count(name: str, count: int) -> None:
     if count > PARTS_MAX:
-        raise Undecoded(f"{name} has {count} objects, at most {PARTS_MAX}")
+        raise Undecoded(f"{name} has too many objects: {count} (the limit is {PARTS_MAX})")
 
 
 def _number(name: str, value: object) -> float:
@@ -250,12 +250,12 @@ def _number(name: str, value: object) -> float:
     try:
         return float(value)
     except OverflowError:
-        raise Undecoded(f"{name} is too large a number") from None
+        raise Undecoded(f"{name} is out of range") from None
 
 
 def _key(name: str, key: str) -> str:
     if not is_unicode(key):
-        raise Undecoded(f"a key of {name} is not UTF-8, and names must be")
+        raise Undecoded(f"the keys of {name} must be valid UTF-8")
     return key
 
 

@@ -53,9 +53,9 @@ class Manifest:
         """
         digest, status, node_stamp = expect_fields(unpack(data, FIELDS_MAX), "manifest", 3)
         return cls(
-            decode_token(expect_bytes(digest, "digest of checks", TOKEN_SIZE)),
-            _STATUSES[expect_int(status, "status of checks", len(_STATUSES) - 1)],
-            expect_int(node_stamp, "stamp of a manifest", U63_MAX),
+            decode_token(expect_bytes(digest, "check digest", TOKEN_SIZE)),
+            _STATUSES[expect_int(status, "aggregate check status", len(_STATUSES) - 1)],
+            expect_int(node_stamp, "manifest stamp", U63_MAX),
         )
 
 

@@ -76,7 +76,7 @@ class Unsupported(NamedTuple):
     @property
     def reason(self) -> str:
         """Why any other value is rejected."""
-        return f"there are no {self.feature} here"
+        return f"{self.feature} are not supported"
 
 
 NAMESPACE: Final = Unsupported("Namespace", "namespaces", "default")
@@ -106,7 +106,7 @@ def reject_unsupported(fields: Fields, table: Iterable[Unsupported]) -> None:
     for row in table:
         name = row.key.lower()
         if fields.is_set(name) and not (row.default and row.accepts(fields.text(name))):
-            raise Undecoded(f"{row.reason}, so leave {row.key} out")
+            raise Undecoded(f"{row.reason}: omit {row.key}")
 
 
 def reject_connect(fields: Fields) -> None:
@@ -120,7 +120,7 @@ def reject_connect(fields: Fields) -> None:
     """
     connect = fields.part("connect")
     if connect is not None and (connect.part("sidecarservice") is not None or fields.is_set("connect")):
-        raise Undecoded("there is no service mesh here, so leave Connect out")
+        raise Undecoded("service mesh is not supported: omit Connect")
 
 
 def read_status(text: str) -> CheckStatus | None:
@@ -172,7 +172,7 @@ def read_service(fields: Fields, *, single_first: bool = False) -> tuple[Service
     weights, checks = _read_weights(fields.part("weights")), [_read_service_check(part) for part in parts]
     check_meta(fields.text_map("meta"))
     if (service.id or name) == OWN_SERVICE:
-        raise InvalidRequest(f"The service ID {quote(OWN_SERVICE)} is this node's own")
+        raise InvalidRequest(f"The service ID {quote(OWN_SERVICE)} is reserved for this node")
     return replace(service, weights=weights), checks
 
 
@@ -251,7 +251,7 @@ def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
     """Fill in the fields of the check type that wins."""
     for key, kind in ABSENT_KINDS.items():
         if fields.text(key):
-            raise InvalidRequest(f"Invalid check: {kind} checks are not run here: use TTL, HTTP, TCP, GRPC or Args")
+            raise InvalidRequest(f"Invalid check: {kind} checks are not supported: use TTL, HTTP, TCP, GRPC or Args")
     ttl_s = fields.duration_s("ttl")
     interval_s = fields.duration_s("interval")
     http, tcp, grpc = fields.text("http"), fields.text("tcp"), fields.text("grpc")
@@ -303,7 +303,7 @@ def _read_args(fields: Fields) -> tuple[str, ...]:
 def _read_port(fields: Fields) -> int:
     port = fields.integer("port")
     if not 0 <= port <= PORT_MAX:
-        raise InvalidRequest(f"Invalid service port {port}: give 0 to {PORT_MAX}")
+        raise InvalidRequest(f"Invalid service port {port}: must be 0 to {PORT_MAX}")
     return port
 
 

@@ -81,7 +81,9 @@ class Service:
         """
         expect_text_id(id, "service id", SERVICE_ID_LENGTH_MAX, SERVICE_ID_SIZE_MAX)
         if (size := 1 + len(id.encode()) + len(data)) > FACT_SIZE_MAX:
-            raise MalformedMessage(f"a service of {size} bytes with its tags and meta, at most {FACT_SIZE_MAX}")
+            raise MalformedMessage(
+                f"service is too large: {size} bytes with tags and meta (the limit is {FACT_SIZE_MAX})"
+            )
         fields = expect_fields(unpack(data, _ARRAY_MAX), "service", _FIELD_COUNT)
         name, tags, address, port, meta, enable_tag_override, weights, tagged_addresses = fields
         passing, warning = expect_fields(weights, "weights", 2)
@@ -103,17 +105,18 @@ class Service:
         Raises:
             InvalidRequest: a field exceeds its limit.
         """
-        for what, values, count_max in (("tags", self.tags, TAGS_MAX), ("entries of meta", self.meta, META_MAX)):
+        for what, values, count_max in (("tags", self.tags, TAGS_MAX), ("meta entries", self.meta, META_MAX)):
             if len(values) > count_max:
                 raise InvalidRequest(
-                    f"service {self.id[:SERVICE_ID_LENGTH_MAX]!r}: {len(values)} {what}, at most {count_max}"
+                    f"service {self.id[:SERVICE_ID_LENGTH_MAX]!r}: too many {what}: {len(values)} (the limit is "
+                    f"{count_max})"
                 )
         try:
             return self.decode(self.id, self.encode())
         except UnicodeEncodeError:
-            raise InvalidRequest("a service with text that is no Unicode") from None
+            raise InvalidRequest("service contains invalid Unicode") from None
         except OverflowError:
-            raise InvalidRequest("a service with a number that is too large") from None
+            raise InvalidRequest("service contains a number that is out of range") from None
         except MalformedMessage as error:
             raise InvalidRequest(f"service {self.id[:SERVICE_ID_LENGTH_MAX]!r}: {error}") from None
 
@@ -136,19 +139,19 @@ def name_service(service: Service) -> Service:
 
 def _read_tags(value: Any) -> tuple[str, ...]:
     if type(value) is not tuple or len(value) > TAGS_MAX:
-        raise MalformedMessage(f"tags are not an array of at most {TAGS_MAX}")
+        raise MalformedMessage(f"tags must be an array of at most {TAGS_MAX} items")
     return tuple(expect_any_text(tag, "tag", TAG_LENGTH_MAX) for tag in value)
 
 
 def _read_tagged_addresses(value: Any) -> tuple[tuple[str, str, int], ...]:
     if type(value) is not tuple or len(value) > TAGGED_ADDRESSES_MAX:
-        raise MalformedMessage(f"tagged addresses are not an array of at most {TAGGED_ADDRESSES_MAX}")
+        raise MalformedMessage(f"tagged addresses must be an array of at most {TAGGED_ADDRESSES_MAX} items")
     found: list[tuple[str, str, int]] = []
     for item in value:
         name, address, port = expect_fields(item, "tagged address", 3)
         expect_any_text(name, "tagged address's name", TAGGED_ADDRESS_NAME_LENGTH_MAX, 1)
         if found and name <= found[-1][0]:
-            raise MalformedMessage("tagged addresses are not in order of names, each once")
+            raise MalformedMessage("tagged addresses must be unique and sorted by name")
         expect_any_text(address, "tagged address", ADDRESS_LENGTH_MAX)
         found.append((name, address, expect_int(port, "tagged address's port", PORT_MAX)))
     return tuple(found)

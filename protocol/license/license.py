@@ -102,18 +102,18 @@ def open_license(text: str, trusted: Collection[bytes]) -> License:
         InvalidRequest: the file is not a license, is damaged, has an untrusted issuer or has invalid values.
     """
     if len(text) > LICENSE_SIZE_MAX:
-        raise InvalidRequest(f"a license of {len(text)} characters, at most {LICENSE_SIZE_MAX}")
+        raise InvalidRequest(f"the license is too large: {len(text)} characters (the limit is {LICENSE_SIZE_MAX})")
     envelope = _read_object(text, "the license")
     if envelope.keys() != _FIELDS:
-        raise InvalidRequest("not a license: it does not have payload, issuer and signature, and nothing else")
+        raise InvalidRequest("not a license: expected exactly the fields payload, issuer and signature")
     raw = _read_base64(envelope["payload"], "payload", None)
     issuer = _read_base64(envelope["issuer"], "issuer", PUBLIC_KEY_SIZE)
     signature = _read_base64(envelope["signature"], "signature", SIGNATURE_SIZE)
     if not is_signed(signature, _DOMAIN + raw, issuer):
-        raise InvalidRequest("the license is damaged or was edited: its signature does not fit")
+        raise InvalidRequest("the license is damaged or was edited: invalid signature")
     if trusted and issuer not in trusted:
         raise InvalidRequest(
-            f"the license is signed by {format_public_key(issuer)}, which is none of the trusted license_issuers"
+            f"the license is signed by {format_public_key(issuer)}, which is not one of the trusted license_issuers"
         )
     return _read_payload(text, raw, issuer)
 
@@ -126,12 +126,13 @@ def renews(held: License, fresh: License) -> None:
     """
     if fresh.identity != held.identity:
         raise InvalidRequest(
-            f"another license: this node runs under {held.identity}, and {fresh.identity} takes a restart of all nodes"
+            f"different license: this node uses {held.identity}, and switching to {fresh.identity} requires "
+            "restarting all nodes"
         )
     if fresh.issued_at_ms <= held.issued_at_ms:
         raise InvalidRequest(
-            f"license {held.license_id} issued at {format_utc(held.issued_at_ms)} is in force, and this one, issued at "
-            f"{format_utc(fresh.issued_at_ms)}, is not later"
+            f"this license (issued at {format_utc(fresh.issued_at_ms)}) is not newer than the current license "
+            f"{held.license_id} (issued at {format_utc(held.issued_at_ms)})"
         )
 
 
@@ -143,22 +144,22 @@ def _read_payload(text: str, raw: bytes, issuer: bytes) -> License:
     payload = _read_object(written, "the license's payload")
     missing = sorted(_PAYLOAD_FIELDS - payload.keys())
     if missing:
-        raise InvalidRequest(f"the license's payload lacks {', '.join(missing)}")
+        raise InvalidRequest(f"the license's payload is missing {', '.join(missing)}")
     license_id, max_nodes = payload["license_id"], payload["max_nodes"]
     if not (isinstance(license_id, str) and LICENSE_ID_PATTERN.match(license_id)):
         raise InvalidRequest(
-            f"license_id is {_quote(license_id)}, not 1 to 40 letters, digits, '.', '_' or '-', "
-            "beginning with a letter or digit"
+            f"invalid license_id {_quote(license_id)}: must be 1 to 40 letters, digits, '.', '_' or '-', beginning "
+            "with a letter or digit"
         )
     if type(max_nodes) is not int or not 1 <= max_nodes <= LICENSE_MAX_NODES:  # True is an int to isinstance
-        raise InvalidRequest(f"max_nodes is {_quote(max_nodes)}, not a whole number from 1 to {LICENSE_MAX_NODES}")
+        raise InvalidRequest(f"invalid max_nodes {_quote(max_nodes)}: must be an integer from 1 to {LICENSE_MAX_NODES}")
     issued_at_ms = _read_time(payload["issued_at"], "issued_at")
     expires_at = payload["expires_at"]
     expires_at_ms = None if expires_at is None else _read_time(expires_at, "expires_at")
     if expires_at_ms is not None and expires_at_ms <= issued_at_ms:
         raise InvalidRequest(
-            f"the license expires at {format_utc(expires_at_ms)}, which is not after {format_utc(issued_at_ms)}, "
-            "when it was issued"
+            f"the license expires at {format_utc(expires_at_ms)}, which is not after its issue time, "
+            f"{format_utc(issued_at_ms)}"
         )
     return License(text, license_id, issuer, max_nodes, issued_at_ms, expires_at_ms)
 
@@ -168,7 +169,7 @@ def _read_object(text: str, noun: str) -> dict[str, Any]:
     try:
         value = json.loads(text, object_pairs_hook=_unique, parse_constant=_reject_constant, parse_int=_read_int)
     except _DuplicateKey as duplicate:
-        raise InvalidRequest(f"{noun} has {_quote(duplicate.key)} twice") from None
+        raise InvalidRequest(f"{noun} has a duplicate key {_quote(duplicate.key)}") from None
     except RecursionError:
         raise InvalidRequest(f"{noun} is nested too deeply") from None
     except ValueError:  # JSONDecodeError, and a number that is too long
@@ -206,7 +207,7 @@ def _is_deeper(value: object, depth: int) -> bool:
 
 def _read_int(digits: str) -> int:
     if len(digits) > _DIGITS_MAX:
-        raise ValueError("a number that is too long")
+        raise ValueError("number has too many digits")
     return int(digits)
 
 
@@ -223,13 +224,13 @@ def _read_base64(value: object, noun: str, size: int | None) -> bytes:
     if raw is None or b64encode(raw).decode() != value:
         raise InvalidRequest(f"the license's {noun} is not base64")
     if size is not None and len(raw) != size:
-        raise InvalidRequest(f"the license's {noun} has {len(raw)} bytes, not {size}")
+        raise InvalidRequest(f"the license's {noun} must be {size} bytes, not {len(raw)}")
     return raw
 
 
 def _read_time(value: object, noun: str) -> int:
     if not isinstance(value, str):
-        raise InvalidRequest(f"{noun} is {_quote(value)}, not a time such as 2027-01-01T00:00:00Z")
+        raise InvalidRequest(f"invalid {noun} {_quote(value)}: expected a time such as 2027-01-01T00:00:00Z")
     try:
         return parse_utc(value)
     except ValueError as error:

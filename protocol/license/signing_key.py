@@ -55,18 +55,18 @@ class SigningKey:
             InvalidRequest: the file is invalid. The message never quotes its content.
         """
         if len(text) > SIGNING_KEY_FILE_SIZE_MAX:
-            raise InvalidRequest(f"a signing key file of {len(text)} characters, at most {SIGNING_KEY_FILE_SIZE_MAX}")
+            raise InvalidRequest(
+                f"the signing key file is too large: {len(text)} characters (the limit is {SIGNING_KEY_FILE_SIZE_MAX})"
+            )
         stripped = (" ".join(line.split()) for line in text.splitlines())
         lines = [line for line in stripped if line and not line.startswith("#")]
         if not lines or lines[0] != _FIRST_LINE:
             raise InvalidRequest(f"not a signing key file: the first line is not {_FIRST_LINE!r}")
         if len(lines) < 2 or lines[-1] != f"check: {_check(lines[:-1])}":
-            raise InvalidRequest(
-                "the signing key file is damaged or was edited: its check does not fit its other lines"
-            )
+            raise InvalidRequest("the signing key file is damaged or was edited: checksum mismatch")
         key = cls._derive(_read_seed(lines[1:-1]))
         if lines != key._lines():
-            raise InvalidRequest("the signing key file is not one key line and the public line that belongs to it")
+            raise InvalidRequest("the signing key file must contain one key line and the matching public line")
         return key
 
     def encode_file(self) -> str:
@@ -99,14 +99,16 @@ def parse_public_key(text: str) -> bytes:
         InvalidRequest: the text is not the canonical base64 of a valid Ed25519 public key.
     """
     if not _PUBLIC_KEY_TEXT.match(text):
-        raise InvalidRequest(f"{text[:48]!r} is not a public key: base64 of {PUBLIC_KEY_SIZE} bytes, 44 letters")
+        raise InvalidRequest(
+            f"{text[:48]!r} is not a public key: expected {PUBLIC_KEY_SIZE} bytes in base64 (44 characters)"
+        )
     public_key = b64decode(text)
     if format_public_key(public_key) != text:
-        raise InvalidRequest(f"{text!r} is not the base64 of a public key: its last letters carry stray bits")
+        raise InvalidRequest(f"{text!r} is not a public key: its base64 padding bits are not zero")
     try:
         exchange_key(public_key)
     except MalformedMessage:
-        raise InvalidRequest(f"{text!r} is 32 bytes, but no Ed25519 public key") from None
+        raise InvalidRequest(f"{text!r} is not a valid Ed25519 public key") from None
     return public_key
 
 
@@ -114,7 +116,7 @@ def _read_seed(lines: list[str]) -> bytes:
     """Return the seed from the only key line."""
     values = [line.removeprefix("key: ") for line in lines if line.startswith("key: ")]
     if len(values) != 1 or not re.fullmatch(r"[0-9a-f]{64}", values[0]):
-        raise InvalidRequest("the signing key file does not have one key line of 64 hex letters")
+        raise InvalidRequest("the signing key file must contain one key line of 64 hex digits")
     return bytes.fromhex(values[0])
 
 

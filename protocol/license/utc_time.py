@@ -33,13 +33,13 @@ def parse_utc(text: str) -> int:
     """
     found = _PATTERN.match(text)
     if found is None:
-        raise ValueError(f"{text[:_SHOWN_MAX]!r} is not a time in UTC such as 2027-01-01T00:00:00Z")
+        raise ValueError(f"{text[:_SHOWN_MAX]!r} is not a UTC time such as 2027-01-01T00:00:00Z")
     year, month, day, hour, minute, second = (int(part) for part in found.groups()[:6])
     if not (1 <= month <= 12 and 1 <= day <= 31 and hour < 24 and minute < 60 and second < 60):
-        raise ValueError(f"{text!r} is not a time that exists")
+        raise ValueError(f"{text!r} is not a valid time")
     days = _days_from_civil(year, month, day)
     if _civil_from_days(days) != (year, month, day):
-        raise ValueError(f"{text!r} is not a day that exists")
+        raise ValueError(f"{text!r} is not a valid date")
     if days < 0:
         raise ValueError(f"{text!r} is before 1970")
     milliseconds = int((found["fraction"] or "0").ljust(3, "0")[:3])
@@ -53,7 +53,7 @@ def format_utc(at_ms: int) -> str:
         InvalidRequest: before 1970 or after 9999.
     """
     if not 0 <= at_ms <= UTC_MS_MAX:
-        raise InvalidRequest(f"{at_ms} ms is not a time from 1970 to 9999")
+        raise InvalidRequest(f"timestamp {at_ms} ms is outside the years 1970 to 9999")
     seconds, milliseconds = divmod(at_ms, SECOND_MS)
     days, of_day = divmod(seconds, DAY_S)
     year, month, day = _civil_from_days(days)

@@ -20,7 +20,7 @@ Open = Callable[[bytes, bytes, bytes, bytes], bytes | None]
 
 
 def _wrong_sizes(nonce: bytes, key: bytes) -> ValueError:
-    return ValueError(f"nonce of {len(nonce)} and key of {len(key)} bytes, not {NONCE_SIZE} and {KEY_SIZE}")
+    return ValueError(f"nonce and key must be {NONCE_SIZE} and {KEY_SIZE} bytes, not {len(nonce)} and {len(key)}")
 
 
 def portable_calls() -> tuple[Seal, Open]:

@@ -61,15 +61,15 @@ class FrameOpener:
             MalformedMessage: it is not the peer's next frame, or its type is unknown.
         """
         if len(frame) <= TAG_SIZE:
-            raise MalformedMessage(f"a sealed frame of {len(frame)} bytes, more than {TAG_SIZE} are needed")
+            raise MalformedMessage(f"encrypted frame must be more than {TAG_SIZE} bytes, not {len(frame)}")
         text = open_sealed(frame, b"", _NONCE.pack(self._counter), self._key)
         if text is None:
-            raise MalformedMessage("a frame does not open: changed, repeated or lost on the way")
+            raise MalformedMessage("cannot decrypt frame: data was modified, replayed or lost in transit")
         self._counter += 1
         try:
             return FrameType(text[0]), text[1:]
         except ValueError:
-            raise MalformedMessage(f"a frame of type {text[0]}, known are 0 to {len(FrameType) - 1}") from None
+            raise MalformedMessage(f"unknown frame type {text[0]} (expected 0 to {len(FrameType) - 1})") from None
 
 
 class Channel:
@@ -96,7 +96,7 @@ class Channel:
         if self._closed:
             raise InvalidRequest("the channel is closed")
         if len(text) > CHANNEL_TEXT_MAX:
-            raise InvalidRequest(f"a frame of {len(text)} bytes, at most {CHANNEL_TEXT_MAX}")
+            raise InvalidRequest(f"frame is too large: {len(text)} bytes (the limit is {CHANNEL_TEXT_MAX})")
         return self._sealer.seal(FrameType.DATA, text)
 
     def close(self) -> bytes:
@@ -117,12 +117,12 @@ class Channel:
         texts = []
         for frame in self._buffer.feed(data):
             if self.closed_by_peer:
-                raise MalformedMessage("a frame after the one that closed the channel")
+                raise MalformedMessage("received a frame after the channel was closed")
             kind, text = self._opener.open(frame)
             if kind is FrameType.DATA:
                 texts.append(text)
             elif kind is FrameType.CLOSE and not text:
                 self.closed_by_peer = True
             else:
-                raise MalformedMessage(f"a frame of type {kind.name} in an open channel")
+                raise MalformedMessage(f"unexpected {kind.name} frame on an open channel")
         return texts

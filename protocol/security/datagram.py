@@ -188,7 +188,7 @@ class DatagramCipher:
         if len(payload) > capacity and not session.introduction_size:
             capacity, introduces = PAYLOAD_MAX, False
         if len(payload) > capacity:
-            raise InvalidRequest(f"a payload of {len(payload)} bytes, here at most {capacity}")
+            raise InvalidRequest(f"payload is too large: {len(payload)} bytes (the limit is {capacity})")
         key_id, key = session.send_key()
         kind = b"\xd1\x02" if introduces else b"\xd1\x01"
         header = kind + key_id + self._id
@@ -244,7 +244,7 @@ class DatagramCipher:
             InvalidRequest: the incarnation is not higher, or exceeds 64 bits.
         """
         if not self._start < start_incarnation <= U64_MAX:
-            raise InvalidRequest(f"{start_incarnation} does not follow the start {self._start}")
+            raise InvalidRequest(f"start incarnation {start_incarnation} must exceed {self._start} and fit in 64 bits")
         self._start = start_incarnation
         self._counter = 0
 

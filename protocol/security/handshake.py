@@ -123,7 +123,7 @@ class _Side(ABC):
             InvalidRequest: the handshake has not started, or is over.
         """
         if self.state in _NOT_RECEIVING:
-            raise InvalidRequest(f"a handshake that is {self.state.name.lower()} takes no bytes")
+            raise InvalidRequest(f"cannot receive data in handshake state {self.state.name.lower()}")
         self._buffer.append(data)
         reply = b""
         try:
@@ -166,9 +166,9 @@ class _Side(ABC):
         if state is not None:
             self.state = state
         elif event in LOCAL_EVENTS:
-            raise InvalidRequest(f"{event.name.lower()}: not while the handshake is {self.state.name.lower()}")
+            raise InvalidRequest(f"{event.name.lower()} is not allowed in handshake state {self.state.name.lower()}")
         else:
-            raise MalformedMessage(f"{event.name.lower()}: not while the handshake is {self.state.name.lower()}")
+            raise MalformedMessage(f"{event.name.lower()} is not allowed in handshake state {self.state.name.lower()}")
 
     def _fail(self) -> None:
         if self.state is not HandshakeState.FAILED:
@@ -181,7 +181,7 @@ class _Side(ABC):
         self._check_claim()
         event = _FRAME_EVENTS.get(kind)
         if event is None:
-            raise MalformedMessage(f"a frame of type {kind.name} before the handshake was over")
+            raise MalformedMessage(f"unexpected {kind.name} frame during the handshake")
         self._step(event)
         if kind is FrameType.PROOF:
             self._check_proof(text)
@@ -189,7 +189,7 @@ class _Side(ABC):
         if kind is FrameType.REFUSE:
             raise _read_refusal(text)
         if text:
-            raise MalformedMessage("an accept with something in it")
+            raise MalformedMessage("accept frame must be empty")
         self._open_channel()
         return b""
 
@@ -207,7 +207,7 @@ class _Side(ABC):
 
     def _seal(self, kind: FrameType, text: bytes = b"") -> bytes:
         if self._sealer is None:
-            raise InvalidRequest("nothing can be sealed before both hellos are there")
+            raise InvalidRequest("cannot encrypt before both hellos have been exchanged")
         return self._sealer.seal(kind, text)
 
     def _send_hello(self, kind: int, keys: Mapping[bytes, bytes]) -> bytes:
@@ -225,7 +225,7 @@ class _Side(ABC):
         try:
             shared = crypto_scalarmult(self._ephemeral_secret, hello.ephemeral)
         except CryptoError:
-            raise MalformedMessage("the ephemeral key is no point that libsodium accepts") from None
+            raise MalformedMessage("the ephemeral key is not a valid curve point") from None
         keys = [
             blake2b(shared + self._transcript, key=cluster_key, person=person, digest_size=KEY_SIZE).digest()
             for person in _SESSION_PERSONS
@@ -252,7 +252,7 @@ class _Side(ABC):
         """Check the peer's signature, which proves that `peer` is who it claims to be."""
         peer = self._claimed
         if peer is None or len(signature) != SIGNATURE_SIZE:
-            raise MalformedMessage(f"a proof of {len(signature)} bytes, not {SIGNATURE_SIZE}")
+            raise MalformedMessage(f"proof must be {SIGNATURE_SIZE} bytes, not {len(signature)}")
         exchange_key(peer.public_key)
         text = self._proof_text(1 - self._role)
         if not (commits(peer.id, peer.public_key) and is_signed(signature, text, peer.public_key)):
@@ -281,7 +281,7 @@ class Initiator(_Side):
     ) -> None:
         """Prepare a handshake. `hello` must have a purpose, and `expected_id` is the member that must respond."""
         if hello.purpose is None:
-            raise InvalidRequest("an initiator says what it opens the stream for")
+            raise InvalidRequest("the initiator must specify the stream's purpose")
         super().__init__(identity, keyring, hello, entropy, HandshakeState.IDLE)
         self._expected_id = expected_id
         self._keys: dict[bytes, bytes] = {}
@@ -320,7 +320,7 @@ class Initiator(_Side):
             raise NoCommonVersion(self._hello.versions, hello.versions, by_peer=False)
         peer = open_hello(hello, *chosen, version)
         if peer is None:
-            raise MalformedMessage("the responder's hello does not open: changed on the way")
+            raise MalformedMessage("cannot decrypt the responder's hello: modified in transit")
         self._claimed = peer
         self._bind(hello, frame, *chosen)
         return b""
@@ -394,6 +394,6 @@ def _read_refusal(text: bytes) -> HandshakeRefused:
     if word in _REASONS:
         return HandshakeRefused(Refusal(word), by_peer=True)
     if not _LATER_REASON.fullmatch(word):
-        raise MalformedMessage("a refusal without a reason")
-    sentence = f"the peer refuses this node for a reason that only later versions know: {word}"
+        raise MalformedMessage("refusal frame has no valid reason")
+    sentence = f"the peer rejected this node for a reason unknown to this version: {word}"
     return HandshakeRefused(Refusal.VERSION, by_peer=True, sentence=sentence)

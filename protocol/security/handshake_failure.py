@@ -28,7 +28,8 @@ class NoCommonVersion(HandshakeRefused):
     def __init__(self, own: tuple[int, int], theirs: tuple[int, int], by_peer: bool, reply: bytes = b"") -> None:
         older = "this node" if own[1] < theirs[0] else "the peer"
         sentence = (
-            f"the peer has protocol {_show_versions(theirs)}, and this node {_show_versions(own)}: upgrade {older}"
+            f"the peer supports protocol {_show_versions(theirs)}, but this node supports {_show_versions(own)}: "
+            f"upgrade {older}"
         )
         super().__init__(Refusal.VERSION, by_peer, reply, sentence)
 
@@ -42,7 +43,7 @@ class SelfConnection(HandshakeFailed):
     """The other end is this process or, if `mirrored`, an echo service."""
 
     def __init__(self, reply: bytes = b"", *, mirrored: bool = False) -> None:
-        what = "sends back whatever it is sent" if mirrored else "of the stream is this node itself"
+        what = "echoes everything it receives" if mirrored else "of the stream is this node itself"
         super().__init__(f"the other end {what}", reply)
         self.mirrored = mirrored
 

@@ -134,17 +134,17 @@ def read_clear(frame: bytes, kind: int) -> SealedHello:
         MalformedMessage: the frame is not such a hello, or exceeds a limit.
     """
     if not frame.startswith(MAGIC) or len(frame) < _CLEAR.size:
-        raise MalformedMessage("not a hello of this protocol")
+        raise MalformedMessage("not a Shoal hello frame")
     _, found, lowest, highest, ephemeral, nonce, count = _CLEAR.unpack_from(frame)
     if found != kind:
-        raise MalformedMessage(f"a frame of type {found}, awaited was {kind}")
+        raise MalformedMessage(f"unexpected frame type {found} (expected {kind})")
     if not 1 <= count <= KEY_COUNT_MAX:
-        raise MalformedMessage(f"{count} key ids, allowed are 1 to {KEY_COUNT_MAX}")
+        raise MalformedMessage(f"expected 1 to {KEY_COUNT_MAX} key IDs, got {count}")
     if lowest > highest:
-        raise MalformedMessage(f"versions {lowest} to {highest}")
+        raise MalformedMessage(f"invalid version range {lowest} to {highest}")
     end = _CLEAR.size + count * KEY_ID_SIZE
     if len(frame) <= end + count * _WRAP_SIZE:
-        raise MalformedMessage("a hello without its sealed part")
+        raise MalformedMessage("hello is missing its encrypted part")
     clear = frame[:end]
     key_ids = tuple(clear[at : at + KEY_ID_SIZE] for at in range(_CLEAR.size, end, KEY_ID_SIZE))
     return SealedHello(kind, (lowest, highest), ephemeral, nonce, key_ids, clear, frame[end:])
@@ -201,7 +201,7 @@ def read_refusal(frame: bytes) -> tuple[Refusal, tuple[int, int] | None] | None:
         return Refusal.VERSION, (text[len(prefix)], text[len(prefix) + 1])
     reason = _REFUSALS_IN_CLEAR.get(text)
     if reason is None:
-        raise MalformedMessage("a refusal in clear for a reason that is only sent sealed")
+        raise MalformedMessage("plaintext refusal has a reason that must be sent encrypted")
     return reason, None
 
 
@@ -213,7 +213,7 @@ def _hello_key(cluster_key: bytes) -> bytes:
 def _read_content(value: Any, kind: int, key_id: bytes, version: int) -> PeerHello:
     id, public_key, name, license_id, cluster_id, host, port, purpose, begun, start = expect_fields(value, "hello", 10)
     if type(name) is not str:
-        raise MalformedMessage("name is not text")
+        raise MalformedMessage("name must be a string")
     least = 1 if kind == TYPE_INITIATOR else 0
     number = expect_int(purpose, "purpose", max(Purpose) if least else 0, least)
     return PeerHello(

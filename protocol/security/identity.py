@@ -63,7 +63,7 @@ def exchange_key(public_key: bytes) -> bytes:
     try:
         return crypto_sign_ed25519_pk_to_curve25519(public_key)
     except CryptoError:
-        raise MalformedMessage("the public key is no point that libsodium accepts") from None
+        raise MalformedMessage("the public key is not a valid curve point") from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,13 +92,13 @@ class Identity:
             MalformedMessage: the size or version is wrong, or the id does not match the key.
         """
         if len(blob) != IDENTITY_SIZE:
-            raise MalformedMessage(f"an identity of {len(blob)} bytes, not {IDENTITY_SIZE}")
+            raise MalformedMessage(f"an identity must be {IDENTITY_SIZE} bytes, not {len(blob)}")
         if not blob.startswith(_FILE_MAGIC):
-            raise MalformedMessage("not an identity of version 1")
+            raise MalformedMessage("not a version 1 identity")
         id = blob[len(_FILE_MAGIC) : len(_FILE_MAGIC) + ULID_SIZE]
         identity = cls._derive(blob[-SEED_SIZE:], ulid_time_ms(id))
         if identity.id != id:
-            raise MalformedMessage("the identity is damaged: its id does not belong to its key")
+            raise MalformedMessage("the identity is damaged: its ID does not match its key")
         return identity
 
     def to_bytes(self) -> bytes:
@@ -138,5 +138,5 @@ class StatementSigner:
             InvalidRequest: the kind byte is not that of a statement.
         """
         if not body or body[0] not in DOMAINS:
-            raise InvalidRequest("only a message that has a kind can be signed as a statement")
+            raise InvalidRequest("cannot sign a statement that has no kind")
         return self._identity.sign(statement_text(self._cluster_id, body))

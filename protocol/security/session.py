@@ -28,7 +28,7 @@ def share_secret(identity: Identity, peer_public_key: bytes) -> bytes:
     try:
         return crypto_scalarmult(identity.exchange_secret, exchange_key(peer_public_key))
     except CryptoError:
-        raise MalformedMessage("the public key shares no secret with ours") from None
+        raise MalformedMessage("cannot derive a shared secret from the public key") from None
 
 
 def derive_pair_key(

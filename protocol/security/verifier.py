@@ -189,7 +189,7 @@ class Verifier:
         if unix_ms is not None and statement.version > unix_ms() + REVOCATION_AHEAD_MAX_MS:
             return None
         if not commits(statement.issuer, statement.issuer_key):
-            raise MalformedMessage(f"{format_ulid(statement.issuer)} does not belong to the key in its statement")
+            raise MalformedMessage(f"{format_ulid(statement.issuer)} does not match the key in its statement")
         return statement.issuer_key
 
     def _record_key(self, record: Record, held: bytes | None) -> bytes:
@@ -197,7 +197,7 @@ class Verifier:
         if held != record.public_key:
             if not commits(record.id, record.public_key):
                 if held is not None:
-                    raise BadSignature(f"{format_ulid(record.id)} is held here with another key")
-                raise MalformedMessage(f"{format_ulid(record.id)} does not belong to the record's key")
+                    raise BadSignature(f"{format_ulid(record.id)} is already known with a different key")
+                raise MalformedMessage(f"{format_ulid(record.id)} does not match the record's key")
             exchange_key(record.public_key)  # reject keys that are unusable for datagrams
         return record.public_key

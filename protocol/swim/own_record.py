@@ -211,8 +211,8 @@ class OwnRecord:
             size = SIGNATURE_SIZE + len(body) - grown + RECORD_GROWTH_MAX
             if size > RECORD_SIZE_MAX:
                 raise InvalidRequest(
-                    f"name, tags and display name make a record of {size} bytes, at most {RECORD_SIZE_MAX}: "
-                    "shorten the tags"
+                    f"the name, tags and display name make the member record too large: {size} bytes (the limit is "
+                    f"{RECORD_SIZE_MAX}); shorten the tags"
                 )
             # The capabilities take 3 of the reserved bytes, so that they do not reduce the space for tags. They only
             # fail to fit in a full record that has a twin and whose incarnation has risen by more than 32 bits.
@@ -234,9 +234,9 @@ class OwnRecord:
             InvalidRequest: the id is this node's own, or the version is beyond the largest.
         """
         if subject == self.profile.id:
-            raise InvalidRequest("a node cannot revoke itself: it leaves")
+            raise InvalidRequest("a node cannot revoke itself: leave the cluster instead")
         if version > VERSION_MAX:
-            raise InvalidRequest("what is held about this id carries a time that nothing can follow")
+            raise InvalidRequest("cannot supersede this ID's revocation state: its timestamp is at the maximum")
         body = encode_revocation(self.profile.id, self.profile.public_key, subject, version, revoked)
         return self._sign(body) + body
 

@@ -280,7 +280,7 @@ class UpdateHandler:
             if self._local.answer_forgotten(now, Forgotten(id, incarnation)):
                 self._context.membership.admission.record_heal(now)
                 self._context.record_evidence(
-                    now, self._own_member(), "refuted", note="had been reaped, pruned or accused elsewhere"
+                    now, self._own_member(), "refuted", note="another member had reaped, pruned or accused this node"
                 )
                 self._replies.append(Claim(self._local.record))
             return

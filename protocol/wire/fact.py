@@ -62,7 +62,7 @@ def read_fact(raw: bytes, body: Any) -> Fact:
     owner, key, version, value = expect_fields(body, "fact", _FIELD_COUNT)
     metadata = body[_FIELD_COUNT] if len(body) > _FIELD_COUNT else b""
     if key == WATERMARK_KEY and value:
-        raise MalformedMessage("a watermark with a value")
+        raise MalformedMessage("a watermark must not have a value")
     return Fact(
         raw,
         expect_id(owner),

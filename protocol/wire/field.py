@@ -62,20 +62,20 @@ def unpack(data: bytes, array_max: int = ARRAY_MAX) -> Any:
             max_ext_len=0,
         )
     except (ValueError, TypeError, msgpack.UnpackException, RecursionError) as error:
-        raise MalformedMessage(f"not one bounded msgpack value: {error}") from None
+        raise MalformedMessage(f"invalid or oversized msgpack value: {error}") from None
 
 
 def expect_tuple(value: Any, what: str, size: int) -> tuple[Any, ...]:
     """Accept an array of exactly `size` items."""
     if type(value) is not tuple or len(value) != size:
-        raise MalformedMessage(f"{what} is not an array of {size}")
+        raise MalformedMessage(f"{what} must be an array of {size} items")
     return value
 
 
 def expect_fields(value: Any, what: str, count: int) -> tuple[Any, ...]:
     """Accept an array of at least `count` items, and return the first ones: later versions add fields at the end."""
     if type(value) is not tuple or len(value) < count:
-        raise MalformedMessage(f"{what} is not an array of {count} fields")
+        raise MalformedMessage(f"{what} must be an array of at least {count} fields")
     if len(value) > count:
         _check_added(value[count:], what, ADDED_DEPTH_MAX)
     return value[:count]
@@ -87,34 +87,34 @@ def _check_added(fields: tuple[Any, ...], what: str, depth: int) -> None:
         if type(field) is tuple and depth:
             _check_added(field, what, depth - 1)
         elif type(field) not in ADDED_TYPES:
-            raise MalformedMessage(f"{what} has an added field of another type, or nested too deeply")
+            raise MalformedMessage(f"{what} has an extra field that has an unsupported type or is nested too deeply")
 
 
 def expect_int(value: Any, what: str, largest: int, smallest: int = 0) -> int:
     """Accept an integer within bounds. A bool is rejected."""
     if type(value) is not int or not smallest <= value <= largest:
-        raise MalformedMessage(f"{what} is not a whole number of {smallest} to {largest}")
+        raise MalformedMessage(f"{what} must be an integer from {smallest} to {largest}")
     return value
 
 
 def expect_bool(value: Any, what: str) -> bool:
     """Accept a bool."""
     if type(value) is not bool:
-        raise MalformedMessage(f"{what} is not true or false")
+        raise MalformedMessage(f"{what} must be true or false")
     return value
 
 
 def expect_bytes(value: Any, what: str, size: int) -> bytes:
     """Accept exactly `size` bytes."""
     if type(value) is not bytes or len(value) != size:
-        raise MalformedMessage(f"{what} is not {size} bytes")
+        raise MalformedMessage(f"{what} must be {size} bytes")
     return value
 
 
 def expect_blob(value: Any, what: str, size_max: int) -> bytes:
     """Accept at most `size_max` bytes."""
     if type(value) is not bytes or len(value) > size_max:
-        raise MalformedMessage(f"{what} is not at most {size_max} bytes")
+        raise MalformedMessage(f"{what} must be at most {size_max} bytes")
     return value
 
 
@@ -139,33 +139,33 @@ def expect_host(value: Any) -> str:
     unspecified ones, which would loop back to the sender, and IPv6 link-local ones, which need a zone.
     """
     if type(value) is not bytes or len(value) not in (4, 16):
-        raise MalformedMessage("address is not 4 or 16 bytes")
+        raise MalformedMessage("address must be 4 or 16 bytes")
     first = value[0]
     if len(value) == 4:
         is_reachable = first != 0 and not 224 <= first < 240
     elif value.startswith(MAPPED):
-        raise MalformedMessage("an IPv4 address in 16 bytes, not 4")
+        raise MalformedMessage("an IPv4 address must be encoded in 4 bytes, not 16")
     else:
         is_reachable = any(value) and first != 0xFF and not (first == 0xFE and value[1] & 0xC0 == 0x80)
     if not is_reachable:
-        raise MalformedMessage(f"{ip_address(value)} is no address at which a member can be reached")
+        raise MalformedMessage(f"{ip_address(value)} is not a usable member address")
     return str(ip_address(value))
 
 
 def expect_text(value: Any, what: str, length_max: int) -> str:
     """Accept a string of at most `length_max` characters, none of which `text` forbids."""
     if type(value) is not str or len(value) > length_max:
-        raise MalformedMessage(f"{what} is not text of at most {length_max} characters")
+        raise MalformedMessage(f"{what} must be a string of at most {length_max} characters")
     refused = find_refused(value)
     if refused is not None:
-        raise MalformedMessage(f"{what} has {refused}, which no text here may have")
+        raise MalformedMessage(f"{what} must not contain {refused}")
     return value
 
 
 def expect_any_text(value: Any, what: str, length_max: int, length_min: int = 0) -> str:
     """Accept text with any characters, including line breaks."""
     if type(value) is not str or not length_min <= len(value) <= length_max:
-        raise MalformedMessage(f"{what} is not text of {length_min} to {length_max} characters")
+        raise MalformedMessage(f"{what} must be a string of {length_min} to {length_max} characters")
     return value
 
 
@@ -174,9 +174,9 @@ def expect_text_id(value: str, what: str, length_max: int, size_max: int) -> str
     try:
         size = len(expect_any_text(value, what, length_max, 1).encode())
     except UnicodeEncodeError:
-        raise MalformedMessage(f"{what} is no Unicode text") from None
+        raise MalformedMessage(f"{what} is not valid Unicode") from None
     if size > size_max:
-        raise MalformedMessage(f"{what} has {size} bytes, at most {size_max}")
+        raise MalformedMessage(f"{what} is too long: {size} bytes (the limit is {size_max})")
     return value
 
 
@@ -185,12 +185,12 @@ def expect_pairs(
 ) -> tuple[tuple[str, str], ...]:
     """Accept key-value pairs of any text, sorted by key and without duplicate keys."""
     if type(value) is not tuple or len(value) > count_max:
-        raise MalformedMessage(f"{what} are not an array of at most {count_max}")
+        raise MalformedMessage(f"{what} must be an array of at most {count_max} items")
     pairs: list[tuple[str, str]] = []
     for pair in value:
         key, text = expect_tuple(pair, what, 2)
         expect_any_text(key, f"key of {what}", key_length_max, 1)
         if pairs and key <= pairs[-1][0]:
-            raise MalformedMessage(f"keys of {what} are not in order, each once")
+            raise MalformedMessage(f"keys of {what} must be unique and sorted")
         pairs.append((key, expect_any_text(text, f"value of {what}", text_length_max)))
     return tuple(pairs)

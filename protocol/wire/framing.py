@@ -57,7 +57,7 @@ class FrameBuffer:
             return None
         (size,) = _LENGTH.unpack_from(held)
         if not 1 <= size <= self._size_max:
-            raise MalformedMessage(f"a frame of {size} bytes, allowed are 1 to {self._size_max}")
+            raise MalformedMessage(f"frame must be 1 to {self._size_max} bytes, not {size}")
         end = LENGTH_SIZE + size
         if len(held) < end:
             return None

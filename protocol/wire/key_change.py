@@ -107,9 +107,9 @@ def read_key_change(raw: bytes, body: Any) -> KeyChange:
     known = KeyStep(expect_int(step, "step", max(KeyStep), min(KeyStep)))
     adds = known is KeyStep.ADD
     expect_bytes(key, "key" if adds else "key id", CLUSTER_KEY_SIZE if adds else KEY_ID_SIZE)
-    expect_blob(tails, "ids that are shut out", SHUT_OUT_MAX * _TAIL_SIZE)
+    expect_blob(tails, "list of excluded IDs", SHUT_OUT_MAX * _TAIL_SIZE)
     if len(tails) % _TAIL_SIZE or (tails and not (adds and rotates)):
-        raise MalformedMessage("a key change that shuts out no whole ids, or adds no key of a rotation")
+        raise MalformedMessage("excluded IDs are truncated, or the key change does not add a rotation's key")
     return KeyChange(
         raw,
         expect_id(issuer),

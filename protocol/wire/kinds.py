@@ -32,5 +32,5 @@ def read_unknown(kind: int) -> Unknown:
         MalformedMessage: the number is out of range, or the kind belongs on the other transport.
     """
     if kind in DATAGRAM_KINDS or kind in TRANSFER_KINDS or kind in SEGMENT_KINDS or kind in STREAM_KINDS:
-        raise MalformedMessage(f"message kind {kind} in the wrong place")
+        raise MalformedMessage(f"message kind {kind} is not allowed here")
     return Unknown(expect_int(kind, "message kind", KIND_MAX, 1))

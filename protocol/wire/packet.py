@@ -167,7 +167,7 @@ def decode_packet(payload: bytes, open_statement: OpenStatement, open_segment: O
         return Packet((lone,))
     items = unpack(payload, PACKET_ITEM_MAX)
     if type(items) is not tuple:
-        raise MalformedMessage("a packet is not an array")
+        raise MalformedMessage("a packet must be an array")
     messages: list[Message] = []
     claims: list[Claim] = []
     for item in items:
@@ -238,7 +238,7 @@ def _read_keys_shown(item: tuple[Any, ...]) -> Message:
     _, ids, view_hash = expect_fields(item, "keys shown", 3)
     expect_blob(ids, "key ids", KEYS_SHOWN_MAX * KEY_ID_SIZE)
     if len(ids) % KEY_ID_SIZE:
-        raise MalformedMessage(f"key ids are not {KEY_ID_SIZE} bytes each")
+        raise MalformedMessage(f"key IDs must be {KEY_ID_SIZE} bytes each")
     return KeysShown(
         tuple(ids[at : at + KEY_ID_SIZE] for at in range(0, len(ids), KEY_ID_SIZE)),
         expect_int(view_hash, "hash", U64_MAX),

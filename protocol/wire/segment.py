@@ -130,7 +130,7 @@ def decode_segment(raw: bytes) -> Segment:
         MalformedMessage: it is no segment, or a field is invalid.
     """
     if not SIGNATURE_SIZE < len(raw) <= SEGMENT_SIZE_MAX or raw[SIGNATURE_SIZE] != KIND_SEGMENT:
-        raise MalformedMessage(f"not a segment of at most {SEGMENT_SIZE_MAX} bytes")
+        raise MalformedMessage(f"expected a segment of at most {SEGMENT_SIZE_MAX} bytes")
     sender, run, index, first, count, part, data = expect_fields(unpack(raw[SIGNATURE_SIZE + 1 :], 64), "segment", 7)
     return Segment(
         raw,
@@ -169,13 +169,13 @@ def read_segment_message(item: tuple[Any, ...], open_segment: OpenSegment | None
     if item[0] == SEGMENT_REQUEST:
         _, sender, run, indexes = expect_fields(item, "segment request", 4)
         if type(indexes) is not tuple or not 1 <= len(indexes) <= REQUEST_SEGMENTS_MAX:
-            raise MalformedMessage(f"a request is not for 1 to {REQUEST_SEGMENTS_MAX} segments")
+            raise MalformedMessage(f"a request must ask for 1 to {REQUEST_SEGMENTS_MAX} segments")
         return SegmentRequest(expect_id(sender), expect_int(run, "run", U63_MAX), tuple(map(_position, indexes)))
     if item[0] == LOG_HASH:
         return LogHash(expect_int(expect_fields(item, "log hash", 2)[1], "hash", U64_MAX))
     _, heads, wants_reply = expect_fields(item, "log heads", 3)
     if type(heads) is not tuple or len(heads) > HEADS_MAX:
-        raise MalformedMessage(f"heads are not an array of at most {HEADS_MAX}")
+        raise MalformedMessage(f"log heads must be an array of at most {HEADS_MAX} items")
     return LogHeads(tuple(map(_read_head, heads)), expect_bool(wants_reply, "wants_reply"))
 
 
@@ -193,7 +193,7 @@ def _read_head(item: Any) -> Head:
 
 
 def _position(value: Any) -> int:
-    return expect_int(value, "position in a log", POSITION_MAX)
+    return expect_int(value, "log position", POSITION_MAX)
 
 
 def _age(value: Any) -> int:

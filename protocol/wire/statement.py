@@ -274,7 +274,7 @@ def decode_statement(raw: bytes) -> Statement:
     kind = raw[SIGNATURE_SIZE] if len(raw) > SIGNATURE_SIZE else 0
     size_max = FACT_SIZE_MAX if kind == KIND_FACT else RECORD_SIZE_MAX
     if not SIGNATURE_SIZE + 2 <= len(raw) <= size_max:
-        raise MalformedMessage(f"a statement of {len(raw)} bytes, at most {size_max}")
+        raise MalformedMessage(f"invalid statement size: {len(raw)} bytes (the limit is {size_max})")
     body = unpack(raw[SIGNATURE_SIZE + 1 :], ARRAY_LENGTH_MAX)
     if kind == KIND_RECORD:
         return _read_record(raw, body)
@@ -292,7 +292,7 @@ def decode_statement(raw: bytes) -> Statement:
         return read_fact(raw, body)
     if kind == KIND_KEY_CHANGE:
         return read_key_change(raw, body)
-    raise UnknownStatement(f"statement kind {kind}, known are 1 to 6")
+    raise UnknownStatement(f"unknown statement kind {kind} (expected 1 to 6)")
 
 
 def check_name(name: str) -> str:
@@ -304,7 +304,7 @@ def check_name(name: str) -> str:
     """
     if not NAME_PATTERN.match(name):
         raise MalformedMessage(
-            f"{name[:80]!r} is no member name: 1 to {NAME_LENGTH_MAX} letters, digits, '.', '_' or '-', "
+            f"invalid member name {name[:80]!r}: must be 1 to {NAME_LENGTH_MAX} letters, digits, '.', '_' or '-', "
             "beginning with a letter or digit"
         )
     return name
@@ -317,7 +317,7 @@ def check_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]
         MalformedMessage: too many, too long, empty key, or out of order.
     """
     if len(tags) > TAG_COUNT_MAX:
-        raise MalformedMessage(f"{len(tags)} tags, at most {TAG_COUNT_MAX}")
+        raise MalformedMessage(f"too many tags: {len(tags)} (the limit is {TAG_COUNT_MAX})")
     previous = ""
     for key, value in tags:
         expect_text(key, "tag key", TAG_KEY_LENGTH_MAX)
@@ -336,14 +336,14 @@ def check_display_name(name: str, what: str = "display name") -> str:
     """
     expect_text(name, what, DISPLAY_NAME_LENGTH_MAX)
     if len(name.encode()) > DISPLAY_NAME_SIZE_MAX:
-        raise MalformedMessage(f"{what} of over {DISPLAY_NAME_SIZE_MAX} bytes")
+        raise MalformedMessage(f"{what} must be at most {DISPLAY_NAME_SIZE_MAX} bytes")
     return name
 
 
 def _read_revocation(raw: bytes, body: object) -> Revocation:
     issuer, issuer_key, subject, version, revoked = expect_fields(body, "revocation", 5)
     if issuer == subject:
-        raise MalformedMessage("a revocation by its own subject")
+        raise MalformedMessage("a member cannot issue a revocation for itself")
     return Revocation(
         raw,
         expect_id(issuer),
@@ -361,9 +361,9 @@ def _read_record(raw: bytes, body: Any) -> Record:
     ) = expect_fields(body, "record", _RECORD_FIELD_COUNT)  # fmt: skip
     capabilities = body[_RECORD_FIELD_COUNT] if len(body) > _RECORD_FIELD_COUNT else 0
     if type(name) is not str:
-        raise MalformedMessage("name is not text")
+        raise MalformedMessage("name must be a string")
     if type(flat_tags) is not tuple or len(flat_tags) % 2:
-        raise MalformedMessage("tags are not pairs")
+        raise MalformedMessage("tags must be key-value pairs")
     lowest, highest, current = expect_tuple(protocol_range, "protocol range", 3)
     incarnation = expect_incarnation(incarnation)
     return Record(
@@ -374,7 +374,7 @@ def _read_record(raw: bytes, body: Any) -> Record:
         address=Address(expect_host(host), expect_int(port, "port", PORT_MAX, 1)),
         incarnation=incarnation,
         has_left=expect_bool(has_left, "has_left"),
-        begun=incarnation - expect_int(risen, "rise since the start", incarnation),
+        begun=incarnation - expect_int(risen, "incarnations since startup", incarnation),
         start=expect_int(start, "start", U64_MAX),
         twin=expect_int(twin, "twin", U64_MAX),
         protocol_range=ProtocolRange(
@@ -395,5 +395,5 @@ def _read_record(raw: bytes, body: Any) -> Record:
 def _tag_text(value: object) -> str:
     """Validate a tag key or value, and intern it, because most members have the same tags."""
     if type(value) is not str:
-        raise MalformedMessage("a tag is not text")
+        raise MalformedMessage("tag keys and values must be strings")
     return intern(value)

@@ -69,10 +69,10 @@ def decode_stream_message(data: bytes, open_statement: OpenStatement) -> StreamM
         MalformedMessage: a field has the wrong type or is out of range.
     """
     if len(data) > STREAM_MESSAGE_SIZE_MAX:
-        raise MalformedMessage(f"a message of {len(data)} bytes, at most {STREAM_MESSAGE_SIZE_MAX}")
+        raise MalformedMessage(f"message is too large: {len(data)} bytes (the limit is {STREAM_MESSAGE_SIZE_MAX})")
     item = unpack(data)
     if type(item) is not tuple or not item or type(item[0]) is not int:
-        raise MalformedMessage("a stream message is not an array that begins with its kind")
+        raise MalformedMessage("a stream message must be an array that begins with its kind")
     read = _STREAM_READERS.get(item[0])
     if read is None:
         return read_unknown(item[0])
@@ -95,14 +95,14 @@ def _read_join(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMe
 
 
 def _read_join_answer(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMessage:
-    _, record, reach = expect_fields(item, "join answer", 3)
+    _, record, reach = expect_fields(item, "join response", 3)
     return JoinAnswer(_record_claim(record, open_statement), expect_bool(reach, "reach"))
 
 
 def _record_claim(item: Any, open_statement: OpenStatement) -> Claim:
     claim = read_claim(item, open_statement)
     if claim is None:
-        raise MalformedMessage("a join without a record")
+        raise MalformedMessage("join message has no record")
     return claim
 
 

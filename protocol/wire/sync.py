@@ -96,7 +96,7 @@ def _read_sync_buckets(item: tuple[Any, ...], _: OpenStatement) -> StreamMessage
 def _read_sync_summaries(item: tuple[Any, ...], _: OpenStatement) -> StreamMessage:
     _, buckets, after, until, flat = expect_fields(item, "sync summaries", 5)
     if type(flat) is not tuple or len(flat) > SUMMARIES_MAX:
-        raise MalformedMessage(f"summaries are not an array of at most {SUMMARIES_MAX}")
+        raise MalformedMessage(f"summaries must be an array of at most {SUMMARIES_MAX} items")
     summaries = []
     for entry in flat:
         topic, id_, version, mark = expect_fields(entry, "summary", 4)
@@ -114,12 +114,12 @@ def _read_sync_summaries(item: tuple[Any, ...], _: OpenStatement) -> StreamMessa
 def _read_sync_claims(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMessage:
     _, raw_claims, wanted, forgotten, last = expect_fields(item, "sync claims", 5)
     if type(raw_claims) is not tuple or len(raw_claims) > CLAIMS_MAX:
-        raise MalformedMessage(f"claims are not an array of at most {CLAIMS_MAX}")
+        raise MalformedMessage(f"claims must be an array of at most {CLAIMS_MAX} items")
     if sum(map(_raw_size, raw_claims)) > CLAIMS_SIZE_MAX:
-        raise MalformedMessage(f"claims of over {CLAIMS_SIZE_MAX} bytes")
+        raise MalformedMessage(f"claims exceed {CLAIMS_SIZE_MAX} bytes")
     for name, value in (("wanted", wanted), ("forgotten", forgotten)):
         if type(value) is not tuple or len(value) > WANTED_MAX:
-            raise MalformedMessage(f"{name} is not an array of at most {WANTED_MAX}")
+            raise MalformedMessage(f"{name} must be an array of at most {WANTED_MAX} items")
     # records first: accusations can be checked only with the keys of their authors
     order = sorted(range(len(raw_claims)), key=lambda index: not _is_record(raw_claims[index]))
     claims = {index: read_claim(raw_claims[index], open_statement) for index in order}
@@ -143,10 +143,10 @@ def _read_sync_end(item: tuple[Any, ...], _: OpenStatement) -> StreamMessage:
 def _read_keyring_offer(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMessage:
     _, raw_changes = expect_fields(item, "keyring offer", 2)
     if type(raw_changes) is not tuple or len(raw_changes) > KEY_CHANGES_MAX:
-        raise MalformedMessage(f"changes of keys are not an array of at most {KEY_CHANGES_MAX}")
+        raise MalformedMessage(f"key changes must be an array of at most {KEY_CHANGES_MAX} items")
     changes = [open_statement(expect_blob(raw, "statement", CLAIM_SIZE_MAX)) for raw in raw_changes]
     if not all(change is None or isinstance(change, KeyChange) for change in changes):
-        raise MalformedMessage("a keyring offer with a statement of another kind")
+        raise MalformedMessage("keyring offer contains a statement that is not a key change")
     return KeyringOffer(tuple(change for change in changes if isinstance(change, KeyChange)))
 
 

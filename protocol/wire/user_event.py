@@ -89,7 +89,9 @@ def decode_events(data: bytes, count: int) -> list[EventBody]:
 def _read_event(item: Any) -> EventBody:
     ltime, name, payload, coalesce, filter = expect_fields(item, "event", 5)
     if type(payload) is bytes and len(payload) > EVENT_PAYLOAD_SIZE_MAX:
-        raise MalformedMessage(f"an event payload of {len(payload):,} bytes, at most {EVENT_PAYLOAD_SIZE_MAX:,}")
+        raise MalformedMessage(
+            f"event payload is too large: {len(payload):,} bytes (the limit is {EVENT_PAYLOAD_SIZE_MAX:,})"
+        )
     if not expect_text(name, "the event name", EVENT_NAME_LENGTH_MAX):
         raise MalformedMessage("the event name is empty")
     return EventBody(
@@ -104,10 +106,10 @@ def _read_event(item: Any) -> EventBody:
 def _read_filter(item: Any) -> EventFilter:
     nodes, tags, node, service, service_tag = fields = expect_fields(item, "the event filter", 5)
     if any(type(items) is not tuple or len(items) > FILTER_ITEMS_MAX for items in (nodes, tags)):
-        raise MalformedMessage(f"an event filter has at most {FILTER_ITEMS_MAX} nodes and as many tags")
+        raise MalformedMessage(f"an event filter is limited to {FILTER_ITEMS_MAX} nodes and {FILTER_ITEMS_MAX} tags")
     pairs = [part for pair in tags for part in expect_tuple(pair, "a tag filter", 2)]
     for text in (*nodes, *pairs, node, service, service_tag):
         expect_any_text(text, "a part of the event filter", EVENT_FILTER_SIZE_MAX)
     if (size := len(pack(fields))) > EVENT_FILTER_SIZE_MAX:
-        raise MalformedMessage(f"an event filter of {size:,} bytes, at most {EVENT_FILTER_SIZE_MAX:,}")
+        raise MalformedMessage(f"event filter is too large: {size:,} bytes (the limit is {EVENT_FILTER_SIZE_MAX:,})")
     return EventFilter(*fields)

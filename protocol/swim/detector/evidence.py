@@ -6,8 +6,8 @@ from enum import Enum
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import MemberId
 
-LISTED_ACCUSED = "it was accused already when this node met it"
-GONE = "its port refuses connections: the process is gone"
+LISTED_ACCUSED = "it was already accused when this node learned of it"
+GONE = "connection refused: the process has exited"
 
 
 class PathKind(Enum):

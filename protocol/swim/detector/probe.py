@@ -206,7 +206,7 @@ class Prober:
         probe = self._probe
         if probe is not None and probe.number == number and sender == probe.subject:
             self._context.counters.answered_by_stream += 1
-            self._context.trace("probe", probe.subject, result="answered by TCP only")
+            self._context.trace("probe", probe.subject, result="answered over TCP only")
             self._succeed(probe, 0)
 
     def handle_stream_opened(self, stream: int) -> bool:

@@ -79,7 +79,7 @@ class RelayedAckCheck:
         if context.silent or member is None or not member.is_live:
             self.end(id)
         elif member.record.incarnation != check.probe.incarnation:
-            context.trace("probe", id, result="proved by a new record")
+            context.trace("probe", id, result="confirmed by a new record")
             self.end(id)
         elif check.round_count == ROUNDS:
             self.end(id)

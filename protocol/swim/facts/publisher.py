@@ -90,7 +90,7 @@ class FactPublisher:
             self.remove(now, unix_ms, key)
             return
         if not 1 <= len(key) <= FACT_KEY_SIZE_MAX or not value:
-            raise InvalidRequest(f"a fact has a key of 1 to {FACT_KEY_SIZE_MAX} bytes, and a value")
+            raise InvalidRequest(f"a fact must have a value and a key of 1 to {FACT_KEY_SIZE_MAX} bytes")
         held = self._context.membership.facts.get(self._context.own_id, key)
         if held is not None and (held.value, held.metadata) == (value, metadata):
             return
@@ -99,8 +99,8 @@ class FactPublisher:
         grown = len(fact.raw) - (len(held.raw) if held is not None and is_live else 0)
         if (not is_live and self._live_count >= OWN_FACTS_MAX) or self._size + grown > OWN_FACTS_SIZE_MAX:
             raise InvalidRequest(
-                f"this node publishes {self._live_count} facts of {self._size} bytes; allowed are {OWN_FACTS_MAX} "
-                f"of {OWN_FACTS_SIZE_MAX} bytes"
+                f"this node already publishes {self._live_count} facts totaling {self._size} bytes (the limits are "
+                f"{OWN_FACTS_MAX} facts and {OWN_FACTS_SIZE_MAX} bytes)"
             )
         if self._is_crowded(fact):
             self._compact(now, unix_ms)
@@ -166,7 +166,7 @@ class FactPublisher:
         size = SIGNATURE_SIZE + len(body) + VERSION_SIZE_MAX - len(pack(version))  # leave space for a higher version
         fact = decode_statement(self._sign(body) + body) if size <= FACT_SIZE_MAX else None
         if not isinstance(fact, Fact):
-            raise InvalidRequest(f"a fact of {size} bytes, at most {FACT_SIZE_MAX}")
+            raise InvalidRequest(f"fact is too large: {size} bytes (the limit is {FACT_SIZE_MAX})")
         return fact
 
     def _publish(self, now: float, fact: Fact) -> None:

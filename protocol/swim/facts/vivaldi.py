@@ -85,15 +85,15 @@ class Coordinate:
             MalformedMessage: any other bytes, or a number that is not finite or beyond its bound.
         """
         if len(raw) != COORDINATE_SIZE:
-            raise MalformedMessage(f"a coordinate of {len(raw)} bytes, not {COORDINATE_SIZE}")
+            raise MalformedMessage(f"coordinate must be {COORDINATE_SIZE} bytes, not {len(raw)}")
         fields = expect_tuple(unpack(raw, FIELDS), "coordinate", FIELDS)
         if any(type(field) is not float for field in fields):
-            raise MalformedMessage("a coordinate with a field that is no double")
+            raise MalformedMessage("coordinate fields must be doubles")
         coordinate = cls(fields[:DIMENSIONS], *fields[DIMENSIONS:])
         if not coordinate.is_sound:
-            raise MalformedMessage(f"a coordinate beyond {COMPONENT_MAX_S:g} s, or with an error beyond {ERROR_MAX}")
+            raise MalformedMessage(f"coordinate exceeds {COMPONENT_MAX_S:g} s, or its error exceeds {ERROR_MAX}")
         if coordinate.encode() != raw:  # the same numbers in narrower floats
-            raise MalformedMessage("a coordinate whose fields are not all doubles")
+            raise MalformedMessage("coordinate fields must be encoded as doubles")
         return coordinate
 
     def encode(self) -> bytes:

@@ -81,7 +81,7 @@ def held_row(one: HeldKey) -> tuple[bytes, int, int, bytes]:
 
 def read_held(row: object) -> HeldKey:
     """Read what `held_row` returned."""
-    key, added, used, sponsor = expect_tuple(row, "held key", 4)
+    key, added, used, sponsor = expect_tuple(row, "stored key", 4)
     return HeldKey(
         expect_bytes(key, "key", CLUSTER_KEY_SIZE),
         expect_int(added, "stamp", KEY_VERSION_MAX),
@@ -102,7 +102,7 @@ def read_former(row: object) -> FormerKey:
     one, changes, members, is_ended = expect_tuple(whole, "former key", 4)
     ids = expect_blob(members, "member ids", FORMER_SIZE_MAX)
     if len(ids) % ULID_SIZE:
-        raise MalformedMessage("member ids that are not whole")
+        raise MalformedMessage("truncated list of member IDs")
     admitted = frozenset(MemberId(ids[at : at + ULID_SIZE]) for at in range(0, len(ids), ULID_SIZE))
     return FormerKey(read_held(one), read_changes(changes), admitted, expect_bool(is_ended, "ended"))
 

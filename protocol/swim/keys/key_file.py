@@ -45,13 +45,13 @@ def parse_key_file(text: str) -> Keyring:
         InvalidRequest: the file is invalid. The message says what is wrong and where.
     """
     if len(text) > KEY_FILE_SIZE_MAX:
-        raise InvalidRequest(f"a key file of {len(text)} characters, at most {KEY_FILE_SIZE_MAX}")
+        raise InvalidRequest(f"the key file is too large: {len(text)} characters (the limit is {KEY_FILE_SIZE_MAX})")
     stripped = (" ".join(line.split()) for line in text.splitlines())
     lines = [line for line in stripped if line and not line.startswith("#")]
     if not lines or lines[0] != _FIRST_LINE:
         raise InvalidRequest(f"not a key file: the first line is not {_FIRST_LINE!r}")
     if len(lines) < 2 or lines[-1] != f"check: {_check(lines[:-1])}":
-        raise InvalidRequest("the key file is damaged or was edited: its check does not fit its other lines")
+        raise InvalidRequest("the key file is damaged or was edited: checksum mismatch")
     return _read(lines[1:-1])
 
 
@@ -70,14 +70,14 @@ def _read(lines: list[str]) -> Keyring:
             primary = _read_primary(value)
         else:
             raise InvalidRequest(
-                f"the key file has a line {noun[:20]!r} that is not allowed there: one cluster, at most "
-                f"{KEY_COUNT_MAX} keys and one primary"
+                f"the key file has an unexpected {noun[:20]!r} line: expected one cluster, at most {KEY_COUNT_MAX} "
+                "keys and one primary"
             )
     if cluster_id is None or primary is None or not keys:
-        raise InvalidRequest("the key file lacks its cluster, a key or the primary")
+        raise InvalidRequest("the key file is missing a cluster, key or primary line")
     ids = [derive_key_id(key) for _, key in keys]
     if primary[0] not in ids or len(set(ids)) != len(ids):
-        raise InvalidRequest("the key file names a primary that it does not hold, or one key twice")
+        raise InvalidRequest("the key file has a duplicate key or does not contain its primary key")
     return Keyring.from_keys(cluster_id, keys, ids.index(primary[0]), primary[1])
 
 
@@ -89,16 +89,16 @@ def _read_cluster_id(value: str) -> ClusterId:
     try:
         return ClusterId(parse_ulid(value))
     except ValueError as error:
-        raise InvalidRequest(f"the key file's cluster id is wrong: {error}") from None
+        raise InvalidRequest(f"the key file's cluster ID is invalid: {error}") from None
 
 
 def _read_key(value: str) -> tuple[int, bytes]:
     key_id, stamp, key_text = _split(value, "key", 3)
     key = _read_hex(key_text, "key")
     if len(key) != CLUSTER_KEY_SIZE:
-        raise InvalidRequest(f"the key file has a key of {len(key)} bytes, not {CLUSTER_KEY_SIZE}")
+        raise InvalidRequest(f"a key in the key file must be {CLUSTER_KEY_SIZE} bytes, not {len(key)}")
     if derive_key_id(key) != _read_hex(key_id, "key id"):
-        raise InvalidRequest(f"the key file's key {key_id[:8]!r} does not have that id")
+        raise InvalidRequest(f"the key file's key ID {key_id[:8]!r} does not match its key")
     return _read_stamp(stamp), key
 
 
@@ -110,7 +110,7 @@ def _read_primary(value: str) -> tuple[bytes, int]:
 def _split(value: str, noun: str, count: int) -> list[str]:
     words = value.split(" ")
     if len(words) != count:
-        raise InvalidRequest(f"the key file's {noun} line has {len(words)} words after its name, not {count}")
+        raise InvalidRequest(f"the key file's {noun} line must have {count} values, not {len(words)}")
     return words
 
 
@@ -118,10 +118,10 @@ def _read_hex(text: str, noun: str) -> bytes:
     try:
         return bytes.fromhex(text)
     except ValueError:
-        raise InvalidRequest(f"the key file's {noun} is not written in hex letters") from None
+        raise InvalidRequest(f"the key file's {noun} is not hexadecimal") from None
 
 
 def _read_stamp(text: str) -> int:
     if not (text.isascii() and text.isdigit()) or len(text) > _STAMP_LENGTH_MAX or int(text) > KEY_VERSION_MAX:
-        raise InvalidRequest(f"the key file has a time {text[:20]!r}, which is no unix time in ms")
+        raise InvalidRequest(f"the key file has an invalid timestamp {text[:20]!r}: expected Unix milliseconds")
     return int(text)

@@ -178,12 +178,12 @@ class Keyring:
             InvalidRequest: the key is not 32 bytes long, or its ID is already installed or retired.
         """
         if len(key) != CLUSTER_KEY_SIZE:
-            raise InvalidRequest(f"a cluster key has {CLUSTER_KEY_SIZE} bytes, not {len(key)}")
+            raise InvalidRequest(f"a cluster key must be {CLUSTER_KEY_SIZE} bytes, not {len(key)}")
         key_id = derive_key_id(key)
         if key_id in self._held:
-            raise InvalidRequest(f"key {key_id.hex()} is held already")
+            raise InvalidRequest(f"key {key_id.hex()} is already installed")
         if key_id in self._retired:
-            raise InvalidRequest(f"key {key_id.hex()} was retired: make a new one with `shoal keys add`")
+            raise InvalidRequest(f"key {key_id.hex()} was retired: create a new one with `shoal keys add`")
         return _later(now_ms, max(held.added for held in self._held.values()))
 
     def plan_use(self, key_id: bytes, now_ms: int) -> int:
@@ -204,7 +204,7 @@ class Keyring:
         if not self._lacks_retirement(key_id):
             self._check_held(key_id)
         if key_id == self.primary and self.primary_stamp < KEY_VERSION_MAX:
-            raise InvalidRequest(f"key {key_id.hex()} is in use: use another one first")
+            raise InvalidRequest(f"key {key_id.hex()} is in use: switch to another key first")
         return max(now_ms, 1)
 
     # --- merging --------------------------------------------------------------------------------
@@ -328,17 +328,17 @@ class Keyring:
             fields = (_VERSION, *fields[1:], *[()] * _LACKING[fields[0]])
         version, cluster_id, rows, retired, changes, former, rotations, filed = expect_tuple(fields, "keyring", 8)
         if version != _VERSION:
-            raise MalformedMessage(f"a keyring of version {version!r}, known is {_VERSION}")
+            raise MalformedMessage(f"unsupported keyring version {version!r} (expected {_VERSION})")
         held = {derive_key_id(one.key): one for one in map(held_key.read_held, held_key.read_rows(rows))}
         if not any(one.used for one in held.values()):
-            raise MalformedMessage("a keyring without a key in use")
+            raise MalformedMessage("keyring has no primary key")
         keyring = cls(ClusterId(expect_bytes(cluster_id, "cluster id", ULID_SIZE)), held)
         keyring._retired = dict.fromkeys(held_key.read_key_ids(retired))
         keyring._changes = held_key.read_changes(changes)
         keyring._former = {derive_key_id(one.key): one for one in map(held_key.read_former, held_key.read_rows(former))}
         keyring._succession, keyring._filed = Succession.read(rotations), frozenset(held_key.read_key_ids(filed))
         if any((KeyStep.ADD, key_id) not in keyring._changes for key_id in keyring._succession):
-            raise MalformedMessage("a rotation without the change that adds its key")
+            raise MalformedMessage("rotation is missing the change that adds its key")
         return keyring
 
     def copy(self) -> Self:
@@ -349,7 +349,7 @@ class Keyring:
 
     def _check_held(self, key_id: bytes) -> None:
         if key_id not in self._held:
-            raise InvalidRequest(f"no key {key_id.hex()} is held")
+            raise InvalidRequest(f"key {key_id.hex()} is not installed")
 
     def _has_other_used(self, key_id: bytes) -> bool:
         return any(one.used for other, one in self._held.items() if other != key_id)

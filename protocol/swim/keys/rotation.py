@@ -36,8 +36,8 @@ ASK_BATCH = 64
 ASK_PAUSE_S = 0.2
 """The pause between batches. 1,000 members take about 3 s."""
 NOBODY_FOLLOWS = (
-    f"no other member has shown the new key in {CLOSED_S:g} s, and the old one stays in use: try again in a minute, or "
-    "at a member that has been up for longer"
+    f"no other member confirmed the new key within {CLOSED_S:g} s, so the old key stays in use: try again in a "
+    "minute, or on a member that has been up longer"
 )
 
 Step = float | tuple[MemberId, ...] | KeyChange
@@ -147,8 +147,8 @@ def _put_in_use(keyring: Keyring, sign: Sign, key_id: bytes) -> Generator[Step, 
 
 def _changed_elsewhere(keyring: Keyring, key_id: bytes) -> RotationIncomplete:
     return RotationIncomplete(
-        f"the keys were changed elsewhere meanwhile: in use is {keyring.primary.hex()}, and not the new one, "
-        f"{key_id.hex()}; try again"
+        f"another member changed the keys during the rotation: {keyring.primary.hex()} is in use instead of the new "
+        f"key {key_id.hex()}; try again"
     )
 
 
@@ -162,7 +162,7 @@ def _explain_refusal(engine: Engine, sponsors: frozenset[MemberId]) -> str:
     names = sorted({engine.membership.shown_name(member) for member in others if member is not None})
     if not names:
         return NOBODY_FOLLOWS
-    return f"{NOBODY_FOLLOWS}. Keys that nobody uses were added by {', '.join(names)}: revoke whom you do not trust"
+    return f"{NOBODY_FOLLOWS}. Unused keys were added by {', '.join(names)}: revoke any you do not trust"
 
 
 def _ask(

@@ -145,9 +145,9 @@ def _explain(change: KeyChange, keyring: Keyring) -> str:
     """Return why a change has no effect."""
     key_id = change.key_id.hex()
     if change.step is KeyStep.ADD:
-        return f"{len(keyring.key_ids)} keys are held, which is the most: retire one first"
+        return f"the keyring is full ({len(keyring.key_ids)} keys): retire one first"
     if change.step is KeyStep.USE:
         if keyring.primary == change.key_id:
-            return f"key {key_id} is in use already"
-        return f"key {keyring.primary.hex()} is in use, and no use follows it: retire it"
-    return f"key {key_id} is the only one that was ever in use: use another one first"
+            return f"key {key_id} is already in use"
+        return f"key {keyring.primary.hex()} is in use and cannot be superseded: retire it"
+    return f"key {key_id} is the only key that has ever been in use: switch to another key first"

@@ -76,9 +76,11 @@ class SharedView:
             InvalidRequest: the license differs, or there are more than `members_max` members.
         """
         if self.ids and self.license_id != settings.license_id:
-            raise InvalidRequest("a shared view of records under another license")
+            raise InvalidRequest("the shared view's records use a different license")
         if len(self.ids) > settings.members_max:
-            raise InvalidRequest(f"a shared view of {len(self.ids)} members, at most {settings.members_max}")
+            raise InvalidRequest(
+                f"shared view is too large: {len(self.ids)} members (the limit is {settings.members_max})"
+            )
 
 
 EMPTY_VIEW = SharedView((), {}, {}, {}, EMPTY_FINGERPRINTS, None)

@@ -168,9 +168,9 @@ class JoinCheck:
         Only the owner can decrypt the ping, so there is no response if the newcomer has replaced it.
         """
         context = self._context
-        why = "did not answer when a newcomer of the same name asked to join"
+        why = "did not respond when a new node with the same name tried to join"
         if holder.address == candidate.address:
-            why = "its address was taken over by a newcomer of the same name"
+            why = "its address was taken over by a new node with the same name"
 
         def done(at: float, answered: bool) -> None:
             if answered:

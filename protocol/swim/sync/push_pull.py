@@ -161,7 +161,7 @@ class PushPullSync:
             MalformedMessage: the message is not allowed in this stage, or this side has not finished sending.
         """
         if self._next is not None or not isinstance(message, EXPECTED[self.stage]):
-            raise MalformedMessage(f"{type(message).__name__} in stage {self.stage.name} of a sync")
+            raise MalformedMessage(f"unexpected {type(message).__name__} in sync stage {self.stage.name}")
         self._now = now
         match message:
             case SyncRoot():
@@ -182,7 +182,7 @@ class PushPullSync:
     def _handle_keys(self, now: float, message: KeyringOffer) -> None:
         """Merge the peer's key changes. The responder replies with its own, once."""
         if self.stage is SyncStage.PAGE and not self._offers_keys:
-            raise MalformedMessage("a keyring offered twice, or where both are the same")
+            raise MalformedMessage("unexpected keyring offer: already received, or the keyrings match")
         self._listener.accept_all(now, self._peer, [Claim(change) for change in message.changes])
         if self.stage is SyncStage.PAGE:
             self._offers_keys = False
@@ -216,15 +216,15 @@ class PushPullSync:
             MalformedMessage: the page breaks one of these rules.
         """
         if not self._until <= message.after < message.until:
-            raise MalformedMessage("a page of a listing does not follow the previous one")
+            raise MalformedMessage("listing page does not follow the previous page")
         if message.until not in (MEMBERS_END, END) and len(message.summaries) < SUMMARIES_MAX:
-            raise MalformedMessage(f"a page ends early, with {len(message.summaries)} entries")
+            raise MalformedMessage(f"listing page ended early, after {len(message.summaries)} entries")
         self.knows_members = self.knows_members or message.after >= MEMBERS_END
         last = message.after
         for summary in message.summaries:
             position = position_of((summary.topic, summary.id))
             if not last < position <= message.until or summary.id[-1] not in message.buckets:
-                raise MalformedMessage("an entry is out of order, or outside the named buckets")
+                raise MalformedMessage("listing entry is out of order or outside the requested buckets")
             last = position
         self._until = message.until
         return {(summary.topic, summary.id): summary for summary in message.summaries}
@@ -317,7 +317,7 @@ class PushPullSync:
         self._beaten |= dict.fromkeys(self._find_beaten(message))
         self._wanted |= dict.fromkeys(message.wanted)
         if len(self._wanted) > SUMMARIES_MAX:
-            raise MalformedMessage(f"over {SUMMARIES_MAX} entries wanted, which is more than were listed")
+            raise MalformedMessage(f"peer requested more entries than were listed (over {SUMMARIES_MAX})")
         if message.last:
             self._queue(self._continue())
 

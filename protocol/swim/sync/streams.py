@@ -110,7 +110,7 @@ class Streams:
     def cancel_joins(self, now: float) -> None:
         """Cancel this node's joins and invitations when it leaves, since they would bring it back."""
         for stream in [stream for stream, state in self._streams.items() if is_own_join(state)]:
-            self.handle_closed(now, stream, None, "this node leaves", own_echo=False)
+            self.handle_closed(now, stream, None, "this node is leaving", own_echo=False)
             self._context.emit(StreamClose(stream))
 
     def dial_sync(self, now: float, peer: MemberId) -> None:
@@ -295,7 +295,7 @@ class Streams:
             case Expecting.SYNC | Expecting.JOIN_CHECK if state.exchange is not None:
                 self._advance_sync(now, stream, state, message)
             case _:
-                raise MalformedMessage(f"{type(message).__name__} out of turn")
+                raise MalformedMessage(f"unexpected {type(message).__name__} at this point in the stream")
 
     def handle_port_refused(self, now: float, stream: int, reason: str) -> None:
         """Handle a dial that failed because the port is closed."""
@@ -325,7 +325,7 @@ class Streams:
     def _handle_request(self, now: float, stream: int, state: StreamState, message: StreamMessage) -> None:
         context = self._context
         if state.accepted_for not in FIRST_MESSAGES.get(type(message), ()):
-            raise MalformedMessage(f"{type(message).__name__} on a stream opened for another purpose")
+            raise MalformedMessage(f"unexpected {type(message).__name__} on a stream opened for another purpose")
         match message:
             case StreamPing():
                 context.emit(StreamSend(stream, StreamPong(message.number, context.membership.hash.hint)))
@@ -337,13 +337,13 @@ class Streams:
             case Join() if state.peer is not None:
                 self._handle_join(now, stream, state, message)
             case _:
-                raise MalformedMessage(f"{type(message).__name__} as a stream's first message")
+                raise MalformedMessage(f"a stream cannot begin with {type(message).__name__}")
 
     def _handle_join(self, now: float, stream: int, state: StreamState, message: Join) -> None:
         context, peer = self._context, state.peer
         record = message.record.statement
         if not isinstance(record, Record) or record.id != peer:
-            raise MalformedMessage("a join with another's record")
+            raise MalformedMessage("join request contains another member's record")
         state.expecting = Expecting.JOIN_CHECK
         if state.accepted_for is Purpose.INVITE:
             state.comes_in = self._is_alone
@@ -369,7 +369,7 @@ class Streams:
     def _handle_join_answer(self, now: float, stream: int, state: StreamState, message: JoinAnswer) -> None:
         record = message.record.statement
         if not isinstance(record, Record) or record.id != state.peer:
-            raise MalformedMessage("a join answered with another's record")
+            raise MalformedMessage("join response contains another member's record")
         state.datagrams_reach = message.datagrams_reach
         self._updates.accept(now, record.id, message.record)
         if not message.datagrams_reach:
@@ -390,7 +390,7 @@ class Streams:
     def _advance_sync(self, now: float, stream: int, state: StreamState, message: StreamMessage) -> None:
         exchange = state.exchange
         if exchange is None:
-            raise MalformedMessage("a sync that was not opened")
+            raise MalformedMessage("no sync is open on this stream")
         exchange.receive(now, message)
         if self._streams.get(stream) is state:  # closed if the message revoked the peer
             self._send_next(now, stream, state, exchange)
@@ -448,7 +448,7 @@ class Streams:
         sync = self.limiter.end(now, stream, finished=finished)
         if sync is None:
             return
-        self._context.trace("sync", sync.peer, result="done" if finished else "broken off", took_s=now - sync.began_at)
+        self._context.trace("sync", sync.peer, result="done" if finished else "aborted", took_s=now - sync.began_at)
         if finished:
             self._context.counters.sync_times.add(now - sync.began_at)
         if finished and sync.pair is None:  # a reset after repair syncs would put many nodes in lockstep
