@@ -1,7 +1,8 @@
-# A node of Shoal. From the top folder of the repository:
+# Image for a Shoal node. Build it from the repository root:
 #     docker build -f deploy/Dockerfile -t shoal .
-# Settings are SHOAL_* variables or flags of `shoal agent`. The volume /data is the node: keep it, and never share it.
-# Where SHOAL_HTTP names another port, name it in SHOAL_HTTP_ADDR, too: the health check asks there.
+# Configure it with SHOAL_* variables or `shoal agent` flags. The /data volume holds the node's identity, so keep it
+# across restarts and never share it.
+# If you change the port with SHOAL_HTTP, also set SHOAL_HTTP_ADDR, which the health check uses.
 ARG BASE=python:3.13-slim
 
 FROM ${BASE} AS build
@@ -16,7 +17,7 @@ RUN /tools/bin/pip wheel --no-cache-dir --no-deps -w /wheel . \
 
 FROM ${BASE}
 COPY --from=build /opt/shoal /opt/shoal
-# /keys is where compose.yaml has the cluster's key file
+# compose.yaml mounts the cluster's key file under /keys.
 RUN ln -s /opt/shoal/bin/shoal /usr/local/bin/shoal \
     && groupadd --gid 10001 shoal \
     && useradd --uid 10001 --gid shoal --home-dir /data --no-create-home --shell /usr/sbin/nologin shoal \

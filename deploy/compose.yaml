@@ -1,11 +1,11 @@
-# Three nodes on one machine. From the top folder of the repository:
+# Three nodes on one machine. From the repository root:
 #     docker compose --file deploy/compose.yaml up --build --detach
 #     docker compose --file deploy/compose.yaml exec n1 shoal members
 name: shoal
 
 x-node: &node
   image: shoal
-  pull_policy: never # the service `key` builds it
+  pull_policy: never # built by the `key` service
   restart: unless-stopped
   init: true # reaps orphans, so the agent need not fork to do that
   read_only: true
@@ -20,7 +20,7 @@ x-node: &node
     SHOAL_JOIN_REQUIRES_TOKEN: "true" # takes effect with SHOAL_ACL
 
 services:
-  key: # makes the cluster's key file at the first start
+  key: # creates the cluster's key file on the first start
     image: shoal
     pull_policy: build
     build:

@@ -1,11 +1,11 @@
 #!/bin/sh
-# Build dist/shoal_VERSION_ARCH.deb: a virtual environment of Debian's Python under /usr/lib/shoal, with the locked
+# Build dist/shoal_VERSION_ARCH.deb: a virtual environment for Debian's Python under /usr/lib/shoal, with the locked
 # packages and this project's wheel. `make deb` runs it; it needs python3-venv and dpkg-dev.
-#   DEBEMAIL, DEBFULLNAME   the maintainer, as dch has it
+#   DEBEMAIL, DEBFULLNAME   the maintainer's address and name, as for dch
 set -eu
 umask 022
 cd "$(dirname "$0")/../.."
-python=/usr/bin/python3 # the package depends on this one, whatever else is on the path
+python=/usr/bin/python3 # the package depends on the system Python, so ignore PATH
 unset PYTHONDONTWRITEBYTECODE PYTHONPATH
 export PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_INPUT=1
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
@@ -20,7 +20,7 @@ rm -rf build/lib build/bdist.* "$work"
 mkdir -p dist "$root/DEBIAN" "$doc" "$root/etc/shoal" "$root/usr/bin" "$root/usr/lib/systemd/system" \
     "$root/usr/share/bash-completion/completions" "$root/usr/share/lintian/overrides"
 
-# --- the environment ---
+# --- virtual environment ---
 "$python" -m venv "$work/tools"
 "$python" -m venv --without-pip "$lib"
 pip="$work/tools/bin/python -m pip --quiet"
@@ -35,7 +35,7 @@ version=$("$lib/bin/shoal" version --json | sed -n 's/.*"version": "\(.*\)".*/\1
 _SHOAL_COMPLETE=bash_source "$lib/bin/shoal" >"$root/usr/share/bash-completion/completions/shoal"
 
 printf 'home = /usr/bin\ninclude-system-site-packages = false\nversion = %s\n' "$series" >"$lib/pyvenv.cfg"
-# pip writes a second form of the first line, of three lines, where the path to this folder is long
+# If the build path is long, pip writes a three-line shell wrapper instead of a plain shebang.
 sed -i -e "/^'''exec'/d; /^' '''/d" -e '1s|.*|#!/usr/lib/shoal/bin/python3|' "$lib/bin/shoal"
 ln -sf ../../../bin/python3 "$lib/bin/python3"
 find "$lib/bin" -mindepth 1 ! -name shoal ! -name python3 -delete
@@ -43,7 +43,7 @@ rm -rf "$lib/include" "$lib"/lib/python*/site-packages/*.dist-info/direct_url.js
 find "$lib" -name '*.so*' -type f -exec chmod 644 {} + -exec strip --strip-unneeded {} +
 ln -s ../lib/shoal/bin/shoal "$root/usr/bin/shoal"
 
-# --- what the system reads ---
+# --- system files and package metadata ---
 sed -e 's|^DynamicUser=yes|User=shoal|' -e 's|/opt/shoal/bin/shoal|/usr/bin/shoal|' \
     node/shoal.service >"$root/usr/lib/systemd/system/shoal.service"
 install -m 644 "$here/shoal.toml" "$root/etc/shoal/shoal.toml"
@@ -61,7 +61,7 @@ maintainer="${DEBFULLNAME:-The Shoal authors} <${DEBEMAIL:-shoal@example.org}>"
 gzip -9n >"$doc/changelog.gz" <<EOF
 shoal ($version) stable; urgency=medium
 
-  * Build of Shoal $version; /usr/share/doc/shoal/CHANGELOG.md.gz has what changed.
+  * Build of Shoal $version; /usr/share/doc/shoal/CHANGELOG.md.gz lists changes.
 
  -- $maintainer  $(date -Ru -d "@$SOURCE_DATE_EPOCH")
 EOF

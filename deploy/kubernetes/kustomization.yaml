@@ -1,4 +1,4 @@
-# A cluster of three, as a base for your own overlay (namespace, image, size):
+# A three-node cluster, to use as a base for your own overlay (namespace, image, size):
 #     shoal keys new cluster.key
 #     kubectl create secret generic shoal-key --from-file=cluster.key
 #     kubectl apply --kustomize deploy/kubernetes

@@ -6,7 +6,7 @@ metadata:
     app.kubernetes.io/name: shoal
 spec:
   clusterIP: None
-  # pods find each other before any is ready: readiness waits for another member
+  # A pod is not ready until it has reached another member, so DNS must list pods that are not ready yet.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: shoal

@@ -50,7 +50,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.name
             - name: SHOAL_JOIN
-              value: shoal # the headless service: all pods
+              value: shoal # the headless service, which resolves to all pods
             - name: SHOAL_KEY_FILE
               value: /keys/cluster.key
             # Listen beyond loopback for the kubelet's probes. With ACLs on, most routes need a token, but the probes
