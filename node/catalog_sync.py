@@ -170,7 +170,7 @@ class CatalogSync:
             self._enter(SyncState.SYNCED)
             return inf
         if now >= self._give_up_at and self.state is SyncState.WAITING:
-            _log.warning("no catalog sync within %g s: serving the local view until a member answers", GIVE_UP_S)
+            _log.warning("no catalog sync within %g s: serving the local view until a member responds", GIVE_UP_S)
             self._enter(SyncState.LOCAL)
         return min(synced_at, self._give_up_at) if self.state is SyncState.WAITING else synced_at
 

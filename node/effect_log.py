@@ -20,7 +20,7 @@ def log_effects(driver: Driver) -> None:
     def on_blocked(effect: DatagramsBlocked) -> None:
         if (member := membership.get(effect.id)) is not None:
             _log.warning(
-                "%s answers by TCP only: open UDP between %s and %s, the address that this node advertises",
+                "%s responds only over TCP: allow UDP between %s and %s, the address that this node advertises",
                 membership.shown_name(member),
                 member.record.address,
                 driver.engine.local.profile.address,
@@ -28,8 +28,8 @@ def log_effects(driver: Driver) -> None:
 
     def on_duplicate(effect: DuplicateFound) -> None:
         _log.warning(
-            "another process at %s has this node's identity: its data directory was copied or moved there; this one "
-            "goes on, the other is refused",
+            "another process at %s has this node's identity: its data directory was copied or moved there; "
+            "this node keeps running, and the other is rejected",
             effect.address,
         )
 

@@ -281,7 +281,7 @@ class Node:
     def alone_note(self) -> str:
         """Why this node is alone, if that is not an error. Otherwise an empty string."""
         if self.is_waiting:
-            return "alone since it left: `shoal join ADDRESS` brings it back to its former peers"
+            return "this node has been alone since it left: run `shoal join ADDRESS` to rejoin its former peers"
         return self.seeds.alone_note
 
     @property
@@ -359,7 +359,7 @@ class Node:
         """Delay cluster-wide reads until the first sync, if one is expected. `open_node` calls this for you."""
         self.presence.start_catalog_sync()
 
-    async def leave(self, *, stay: bool = False, why: str = "its program asked for it") -> None:
+    async def leave(self, *, stay: bool = False, why: str = "requested by the application") -> None:
         """Leave the cluster gracefully. Returns once the announcement has spread, after five seconds at most.
 
         Args:
@@ -448,8 +448,8 @@ class Node:
     def _on_cloned(self, effect: Cloned) -> None:
         where = "" if effect.address is None else f" at {effect.address}"
         self.end(
-            f"another process{where} runs with this node's identity, and goes on: its data directory was copied or "
-            "moved there; start this one with another --data-dir"
+            f"another process{where} is running with this node's identity and takes precedence: "
+            "the data directory was copied or moved there; start this node with a different --data-dir"
         )
 
     # --- deprecated names -----------------------------------------------------------------------

@@ -237,5 +237,5 @@ def _open_revocations(state: State, verifier: Verifier) -> list[Revocation]:
     try:
         found = [verifier.open_statement(raw) for raw in state.store.load_revocations()]
     except (MalformedMessage, BadSignature) as error:
-        raise StoreError(describe_damage(f"a revocation in it: {error}", state.store.path)) from None
+        raise StoreError(describe_damage(f"invalid revocation: {error}", state.store.path)) from None
     return [statement for statement in found if isinstance(statement, Revocation)]

@@ -179,7 +179,7 @@ def _summarize(name: str, attempts: Sequence[Attempt], *, is_complete: bool) -> 
         others = [attempt for attempt in others if not attempt.is_vacant]
     if not others:
         is_alone = is_complete and bool(attempts)
-        reason = f"{name} is this node itself" if is_alone else f"{name} has no address"
+        reason = f"{name} is this node itself" if is_alone else f"{name} did not resolve to any address"
         return Attempt(is_self=is_alone, reason=reason)
     refused = [(attempt.refusal.finality, attempt) for attempt in others if attempt.refusal is not None]
     if len(refused) == len(others):

@@ -42,9 +42,9 @@ async def look_up_gossip_address(address: Address) -> Address:
         with trio.fail_after(LOOKUP_TIMEOUT_S):
             body = await _fetch(address)
     except trio.TooSlowError:
-        raise LookupFailed(f"{address} did not give an HTTP answer within {LOOKUP_TIMEOUT_S:g} s") from None
+        raise LookupFailed(f"{address} did not send an HTTP response within {LOOKUP_TIMEOUT_S:g} s") from None
     except (OSError, trio.BrokenResourceError, trio.ClosedResourceError):
-        raise LookupFailed(f"{address} broke the connection") from None
+        raise LookupFailed(f"{address} dropped the connection") from None
     except h11.RemoteProtocolError:
         raise LookupFailed(f"{address} does not speak HTTP") from None
     try:
@@ -52,7 +52,7 @@ async def look_up_gossip_address(address: Address) -> Address:
     except (msgspec.DecodeError, ValueError, RecursionError):  # a ValidationError is a DecodeError
         found = Address("", 0)
     if not 0 < found.port <= PORT_MAX:
-        raise LookupFailed(f"{address} answers HTTP, but is no node of Shoal's")
+        raise LookupFailed(f"{address} speaks HTTP but is not a Shoal node")
     return found
 
 
@@ -88,14 +88,14 @@ async def _get(stream: trio.abc.Stream, address: Address) -> bytes:
         if event is h11.NEED_DATA:
             data = bytes(await stream.receive_some(RECEIVE_SIZE))
             if not data and connection.their_state is h11.SEND_RESPONSE and not connection.trailing_data[0]:
-                raise _MaybeTls(f"{address} does not answer HTTP")
+                raise _MaybeTls(f"{address} does not respond to HTTP requests")
             connection.receive_data(data)
         elif isinstance(event, h11.Response) and event.status_code != 200:
             failure = _MaybeTls if event.status_code == 400 else LookupFailed
-            raise failure(f"{address} answers HTTP with {event.status_code}, and is no node of Shoal's")
+            raise failure(f"{address} responded with HTTP {event.status_code} and is not a Shoal node")
         elif isinstance(event, h11.Data):
             body += event.data
             if len(body) > BODY_SIZE_MAX:
-                raise LookupFailed(f"{address} answers HTTP with over {BODY_SIZE_MAX} bytes")
+                raise LookupFailed(f"{address} sent an HTTP response larger than {BODY_SIZE_MAX} bytes")
         elif isinstance(event, h11.EndOfMessage | h11.ConnectionClosed) or event is h11.PAUSED:
             return body

@@ -129,7 +129,7 @@ class Inviter:
             if found is not None and found.peer is not None:
                 with trio.CancelScope(shield=True):
                     await self._flush()
-        return found or Invitation(reason=f"{address} has no address")
+        return found or Invitation(reason=f"{address} did not resolve to any address")
 
     def _on_join(self, change: Change) -> None:
         if (member := self._membership.get(change.id)) is not None:
@@ -187,7 +187,9 @@ class Inviter:
         """Queue for a gossip address, then invite the node there."""
         queue = self._queues.setdefault(address, trio.Lock())
         if queue.statistics().tasks_waiting + queue.locked() >= QUEUE_LENGTH_MAX:
-            return Invitation(reason=f"{address}: {QUEUE_LENGTH_MAX} invitations to this address are under way already")
+            return Invitation(
+                reason=f"{address}: {QUEUE_LENGTH_MAX} invitations to this address are already in progress"
+            )
         search.waits.add(address)
         async with queue:
             search.waits.discard(address)
@@ -232,8 +234,8 @@ class Inviter:
         if result is not None:
             return result
         if self._engine.local.has_left and self._membership.is_live(peer):
-            return self.unseated("this node was let in, and had to leave again")
-        return self.unseated("it shook hands, but is no member")
+            return self.unseated("this node was admitted but then had to leave")
+        return self.unseated("the peer completed the handshake but did not become a member")
 
     def _result(self, peer: MemberId, since: int, attempt: Attempt) -> Invitation | None:
         """Return the result if the peer was a member at any point during the invitation, otherwise None.
@@ -264,16 +266,19 @@ class Inviter:
         if attempt.refusal is not Refusal.UNKNOWN_KEY:
             return attempt.reason
         if self._membership.revocations.is_revoked(self._membership.own_id):  # the key may have been changed since
-            return f"{address} does not hold this node's key, and this node was revoked: invite this one at a member"
+            return (
+                f"{address} does not have this node's key, and this node was revoked: "
+                "invite this node from a current member"
+            )
         return (
-            f"{address} does not hold this cluster's key: start it with a copy of this agent's `cluster.key` "
-            "(`shoal agent --key-file FILE`), and invite it again; or what answers there is no member"
+            f"{address} does not have this cluster's key, or is not a Shoal node: "
+            "start it with a copy of this agent's `cluster.key` (`shoal agent --key-file FILE`), and invite it again"
         )
 
     def unseated(self, reason: str) -> Invitation:
         """Return the result for a peer that completed the handshake but did not stay a member."""
         if self._membership.admission.is_full:
-            return Invitation(refusal=Refusal.NODE_LIMIT, reason=f"{reason}: another took the license's last seat")
+            return Invitation(refusal=Refusal.NODE_LIMIT, reason=f"{reason}: another node took the license's last seat")
         return Invitation(reason=reason)
 
 
@@ -294,18 +299,20 @@ async def _look_up_over_http(addresses: Sequence[Address]) -> Address | None:
 
 def _too_late(search: _Search) -> Invitation:
     if search.waits:
-        reason = f"{search.text}: other invitations to this address took all of {INVITE_LONGEST_S:g} s; ask again"
+        reason = (
+            f"{search.text}: timed out after {INVITE_LONGEST_S:g} s behind other invitations to this address; try again"
+        )
     else:
-        reason = f"{search.text} did not answer within {INVITE_LONGEST_S:g} s"
+        reason = f"{search.text} did not respond within {INVITE_LONGEST_S:g} s"
     return Invitation(reason=reason)
 
 
 def _check_address(text: str) -> None:
     """Reject a malformed address before it is resolved or quoted in a message."""
     if len(text) > ADDRESS_LENGTH_MAX:
-        raise InvalidRequest(f"an address of {len(text)} characters, at most {ADDRESS_LENGTH_MAX}")
+        raise InvalidRequest(f"the address is too long: {len(text)} characters (the limit is {ADDRESS_LENGTH_MAX})")
     if text != text.strip():  # a person may type them elsewhere; here a program must be exact
-        raise InvalidRequest(f"{text!r} is not host:port: there are blanks around it")
+        raise InvalidRequest(f"{text!r} is not host:port: it has leading or trailing whitespace")
     try:
         host, port = split_host_port(text)
     except ValueError as error:
@@ -313,4 +320,4 @@ def _check_address(text: str) -> None:
     if not host.isprintable():
         raise InvalidRequest(f"{text!r} is not host:port")
     if not 0 < port <= PORT_MAX:
-        raise InvalidRequest(f"{text!r} has no port to dial: give 1 to {PORT_MAX}")
+        raise InvalidRequest(f"{text!r} needs a port from 1 to {PORT_MAX}")

@@ -153,16 +153,16 @@ class ClusterKeys:
         try:
             change = self._driver.verifier.open_statement(raw)
         except (MalformedMessage, BadSignature) as error:
-            raise InvalidRequest(f"not a signed change of this cluster's keys: {error}") from None
+            raise InvalidRequest(f"not a signed key change for this cluster: {error}") from None
         if not isinstance(change, KeyChange):
-            raise InvalidRequest("not a change of keys, or signed with a key that does not count here")
+            raise InvalidRequest("the statement is not a key change, or its signer is not authorized")
         return change
 
     def _sign(self, step: KeyStep, key: bytes, *, rotates: bool = False) -> KeyChange:
         change = self._driver.keys.sign(step, key, unix_ms(), rotates=rotates)
         if change is None:
             raise OperatorKeyRequired(
-                "only the operator's key changes the cluster's keys here: give --operator-key FILE"
+                "key changes in this cluster must be signed with the operator key: use --operator-key FILE"
             )
         return change
 
@@ -183,9 +183,8 @@ class ClusterKeys:
             members = [engine.membership.get(id) for id in missing[:5]]
             names = ", ".join(engine.membership.shown_name(member) for member in members if member is not None)
             raise InvalidRequest(
-                f"{len(missing)} of {engine.membership.live_count} live members have not shown that they hold key "
-                f"{key_id.hex()} yet ({names}): try again in some seconds, or in a minute if this node has just "
-                "joined; or use --force"
+                f"{len(missing)} of {engine.membership.live_count} live members have not confirmed key {key_id.hex()} "
+                f"yet ({names}): try again in a few seconds (a minute if this node has just joined), or use --force"
             )
 
     def send_keys(self, members: Sequence[MemberId]) -> None:
@@ -252,5 +251,5 @@ def parse_key_id(text: str) -> bytes:
     except ValueError:
         key_id = b""
     if len(key_id) != KEY_ID_SIZE:
-        raise InvalidRequest(f"{text!r} is no key id: 8 hex letters, as `shoal keys list` shows them")
+        raise InvalidRequest(f"invalid key ID {text!r}: expected 8 hex digits, as shown by `shoal keys list`")
     return key_id

@@ -97,9 +97,9 @@ class ClusterLicense:
         """
         if config.license is None or self._current is None:
             if config.license is not None:
-                raise InvalidRequest("a node that runs under the open license takes a license at its start only")
+                raise InvalidRequest("switching from the open license to a license file requires a restart")
             if self._current is not None:
-                raise InvalidRequest("a license is given up by a restart without --license only")
+                raise InvalidRequest("removing the license requires a restart without --license")
             return lambda: None
         trusted = trusted_issuers(config)
         fresh = read_license_file(config.license, trusted)
@@ -108,7 +108,7 @@ class ClusterLicense:
             try:
                 self._check_renewal(fresh)
             except InvalidRequest as error:
-                raise InvalidRequest(f"the license in {config.license} is not taken: {error}") from None
+                raise InvalidRequest(f"the license in {config.license} was rejected: {error}") from None
 
         def apply() -> None:
             if is_new:
@@ -120,7 +120,9 @@ class ClusterLicense:
 
     def _check_renewal(self, fresh: License) -> None:
         if self._current is None:
-            raise InvalidRequest("this node runs under the open license: start it with --license to have it renewed")
+            raise InvalidRequest(
+                "this node runs under the open license, which cannot be renewed: start it with --license"
+            )
         renews(self._current, fresh)
 
     def _activate(self, fresh: License) -> None:
@@ -178,7 +180,7 @@ def _load_renewal(store: Store) -> License | None:
     try:
         return None if text is None else open_license(text, ())  # trusted if it is of the file's identity
     except InvalidRequest as error:
-        raise StoreError(describe_damage(f"the stored license: {error}", store.path)) from None
+        raise StoreError(describe_damage(f"invalid stored license: {error}", store.path)) from None
 
 
 def _warnings(license: License, now: float, seats_taken: int) -> Iterator[str]:
@@ -186,13 +188,13 @@ def _warnings(license: License, now: float, seats_taken: int) -> Iterator[str]:
     if license.expires_at_ms is not None:
         day = format_utc(license.expires_at_ms)[:10]
         if left_s <= 0:
-            yield f"license {name} expired on {day}: no new member is let in"
+            yield f"license {name} expired on {day}: no new members can join"
         elif left_s <= WARN_BEFORE_S:
             yield f"license {name} expires in {_count_down(left_s)}, on {day}"
     if seats_taken > license.max_nodes:
         yield (
-            f"{seats_taken} members on license {name} for {license.max_nodes}: no new member is let in until some "
-            "leave or the license is replaced"
+            f"the cluster has {seats_taken} members, but license {name} allows {license.max_nodes}: "
+            "no new members can join until some leave or the license is replaced"
         )
 
 

@@ -27,7 +27,7 @@ def read_license_file(path: Path, trusted: Collection[bytes]) -> License:
     except InvalidRequest as error:
         raise InvalidRequest(f"the license in {path} cannot be used: {error}") from None
     except ValueError as error:
-        raise InvalidRequest(f"{path} is no license: it is {error}") from None
+        raise InvalidRequest(f"{path} is not a license: it is {error}") from None
 
 
 def describe_expiry(license: License) -> str:

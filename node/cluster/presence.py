@@ -78,7 +78,7 @@ class Presence:
 
         async def run() -> None:
             for index, text in waiting:
-                attempts[index] = Attempt(reason=f"{text} did not answer within {timeout_s:g} s")
+                attempts[index] = Attempt(reason=f"{text} did not respond within {timeout_s:g} s")
                 attempts[index] = await self._dialer.try_seed(text)
 
         with trio.move_on_after(timeout_s):
@@ -93,7 +93,7 @@ class Presence:
 
     async def announce_leave(self, *, stay: bool, why: str) -> None:
         """Gossip this node's leave, and wait until it has spread."""
-        _log.info("leaving%s: %s", ", and staying out" if stay else "", why)
+        _log.info("leaving%s: %s", " and staying out" if stay else "", why)
         if self._leave_ended.is_set():  # otherwise a leave is in progress, and both callers share its event
             self._leave_ended = trio.Event()
         self.seeds.pause()
@@ -108,7 +108,7 @@ class Presence:
         if member is None:
             return False
         self._driver.perform(self._engine.force_leave(self._driver.now, member.id, prune=prune))
-        await self._state.flush("that member is off the list" if prune else "that member is listed as left")
+        await self._state.flush("the member was removed from the list" if prune else "the member was marked as left")
         return True
 
     @property
@@ -140,7 +140,7 @@ class Presence:
     def _on_excluded(self, effect: Expelled | SteppedDown) -> None:
         self._stay_alone()
         if isinstance(effect, SteppedDown):
-            _log.error("NODE_LIMIT_EXCEEDED: another node took the license's last seat; this node leaves")
+            _log.error("NODE_LIMIT_EXCEEDED: another node took the license's last seat; this node is leaving")
 
     def _stay_alone(self) -> None:
         self.seeds.pause()

@@ -126,8 +126,8 @@ class Revoker:
                 await self._state.flush()
             except StoreError as error:
                 raise StoreError(
-                    f"{format_ulid(id)} is reinstated on this node's disk: that it is revoked again was sent to all, "
-                    f"and not stored yet: {error}"
+                    f"the new revocation of {format_ulid(id)} was broadcast but not saved, so this node's database "
+                    f"still lists it as reinstated: {error}"
                 ) from None
 
     def _is_revoked(self, id: MemberId) -> bool:
@@ -162,8 +162,8 @@ class Revoker:
     def _check_may_revoke(self) -> None:
         if self.operator_key is not None:
             raise OperatorKeyRequired(
-                "only the operator's key puts members out or in again here: use `shoal peers revoke` or "
-                "`shoal peers reinstate` with --operator-key FILE"
+                "revocations and reinstatements in this cluster must be signed with the operator key: "
+                "use `shoal peers revoke` or `shoal peers reinstate` with --operator-key FILE"
             )
 
     async def _set_revoked(self, id: MemberId, *, revoked: bool) -> Revocation:
@@ -187,7 +187,7 @@ class Revoker:
             self.check_active()
             revocation = self._open(raw)
             if revocation.subject == self._membership.own_id:
-                raise InvalidRequest("this is about the node itself: give it to another member")
+                raise InvalidRequest("a node cannot revoke or reinstate itself: send the statement to another member")
             stored = self._stored(revocation.subject)
             if stored is not None and revocation_rank(revocation) <= revocation_rank(stored):
                 return await self._confirm(stored)
@@ -196,7 +196,7 @@ class Revoker:
     def check_active(self) -> None:
         """Raise `NotActive` if this node has left."""
         if self._driver.engine.local.has_left:
-            raise NotActive("this node has left the cluster: join it first")
+            raise NotActive("this node has left the cluster: rejoin first")
 
     def _stored(self, id: MemberId) -> Revocation | None:
         return self._membership.revocations.get(id)
@@ -208,13 +208,14 @@ class Revoker:
         try:
             statement = self._driver.verifier.open_statement(raw)
         except (MalformedMessage, BadSignature) as error:
-            raise InvalidRequest(f"not a signed revocation of this cluster: {error}") from None
+            raise InvalidRequest(f"not a signed revocation for this cluster: {error}") from None
         if statement is None:
             raise InvalidRequest(
-                "the revocation is not heeded here: signed with another key, or dated over a century ahead"
+                "the revocation was rejected: "
+                "its signer is not authorized, or it is dated more than a century in the future"
             )
         if not isinstance(statement, Revocation):
-            raise InvalidRequest("this is a signed statement, but no revocation")
+            raise InvalidRequest("the signed statement is not a revocation")
         return statement
 
     async def _store_and_spread(self, revocation: Revocation) -> Revocation:
@@ -225,8 +226,8 @@ class Revoker:
         stored = self._stored(revocation.subject)
         if stored is None:
             raise NotKept(
-                f"this revocation is not kept: {REVOCATIONS_MAX:,} are held, which is the most, and its subject was "
-                "never a member here"
+                f"the revocation was dropped: the limit of {REVOCATIONS_MAX:,} revocations has been reached, and this "
+                "node has never seen its subject as a member"
             )
         return stored
 

@@ -109,16 +109,16 @@ class Seeds:
         reasons = [attempt.reason for attempt in self._refused.values()]
         shown = reasons[:REASONS_SHOWN_MAX]
         if len(reasons) > len(shown):
-            shown.append(f"and {len(reasons) - len(shown)} more refuse")
+            shown.append(f"and {len(reasons) - len(shown)} more rejections")
         silent = [seed for seed in self.seeds if seed not in self._refused]
         if silent:
-            shown.append(f"none of {', '.join(silent)} has answered")
+            shown.append(f"no response from {', '.join(silent)}")
         return f"not joined yet: {'; '.join(shown)}"
 
     @property
     def alone_note(self) -> str:
         """A note for the operator if this is the first member and nobody has joined, otherwise empty."""
-        return f"only this node is behind {', '.join(self.seeds)}" if self.is_first and not self.joined else ""
+        return f"found only this node at {', '.join(self.seeds)}" if self.is_first and not self.joined else ""
 
     def replace(self, seeds: Sequence[str]) -> None:
         """Replace the seeds; the new ones are tried at once."""
@@ -164,7 +164,7 @@ class Seeds:
                 raise JoinRefused("; ".join(dict.fromkeys(reasons)))
             for seed in self.seeds:
                 if seed in self._final - known:
-                    _log.error("refused for good: %s", self._refused[seed].reason)
+                    _log.error("join permanently rejected: %s", self._refused[seed].reason)
             wait_s = until_due_s(WATCH_INTERVAL_S) if is_settled else min(pause_s, self._until_final_s())
             pause_s = RETRY_FIRST_S if is_settled else min(RETRY_LONGEST_S, pause_s * 2)
             with trio.move_on_after(wait_s):
@@ -250,7 +250,7 @@ class Seeds:
 
     def _set_state(self, seed: str, state: SeedState) -> None:
         if state is SeedState.ONLY_SELF and self._states.get(seed) is not state:
-            _log.info("only this node is behind %s: others join through it", seed)
+            _log.info("found only this node at %s: waiting for others to join", seed)
         self._states[seed] = state
         if self.is_first:
             self.on_first()

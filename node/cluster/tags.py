@@ -30,7 +30,7 @@ class Tags:
         for key in (*changed, *deleted):
             if key in RESERVED_TAGS:
                 flag = "--region" if key == "region" else "--datacenter"
-                raise InvalidRequest(f"the tag {key!r} is set with {flag} alone")
+                raise InvalidRequest(f"the tag {key!r} can only be set with {flag}")
         async with self._record_lock:
             publish = self._prepare(changed, tuple(deleted))
             with trio.CancelScope(shield=True):  # otherwise the tags could be stored but never published

@@ -308,7 +308,7 @@ class Config:
         if (self.http_tls_cert is None) != (self.http_tls_key is None):
             raise ConfigError("http_tls_cert and http_tls_key must be set together")
         if self.http_tls_client_ca is not None and self.http_tls_cert is None:
-            raise ConfigError("http_tls_client_ca needs http_tls_cert: without TLS no client shows a certificate")
+            raise ConfigError("http_tls_client_ca needs http_tls_cert: client certificates require TLS")
 
     @classmethod
     def lan(cls, **settings: Unpack[Given]) -> Self:
@@ -476,4 +476,4 @@ def _home() -> Path:
     try:
         return Path.home()
     except RuntimeError:  # neither HOME nor an entry in the user database
-        raise ConfigError("there is no home directory for the node's state: give --data-dir") from None
+        raise ConfigError("there is no home directory for the node's state: set --data-dir") from None

@@ -124,7 +124,7 @@ class DefinitionRules:
             return
         if self._is_toml or not NANOSECONDS_MIN <= value <= DURATION_MAX:
             shown = f"{value}" if abs(value) <= DURATION_MAX else "a number"
-            raise InvalidRequest(f'{name} is {shown}: write a time with its unit, such as "10s"')
+            raise InvalidRequest(f'{name} is {shown}: write a duration with its unit, such as "10s"')
         self._warn(f'{name} has no unit and is read as nanoseconds: write "{format_duration(int(value))}"')
 
     def _check_type(self, used: set[str]) -> None:

@@ -49,14 +49,14 @@ def read_consul_file(text: str, file: Path) -> dict[str, Any]:
             return parse_hcl(text)
         values = json.loads(text, parse_constant=_refuse_constant, object_pairs_hook=collect)
     except ValueError as error:
-        raise ConfigError(f"in {file}: not {'HCL' if is_hcl else 'JSON'}: {error}") from None
+        raise ConfigError(f"in {file}: invalid {'HCL' if is_hcl else 'JSON'}: {error}") from None
     if not isinstance(values, dict | None):
-        raise ConfigError(f"in {file}: not an object with {', '.join(KEYS[:-1])} or {KEYS[-1]}")
+        raise ConfigError(f"in {file}: expected an object with {', '.join(KEYS[:-1])} or {KEYS[-1]}")
     return values or {}
 
 
 def _refuse_constant(name: str) -> NoReturn:
-    raise ValueError(f"{name} is no number")
+    raise ValueError(f"{name} is not a number")
 
 
 class DefinitionReader:
@@ -80,7 +80,7 @@ class DefinitionReader:
             what: What = "service" if key.lower().startswith("service") else "check"
             parts = find_blocks(occurrences(value))
             if parts is None:
-                raise ConfigError(f"in {file}: {key} is no definition" + (f": write [[{what}]]" if is_ours else ""))
+                raise ConfigError(f"in {file}: {key} is not a definition" + (f": write [[{what}]]" if is_ours else ""))
             for number, part in enumerate(parts, 1):
                 where = f"in {file}: {_describe(what, number, part)}"
                 warnings: list[str] = []
@@ -143,7 +143,7 @@ class DefinitionReader:
     def _note(self, what: What, id: str, file: Path) -> None:
         earlier = self.files.setdefault(f"{what} {id}", file)
         if id in (self._services if what == "service" else self._checks):
-            raise InvalidRequest(f"the id {quote(id)} is defined twice" + (f", also in {earlier}" * (earlier != file)))
+            raise InvalidRequest(f"the ID {quote(id)} is defined twice" + (f", also in {earlier}" * (earlier != file)))
 
     def finish(self, *, scripts_enabled: bool) -> Definitions:
         """Validate the definitions as a whole, and return them.
@@ -154,7 +154,7 @@ class DefinitionReader:
         for check in self._checks.values():
             where = f"in {self.files[f'check {check.id}']}: check {quote(check.id)}"
             if check.service_id and check.service_id not in self._services:
-                raise ConfigError(f"{where} is of the service {quote(check.service_id)}, which no file defines")
+                raise ConfigError(f"{where} refers to the service {quote(check.service_id)}, which no file defines")
             if check.runs_programs and not scripts_enabled:
                 raise ConfigError(f"{where} runs a program: allow that with enable_script_checks, as a flag or in TOML")
         return Definitions(tuple(self._services.values()), tuple(self._checks.values()), self._all_warnings())
@@ -181,4 +181,4 @@ def _reject_shared_ids(checks: list[CheckDefinition]) -> None:
     by_id: dict[str, CheckDefinition] = {}
     for check in checks:
         if check.id and by_id.setdefault(check.id, check) != check:
-            raise InvalidRequest(f"the check id {quote(check.id)} is defined twice")
+            raise InvalidRequest(f"the check ID {quote(check.id)} is defined twice")

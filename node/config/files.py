@@ -110,7 +110,7 @@ class ConfigFiles:
         if key in self.settings and setting.kind in MANY:
             earlier = self.settings[key]
             merged = {**earlier, **value} if isinstance(value, Mapping) else [*earlier, *value]
-            value = read_value(setting, merged, f"in {file}: {key}, with that of {self.sources[key]}")
+            value = read_value(setting, merged, f"in {file}: {key}, merged with its value in {self.sources[key]}")
             source = f"{self.sources[key]}, {file}"
         self.settings[key], self.sources[key] = value, source
 

@@ -106,5 +106,5 @@ def read_url(text: str) -> str:
     """Return a URL, or raise a ValueError that does not quote it."""
     parts = urlsplit(text)
     if not _URL.match(text) or not parts.hostname or parts.port == 0 or re.search(r"[\x00-\x20\x7f]", text):
-        raise ValueError("the url must start with http:// or https://, name a host, and contain no spaces")
+        raise ValueError("the URL must start with http:// or https://, name a host, and contain no spaces")
     return text

@@ -41,7 +41,7 @@ _KEYS: dict[str, tuple[tuple[type, ...], str]] = {
     "url": _TEXT,
     "secret_file": _TEXT,
     "format": _TEXT,
-    "timeout": ((str, int, float), 'a time such as "30s"'),
+    "timeout": ((str, int, float), 'a duration such as "30s"'),
     "queue_size": ((int,), "a whole number"),
 }
 """The keys of a table, with their types and a description of those for error messages."""
@@ -56,7 +56,7 @@ def handler_specs(config: Config) -> tuple[HandlerSpec, ...]:
     named: dict[str, HandlerSpec] = {}
     specs = (*map(parse_spec, config.event_handlers), *config.handlers)
     if len(specs) > HANDLERS_MAX:
-        raise ConfigError(f"{len(specs)} handlers, at most {HANDLERS_MAX}")
+        raise ConfigError(f"too many handlers: {len(specs)} (the limit is {HANDLERS_MAX})")
     for spec in specs:
         if spec.name in named:
             raise ConfigError(f"two handlers are named {spec.name}: rename one")
@@ -85,7 +85,7 @@ def _read_table(table: Mapping[str, Any]) -> HandlerSpec:
     _check_shape(table)
     name, format = table.get("name", ""), table.get("format", "json")
     if "name" in table and not _NAME.fullmatch(name):
-        raise ValueError("a name has 1 to 64 letters, digits, '.', '_' or '-', and begins with a letter or digit")
+        raise ValueError("the name must be 1 to 64 letters, digits, '.', '_' or '-', and begin with a letter or digit")
     if format not in FORMATS:
         raise ValueError(f"format: {quote_value(format)} is not {' or '.join(FORMATS)}")
     events = table.get("events", ALERT_EVENTS if format == "alertmanager" else ())
@@ -121,6 +121,6 @@ def _check_shape(table: Mapping[str, Any]) -> None:
         if type(value) not in types or not all(isinstance(part, str) for part in parts):
             raise ValueError(f"{key}: {quote_value(value)} is not {wanted}")
     if ("script" in table) == ("url" in table):
-        raise ValueError("give either script or url")
+        raise ValueError("set either script or url")
     if "script" in table and (extra := sorted(table.keys() & {"secret_file", "format"})):
         raise ValueError(f"{extra[0]} applies only to a handler with a url")

@@ -80,7 +80,7 @@ def _unescape(match: re.Match[str]) -> str:
         return match[0]
     if len(code) == 1:
         if code not in _SHORT_ESCAPES:
-            raise ValueError(f"unknown escape {match[0]!r}: write a backslash as two")
+            raise ValueError(f"unknown escape {match[0]!r}: double the backslash to make it literal")
         return _SHORT_ESCAPES[code]
     number = int(code, 8) if code.isdigit() else int(code[1:], 16)
     if code[0] not in "uU":
@@ -154,5 +154,5 @@ class _Parser:
         if self._type == "IDENTIFIER" and self._value in ("true", "false"):
             return self._advance() == "true"
         if self._type not in ("STRING", "NUMBER", "FLOAT"):
-            self._fail("a value (text needs double quotes)")
+            self._fail("a value (strings need double quotes)")
         return self._advance()

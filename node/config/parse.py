@@ -138,7 +138,7 @@ def parse_duration(text: str) -> float:
 def check_tag_count(count: int) -> None:
     """Raise InvalidRequest if there are too many user tags."""
     if count > USER_TAGS_MAX:
-        raise InvalidRequest(f"{count} tags, at most {USER_TAGS_MAX}")
+        raise InvalidRequest(f"too many tags: {count} (the limit is {USER_TAGS_MAX})")
 
 
 def _split_tags(parts: tuple[str, ...]) -> dict[str, str]:
@@ -155,20 +155,20 @@ def _explain_shape(setting: Setting, value: Any) -> str:
     match value:
         case dict() if setting.kind is Kind.TAGS:
             key, wrong = next((k, v) for k, v in value.items() if not (isinstance(k, str) and isinstance(v, str)))
-            return f"the tag {quote_value(key)} is {quote_value(wrong)}, not text: write it in quotes"
+            return f"the tag {quote_value(key)} is {quote_value(wrong)}, not a string: write it in quotes"
         case _ if setting.kind is Kind.TAGS:
             return f'{quote_value(value)} is not a table: write each tag as tags.KEY = "VALUE"'
         case list() if setting.kind in MANY:
             wrong = next(part for part in value if not isinstance(part, str))
-            return f"{quote_value(wrong)} in the list is not text: write it in quotes"
+            return f"{quote_value(wrong)} in the list is not a string: write it in quotes"
         case str() if setting.kind in MANY:
             return f"{quote_value(value)} is not a list: write [{_quote_double(value)}]"
         case str() if setting.kind is Kind.FLAG and value.lower() in ("true", "false"):
-            return f"{quote_value(value)} is text: write {value.lower()} without quotes"
+            return f"{quote_value(value)} is a string: write {value.lower()} without quotes"
         case [str() as only] if setting.kind is not Kind.FLAG:
-            return f"{quote_value(value)} is a list, and one value is wanted: write {_quote_double(only)}"
+            return f"{quote_value(value)} is a list, but a single value is expected: write {_quote_double(only)}"
         case int() | float() if setting.kind in (Kind.NAME, Kind.PLACE, Kind.TEXT, Kind.TLS_VERSION):
-            return f"{quote_value(value)} is not text: write it in quotes"
+            return f"{quote_value(value)} is not a string: write it in quotes"
     return f"{quote_value(value)} is not {setting.kind.value}"
 
 
@@ -217,7 +217,7 @@ def _read_many(texts: list[str], read: Callable[[str], str], noun: str, count_ma
     """Parse a list and drop duplicates. No valid item contains a comma, so commas always separate items."""
     values = tuple(dict.fromkeys(read(item) for text in texts for item in split_list(text) or [text]))
     if len(values) > count_max:
-        raise ValueError(f"{len(values)} {noun}, at most {count_max}")
+        raise ValueError(f"too many {noun}: {len(values)} (the limit is {count_max})")
     return values
 
 
@@ -227,7 +227,7 @@ def _read_seed(text: str) -> str:
         return seed
     check_one_address(seed)
     if split_host_port(seed, DEFAULT_GOSSIP_PORT)[1] == 0:
-        raise ValueError(f"{quote_value(seed)} has port 0: a seed's port must be known")
+        raise ValueError(f"{quote_value(seed)} has port 0: a seed needs a fixed port")
     return seed
 
 
@@ -262,7 +262,7 @@ def _read_level(setting: Setting, text: str) -> str:
 def _read_tags(_setting: Setting, tags: dict[str, str]) -> Mapping[str, str]:
     for key in tags:
         if key in OWN_TAGS:
-            raise ValueError(f"tag {key!r} is the node's own: set it with {OWN_TAGS[key]}")
+            raise ValueError(f"tag {key!r} is reserved: set it with {OWN_TAGS[key]}")
     check_tag_count(len(tags))
     return MappingProxyType(dict(check_tags(tuple(sorted(tags.items())))))
 

@@ -32,8 +32,8 @@ def parse_source(seed: str) -> Path | SrvName | None:
         return None
     name, at, server = seed.removeprefix("srv+").partition("@")
     if not _DNS_NAME.fullmatch(name):
-        raise ValueError(f"{quote_value(seed)} is not srv+NAME: give a DNS name, without a port")
+        raise ValueError(f"{quote_value(seed)} is not srv+NAME: use a DNS name without a port")
     try:
         return SrvName(name, parse_address(server, DNS_PORT) if at else None)
     except ValueError:
-        raise ValueError(f"{quote_value(seed)} is not srv+NAME@SERVER: give the server as IP or IP:PORT") from None
+        raise ValueError(f"{quote_value(seed)} is not srv+NAME@SERVER: write the server as IP or IP:PORT") from None

@@ -82,7 +82,7 @@ def read_serf_files(texts: Mapping[Path, str]) -> dict[str, Any]:
         try:
             values = json.loads(text)
         except (ValueError, RecursionError) as error:
-            raise ConfigError(f"in {file}: not JSON: {error}") from None
+            raise ConfigError(f"in {file}: invalid JSON: {error}") from None
         if not isinstance(values, dict):
             raise ConfigError(f"in {file}: not a JSON object with Serf's settings")
         for name, value in values.items():
@@ -201,7 +201,10 @@ class Translation:
             return
         self._set(source, "reap_after", show_value(Kind.DURATION, float(max(seconds))))
         if len(seconds) > 1:
-            self.notes.append(f"{source} differ. `reap_after` covers both failed and left members, and got the longer.")
+            self.notes.append(
+                f"{source} differ. `reap_after` covers both failed and left members, so it was set to the longer of "
+                "the two."
+            )
 
     def _translate_key(self) -> None:
         given = " and ".join(key for key in ("encrypt_key", "keyring_file") if key in self._serf)

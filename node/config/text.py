@@ -61,9 +61,9 @@ def split_list(text: str) -> list[str]:
 def check_one_address(text: str) -> None:
     """Reject a list of addresses, or one with a leftover quote: the resolver would take either for a DNS name."""
     if any(character in QUOTES for character in text):
-        raise ValueError(f"{quote_value(text)} is not host:port: it has a quote")
+        raise ValueError(f"{quote_value(text)} is not host:port: it contains a quote")
     if re.search(r"[,;\s]", text):
-        raise ValueError(f"{quote_value(text)} is not host:port: give each address separately")
+        raise ValueError(f"{quote_value(text)} is not host:port: list each address separately")
 
 
 def split_tag(text: str) -> tuple[str, str]:
@@ -88,9 +88,11 @@ def read_path(text: str) -> Path:
     if not text or len(text) > PATH_LENGTH_MAX:
         raise ValueError(f"{quote_value(text)} is not a path of 1 to {PATH_LENGTH_MAX} characters")
     if any(len(name) > FILE_NAME_LENGTH_MAX for name in text.split("/")):
-        raise ValueError(f"{quote_value(text)} is not a path: a name in it has over {FILE_NAME_LENGTH_MAX} characters")
+        raise ValueError(
+            f"{quote_value(text)} is not a path: one of its components is longer than {FILE_NAME_LENGTH_MAX} characters"
+        )
     if _CONTROL.search(text):
-        raise ValueError(f"{quote_value(text)} is not a path: it has a control character")
+        raise ValueError(f"{quote_value(text)} is not a path: it contains a control character")
     try:
         os.fsencode(text)
         return Path(text).expanduser()
@@ -98,7 +100,7 @@ def read_path(text: str) -> Path:
         raise ValueError(f"{quote_value(text)} is not a path: the file system cannot encode it") from None
     except RuntimeError:
         user = quote_value(text.partition("/")[0])
-        raise ValueError(f"cannot expand {user}: there is no such user or home directory; give the full path") from None
+        raise ValueError(f"cannot expand {user}: there is no such user or home directory; use the full path") from None
 
 
 def unquote_path(text: str) -> str:

@@ -37,7 +37,7 @@ def read_toml(text: str, file: Path) -> dict[str, Any]:
     try:
         values = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise ConfigError(f"in {file}: not TOML: {error}{_hint(str(error), text)}") from None
+        raise ConfigError(f"in {file}: invalid TOML: {error}{_hint(str(error), text)}") from None
     except ValueError:  # Python does not convert more than 4,300 digits
         raise ConfigError(f"in {file}: a number is too large") from None
     _check_integers(values, "", file)
@@ -51,7 +51,7 @@ def _hint(message: str, text: str) -> str:
         if found and not " " <= found <= "~":
             name = "carriage return" if found == "\r" else unicodedata.name(found, "control character").lower()
             return f"; the character there is U+{ord(found):04X} ({name})"
-    return "; put text in quotes" if message.startswith("Invalid value") else ""
+    return "; put strings in quotes" if message.startswith("Invalid value") else ""
 
 
 def _check_integers(value: object, key: str, file: Path) -> None:

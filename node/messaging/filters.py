@@ -45,7 +45,7 @@ class Matcher:
     def __init__(self, filter: EventFilter) -> None:
         """Compile a filter. Raise InvalidRequest if a pattern is malformed, too large or needs RE2."""
         if len(filter.tags) > TAG_PATTERNS_MAX:
-            raise InvalidRequest(f"{len(filter.tags)} tag filters, at most {TAG_PATTERNS_MAX}")
+            raise InvalidRequest(f"too many tag filters: {len(filter.tags)} (the limit is {TAG_PATTERNS_MAX})")
         spent = TimeSpent()
         self._filter = filter
         self._names = frozenset(filter.nodes)

@@ -36,7 +36,7 @@ from shoal.protocol.wire.user_event import NO_FILTER, EventFilter
 
 STORE_WAIT_S = 2.0
 """How long deliveries wait for the disk. This also bounds the queue, since the engine limits the rate of events."""
-EXPIRED = "no member has these events any more"
+EXPIRED = "no member has these events anymore"
 
 Delivery = engine.EventsDelivered | engine.EventsLost
 

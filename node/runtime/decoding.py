@@ -37,5 +37,5 @@ def decode_text(raw: bytes, errors: str = "strict") -> str:
     except UnicodeDecodeError as error:
         line = raw.count(b"\n", 0, error.start) + 1
         raise EncodingError(
-            f"not text in UTF-8 (byte {raw[error.start]:#x} on line {line}, perhaps Latin-1): save it as UTF-8"
+            f"not valid UTF-8 (byte {raw[error.start]:#x} on line {line}, perhaps Latin-1): save it as UTF-8"
         ) from None

@@ -54,9 +54,9 @@ def listen_tcp(address: Address) -> socket.socket:
 def explain_listen_error(address: Address, error: OSError) -> str:
     """Explain an error of `listen_tcp` to the operator."""
     reasons = {
-        errno.EADDRINUSE: "the port is in use: another agent may be running; give another port, or 0 for any",
-        errno.EACCES: "this user may not take that port",
-        errno.EADDRNOTAVAIL: "no interface of this machine has that address",
+        errno.EADDRINUSE: "the port is in use: another agent may be running; choose another port, or 0 for a free one",
+        errno.EACCES: "this user is not permitted to bind that port",
+        errno.EADDRNOTAVAIL: "no interface on this machine has that address",
         errno.ENODEV: error.strerror,
     }
     if ip_address(address.host).is_link_local and ":" in address.host and "%" not in address.host:

@@ -121,8 +121,8 @@ class ExternalRegistry:
         grows = any(entry is not None and entry.body for entry in edit.values())
         if grows and (usage.count > ENTRIES_MAX or usage.size > SIZE_MAX):
             raise InvalidRequest(
-                f"this node would hold {usage.count} entries of external nodes in {usage.size} bytes, "
-                f"at most {ENTRIES_MAX} in {SIZE_MAX}: register some with another node"
+                f"this node would have {usage.count} external node entries totaling {usage.size} bytes (the limits "
+                f"are {ENTRIES_MAX} entries and {SIZE_MAX} bytes): register some with another node"
             )
 
     def _surplus(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> dict[ExternalKey, None]:
@@ -164,7 +164,7 @@ class ExternalRegistry:
                 if edit:
                     await self._save(edit)
             except (InvalidRequest, StoreError) as error:
-                _log.warning("entries of external nodes cannot be taken over: %s", error)
+                _log.warning("cannot take over external node entries: %s", error)
 
     def _outdated(self) -> dict[ExternalKey, None]:
         """Return this node's entries that another member has replaced, and deregistrations older than thirty days."""

@@ -42,7 +42,7 @@ _LIMITS = (
     ("services", SERVICES_MAX),
     ("checks", CHECKS_MAX),
     ("bytes of services and checks", PUBLISHED_SIZE_MAX),
-    ("bytes of definitions of checks", DEFINITIONS_SIZE_MAX),
+    ("bytes of check definitions", DEFINITIONS_SIZE_MAX),
 )
 
 
@@ -203,7 +203,7 @@ class Inventory:
         for number, (what, most) in enumerate(_LIMITS):
             grown = sum(usage[number] - self._usage.get(key, NOTHING)[number] for key, usage in wanted.items())
             if grown > 0 and self._used[number] + grown > most:
-                raise InvalidRequest(f"this node would have {self._used[number] + grown} {what}, at most {most}")
+                raise InvalidRequest(f"this node would have {self._used[number] + grown} {what} (the limit is {most})")
 
     def _require_service(self, id: str | None) -> None:
         if id is not None and id not in self.services:
@@ -266,7 +266,9 @@ def _check_usage(check: Check, definition: CheckDefinition | None) -> Usage:
     """Return a check's usage with the longest output. Raises InvalidRequest if its definition is too large."""
     size = 0 if definition is None else len(encode_definition(definition))
     if size > DEFINITION_SIZE_MAX:
-        raise InvalidRequest(f"check {check.id!r} has a definition of {size} bytes, at most {DEFINITION_SIZE_MAX}")
+        raise InvalidRequest(
+            f"the definition of check {check.id!r} is too large: {size} bytes (the limit is {DEFINITION_SIZE_MAX})"
+        )
     return Usage(0, 1, len(check_key(check.id)) + check.size_max + FACT_OVERHEAD, size)
 
 

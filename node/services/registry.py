@@ -152,7 +152,7 @@ class ServiceRegistry:
             InvalidRequest: the quota is exceeded, or a check needs `enable_script_checks`, which takes a restart.
         """
         if not self.scripts_enabled and any(check.runs_programs for check in definitions.checks):
-            raise InvalidRequest("checks that run programs take a restart with enable_script_checks")
+            raise InvalidRequest("script checks require a restart with enable_script_checks")
         async with self._lock:
             edit = self._inventory.plan_configured(definitions.services, definitions.checks)
             changes = tuple(self._inventory.describe(edit))

@@ -98,14 +98,14 @@ def _restore_check(
 
 def _check_service(registry: ServiceRegistry, id: str) -> None:
     if id and registry.service(id) is None:
-        raise InvalidRequest("its service is not there")
+        raise InvalidRequest("its service does not exist")
 
 
 def _stored_under(id: str, found: Stored) -> Stored:
     if found.id != id:
-        raise InvalidRequest("it is filed under another id")
+        raise InvalidRequest("it is stored under a different ID")
     return found
 
 
 def _warn(what: str, id: str, reason: object) -> None:
-    _log.warning("%s %s cannot be restored, and is dropped: %s", what, ascii(id), reason)
+    _log.warning("%s %s could not be restored and was dropped: %s", what, ascii(id), reason)

@@ -55,7 +55,7 @@ def write_backup(data_dir: Path, file: Path) -> Identity:
     key_file = read_secret(data_dir / KEY_FILE_NAME, KEY_FILE_SIZE_MAX)
     database = data_dir / DATABASE_NAME
     if not database.exists():
-        raise StoreError(f"there is no {database}: give the data directory of a node that was started")
+        raise StoreError(f"{database} does not exist: specify the data directory of a node that has run at least once")
     target = Path(os.path.realpath(file))
     with store_errors(file):
         _check_replaceable(file)
@@ -82,7 +82,7 @@ def _check_replaceable(file: Path) -> None:
     except FileNotFoundError:
         return
     if start not in (b"", GZIP_START):
-        raise StoreError(f"{file} is no backup, and is not overwritten: give another name")
+        raise StoreError(f"{file} is not a backup and will not be overwritten: choose a different name")
 
 
 def _copy_database(path: Path, snapshot: Path, backup: Path) -> None:
@@ -133,7 +133,7 @@ def restore_backup(file: Path, data_dir: Path) -> Identity:
         new_files = NewFiles(data_dir)
         directory = prepare_directory(data_dir)
         if any(found.name not in EMPTY for found in directory.iterdir()):
-            raise StoreError(f"{directory} is not empty: restore into an empty directory, or into a new one")
+            raise StoreError(f"{directory} is not empty: restore into a new or empty directory")
         lock = DirectoryLock.acquire(directory)
         database = directory / DATABASE_NAME
         new_files.on_locked(database)
@@ -153,7 +153,7 @@ def _open_backup(file: Path) -> BinaryIO:
     try:
         packed = open_file(file)
     except FileNotFoundError:
-        raise StoreError(f"there is no {file}") from None
+        raise StoreError(f"{file} does not exist") from None
     except OSError as error:
         raise StoreError(describe_os_error(error, file, "read")) from None
     if exposure := explain_exposure(file, os.fstat(packed.fileno())):
@@ -192,9 +192,9 @@ def _unpack(packed: BinaryIO, file: Path, draft: Path) -> Secrets:
             for entry in archive:
                 content = archive.extractfile(entry) if entry.isreg() else None
                 if content is None or entry.name not in expected:
-                    raise StoreError(f"{file} is no backup of a node: it holds {entry.name!r}")
+                    raise StoreError(f"{file} is not a Shoal backup: it contains {entry.name!r}")
                 if entry.size > (BACKUP_SIZE_MAX if entry.name == DATABASE_NAME else KEY_FILE_SIZE_MAX):
-                    raise StoreError(f"{file} is no backup of a node: its {entry.name} is too large")
+                    raise StoreError(f"{file} is not a Shoal backup: its {entry.name} is too large")
                 expected.remove(entry.name)
                 stream.remaining += entry.size
                 if entry.name == DATABASE_NAME:
@@ -205,7 +205,7 @@ def _unpack(packed: BinaryIO, file: Path, draft: Path) -> Secrets:
         while stream.read(tarfile.RECORDSIZE):  # gzip verifies its checksum at the end
             pass
     except (tarfile.TarError, ValueError):
-        raise StoreError(f"{file} is no backup of a node, or a damaged one") from None
+        raise StoreError(f"{file} is not a Shoal backup, or is damaged") from None
     except OSError as error:
         raise StoreError(describe_os_error(error, draft.with_name(DATABASE_NAME), "written")) from None
     return secrets
@@ -221,7 +221,7 @@ def _check(secrets: Secrets, origin: Path, *, has_database: bool) -> Identity:
             parse_key_file(secrets[KEY_FILE_NAME].decode(errors="replace"))
         return Identity.from_bytes(secrets[IDENTITY_FILE_NAME])
     except (InvalidRequest, MalformedMessage) as error:
-        raise StoreError(f"{origin} holds a damaged key: {error}") from None
+        raise StoreError(f"{origin} contains a damaged key: {error}") from None
 
 
 def _install(secrets: Secrets, database: Path, origin: Path) -> None:

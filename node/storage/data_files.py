@@ -75,9 +75,9 @@ class DataFiles:
         async with self.keyring_lock:
             failure = await trio.to_thread.run_sync(self._restore, self._find_keyring().copy(), limiter=self._threads)
         if failure:
-            _log.error("the data directory is not whole: %s", failure)
+            _log.error("the data directory needs repair: %s", failure)
         elif self.failure:
-            _log.info("the data directory is whole again")
+            _log.info("the data directory is intact again")
         self.failure = failure
 
     def _restore(self, keyring: Keyring) -> str:
@@ -86,14 +86,19 @@ class DataFiles:
         try:
             if file_number(identity_file) is None:
                 write_secret(identity_file, self._identity.to_bytes())
-                _log.warning("%s was lost, and is written again: to begin a new identity, stop the node", identity_file)
+                _log.warning(
+                    "%s was missing and has been restored: to get a new identity, stop the node before deleting it",
+                    identity_file,
+                )
             if self._renew_key_file(keyring, sync=True):
-                _log.warning("%s was lost or damaged, and is written again", self._directory / KEY_FILE_NAME)
+                _log.warning("%s was missing or damaged and has been restored", self._directory / KEY_FILE_NAME)
         except StoreError as error:
             return str(error)
         is_missed = self._has_admin_token() and file_number(admin_token) is None
         if is_missed and not self._misses_admin_token:
-            _log.warning("%s is gone: its secret ends with the next start, which makes another", admin_token)
+            _log.warning(
+                "%s is missing: the token remains valid until the next start, which creates a new one", admin_token
+            )
         self._misses_admin_token = is_missed
         if not os.access(self._directory, os.W_OK | os.X_OK):
             return f"{self._directory} is read-only for this user: keys cannot be changed, and the next start will fail"

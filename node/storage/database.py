@@ -279,9 +279,9 @@ class Database:
     def _set_failure(self, failure: str) -> None:
         if failure:
             self.failure_count += 1
-            _log.error("state cannot be stored: %s", failure)
+            _log.error("cannot save state: %s", failure)
         elif self.failure:
-            _log.info("state is stored again")
+            _log.info("state is being saved again")
         self.failure = failure
 
     def _remember_files(self) -> None:
@@ -294,13 +294,13 @@ class Database:
         A deleted WAL or lock file is recreated, which can also raise sqlite3.Error.
         """
         if self._closed:
-            raise StoreError(f"{self.path} is closed: this node has ended")
+            raise StoreError(f"{self.path} is closed: this node has stopped")
         moved = [path for path, number in self._files.items() if file_number(path) != number]
         if self.path in moved:
-            what = "is gone" if file_number(self.path) is None else "is another file than this node opened"
+            what = "is missing" if file_number(self.path) is None else "is not the file that this node opened"
             raise StoreError(
-                f"{self.path} {what}: the data directory was deleted, moved or replaced under this node; put it back, "
-                "or restart the node to go on with what is there"
+                f"{self.path} {what}: the data directory was deleted, moved or replaced while the node was running; "
+                "put it back, or restart the node to use its current contents"
             )
         if moved:
             self._replace_log(moved[0])
@@ -312,7 +312,7 @@ class Database:
         """Checkpoint a WAL that was deleted but is still open, and start a new one."""
         with suppress(sqlite3.ProgrammingError):  # closed already, by an earlier attempt that failed
             if self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
-                raise StoreError(f"{log} is gone, and another program holds {self.path}: end that one")
+                raise StoreError(f"{log} is missing, and another program has locked {self.path}: stop that program")
             self._connection.close()
         self._connection = connect(self.path)
         self._remember_files()

@@ -22,7 +22,7 @@ def store_errors(path: Path, verb: str = "written") -> Iterator[None]:
     except sqlite3.Error as error:
         raise StoreError(describe_sqlite_error(error, path)) from None
     except UnicodeDecodeError:  # SQLite's message quotes the damaged bytes
-        raise StoreError(describe_damage("its text cannot be read", path)) from None
+        raise StoreError(describe_damage("it contains invalid text", path)) from None
     except OSError as error:
         raise StoreError(describe_os_error(error, path, verb)) from None
 
@@ -32,7 +32,7 @@ def describe_os_error(error: OSError, path: Path, verb: str) -> str:
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return f"{path} cannot be {verb}: the disk is full"
     if isinstance(error, FileNotFoundError) and verb == "written":
-        return f"{path} cannot be written: there is no directory {path.parent}"
+        return f"{path} cannot be written: the directory {path.parent} does not exist"
     return f"{path} cannot be {verb}: {error.strerror or error}"
 
 
@@ -53,14 +53,14 @@ def _one_line(text: str) -> str:
     return " ".join("".join(char if char.isprintable() else " " for char in text).split())[:TEXT_LENGTH_MAX]
 
 
-_DAMAGE_MESSAGE = "{path} is damaged ({error}): put a copy back, or move it away and start again with --join"
+_DAMAGE_MESSAGE = "{path} is damaged ({error}): restore it from a backup, or move it aside and restart with --join"
 _MESSAGES: dict[int | None, str] = {
     sqlite3.SQLITE_CORRUPT: _DAMAGE_MESSAGE,
     sqlite3.SQLITE_NOTADB: _DAMAGE_MESSAGE,
     sqlite3.SQLITE_FULL: "{path} cannot be written: the disk is full",
     sqlite3.SQLITE_IOERR: "{path} cannot be read or written: {error}; the disk may be full or failing",
-    sqlite3.SQLITE_READONLY: "{path} cannot be written: it, or its directory, is read-only for this user",
-    sqlite3.SQLITE_CANTOPEN: "{path} cannot be opened: this user may not read or make it",
-    sqlite3.SQLITE_PERM: "{path} cannot be opened: this user may not read or make it",
-    sqlite3.SQLITE_BUSY: "{path} is held by another program: end that one first",
+    sqlite3.SQLITE_READONLY: "{path} cannot be written: the file or its directory is read-only for this user",
+    sqlite3.SQLITE_CANTOPEN: "{path} cannot be opened: this user is not permitted to read or create it",
+    sqlite3.SQLITE_PERM: "{path} cannot be opened: this user is not permitted to read or create it",
+    sqlite3.SQLITE_BUSY: "{path} is locked by another program: stop that program first",
 }

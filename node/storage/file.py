@@ -44,7 +44,9 @@ def write_new_file(file: Path, content: str, mode: int) -> None:
     try:
         write_file(file, content.encode(), mode)
     except FileExistsError:
-        reason = "is a directory: give a file in it" if file.is_dir() else "exists: it is never overwritten"
+        reason = (
+            "is a directory: specify a file name" if file.is_dir() else "already exists and will not be overwritten"
+        )
         raise InvalidRequest(f"{file} {reason}") from None
     except OSError as error:
         from shoal.node.storage.error import describe_os_error  # imports SQLite, which most commands don't need

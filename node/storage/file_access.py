@@ -31,12 +31,12 @@ def explain_exposure(path: Path, status: os.stat_result) -> str:
     if not mode & _OTHERS and (status.st_uid == ROOT or _is_credential(path)):
         return ""
     if is_read_only(path):
-        return f"{path} is open to other users: mount it with mode 0440 (in Kubernetes: defaultMode)"
+        return f"{path} is accessible to other users: mount it with mode 0440 (in Kubernetes: defaultMode)"
     shown = quote_path(path)
     if status.st_uid == os.geteuid() or os.geteuid() == ROOT:
-        return f"{path} is open to other users: run chmod 600 {shown}"
-    way_out = " (or hand it over with LoadCredential= in the unit)" if os.environ.get("INVOCATION_ID") else ""
-    return f"{path} is open to other users: run chown {own_name()} {shown}, and chmod 600 {shown}{way_out}"
+        return f"{path} is accessible to other users: run chmod 600 {shown}"
+    way_out = " (or pass it with LoadCredential= in the unit)" if os.environ.get("INVOCATION_ID") else ""
+    return f"{path} is accessible to other users: run chown {own_name()} {shown} and chmod 600 {shown}{way_out}"
 
 
 def explain_owner(path: Path, status: os.stat_result) -> str:

@@ -42,8 +42,8 @@ def read_key_file(path: Path) -> Keyring:
         raise InvalidRequest(f"the key file {error}") from None
     if raw is None:
         raise InvalidRequest(
-            f"there is no key file {path}: make a new cluster's with `shoal keys new {quote_path(path)}`, "
-            "or copy that of a member"
+            f"the key file {path} does not exist: "
+            f"copy it from a member, or run `shoal keys new {quote_path(path)}` to create a new cluster"
         )
     return _parse(path, raw, parse_key_file, "key file")
 
@@ -55,7 +55,7 @@ def read_signing_key(path: Path) -> SigningKey:
     except StoreError as error:
         raise InvalidRequest(str(error)) from None
     if raw is None:
-        raise InvalidRequest(f"{path} cannot be read: there is no such file")
+        raise InvalidRequest(f"{path} cannot be read: no such file")
     return _parse(path, raw, SigningKey.parse_file, "signing key file")
 
 
@@ -65,4 +65,4 @@ def _parse(path: Path, raw: bytes, parse: Callable[[str], T], noun: str) -> T:
     except InvalidRequest as error:
         raise InvalidRequest(f"{path}: {error}") from None
     except ValueError as error:
-        raise InvalidRequest(f"{path} is no {noun}: it is {error}") from None
+        raise InvalidRequest(f"{path} is not a {noun}: it is {error}") from None

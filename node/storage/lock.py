@@ -52,8 +52,8 @@ def prepare_directory(given: Path) -> Path:
             _log.info("other users can write to %s: this node keeps its state in %s", given, inner)
         return inner
     except OSError as error:
-        sentence = describe_os_error(error, given, "made")
-        raise StoreError(f"the data directory {sentence}; give another with --data-dir") from None
+        message = describe_os_error(error, given, "created")
+        raise StoreError(f"the data directory {message}; use a different --data-dir") from None
 
 
 def check_volume(given: Path, status: os.stat_result) -> None:
@@ -68,7 +68,7 @@ def check_volume(given: Path, status: os.stat_result) -> None:
     if _has_own_state(given):  # moving to the inner directory would start a new member
         raise StoreError(f"{problem}: run chmod {'700' if status.st_uid == os.geteuid() else 'o-w'} {shown}")
     if status.st_uid != ROOT:
-        raise StoreError(f"{problem}: run chmod 700 {shown}, or give --data-dir {quote_path(given / INNER_NAME)}")
+        raise StoreError(f"{problem}: run chmod 700 {shown}, or use --data-dir {quote_path(given / INNER_NAME)}")
 
 
 def _prepare_inner(inner: Path) -> Path:
@@ -76,7 +76,7 @@ def _prepare_inner(inner: Path) -> Path:
         inner.mkdir(mode=0o700)
     status = inner.lstat()
     if not S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
-        raise StoreError(f"{inner} is not a directory of this user's: move it away, or give another --data-dir")
+        raise StoreError(f"{inner} is not a directory owned by this user: move it aside, or use a different --data-dir")
     _reclaim(inner, status)
     return inner
 
@@ -126,7 +126,9 @@ class DirectoryLock:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
         except PermissionError:  # as after a first start by root
             remedy = f"chown -R {own_name()} {quote_path(directory)}"
-            raise StoreError(f"{path} is not this user's to write: give another --data-dir, or run {remedy}") from None
+            raise StoreError(
+                f"{path} is not writable by this user: use a different --data-dir, or run {remedy}"
+            ) from None
         except OSError as error:
             raise StoreError(describe_os_error(error, path, "written")) from None
         try:
@@ -137,7 +139,9 @@ class DirectoryLock:
             holder = os.read(descriptor, PID_LENGTH_MAX).decode("ascii", errors="replace")
             os.close(descriptor)
             by = f" (process {holder})" if holder.isdecimal() else ""
-            raise StoreError(f"{directory} is in use by another agent{by}: give this one its own --data-dir") from None
+            raise StoreError(
+                f"{directory} is in use by another agent{by}: each agent needs its own --data-dir"
+            ) from None
         except OSError as error:
             os.close(descriptor)
             raise StoreError(describe_os_error(error, path, "locked")) from None

@@ -27,7 +27,7 @@ def read_certificates(path: Path, size_max: int = CHAIN_SIZE_MAX) -> str:
     """Return a file of one or more certificates as ASCII text, which the `ssl` module requires."""
     pem, _ = _read(path, size_max)
     if "-----BEGIN CERTIFICATE-----" not in pem:
-        raise BadPem(f"{path} holds no certificate in PEM (-----BEGIN CERTIFICATE-----)")
+        raise BadPem(f"{path} contains no PEM certificate (-----BEGIN CERTIFICATE-----)")
     return pem.encode("ascii", errors="ignore").decode()  # comments may have any characters
 
 
@@ -35,9 +35,9 @@ def check_private_key(path: Path) -> None:
     """Raise BadPem unless a file has an unencrypted private key that other users cannot read."""
     pem, status = _read(path, CHAIN_SIZE_MAX)
     if "PRIVATE KEY-----" not in pem:
-        raise BadPem(f"{path} holds no private key in PEM (-----BEGIN PRIVATE KEY-----)")
+        raise BadPem(f"{path} contains no PEM private key (-----BEGIN PRIVATE KEY-----)")
     if _PASSPHRASE.search(pem):  # OpenSSL would prompt for it at the terminal, and the node would wait
-        raise BadPem(f"the key in {path} has a passphrase: give one without")
+        raise BadPem(f"the key in {path} has a passphrase: use an unencrypted key")
     if exposure := explain_exposure(path, status):
         raise BadPem(exposure)
 
@@ -49,7 +49,7 @@ def _read(path: Path, size_max: int) -> tuple[str, os.stat_result]:
     except OSError as error:
         raise BadPem(describe_os_error(error, path, "read")) from None
     if len(pem) > size_max:
-        raise BadPem(f"{path} is larger than {size_max} bytes: it is another file")
+        raise BadPem(f"{path} is larger than {size_max} bytes: check that it is the right file")
     if _DER_START.match(pem):
         raise BadPem(f"{path} is binary (DER or PKCS #12): convert it to PEM")
     try:

@@ -56,7 +56,7 @@ def _check_directory(data_dir: Path) -> None:
         except PermissionError:
             return
         except OSError as error:
-            raise StoreError(f"the data directory {describe_os_error(error, data_dir, 'made')}") from None
+            raise StoreError(f"the data directory {describe_os_error(error, data_dir, 'created')}") from None
     if not (os.access(nearest, os.F_OK) and nearest.is_dir()):
         raise StoreError(f"the data directory {data_dir} cannot be used: {nearest} is not a directory")
     if nearest == data_dir:

@@ -122,9 +122,9 @@ def check_database(connection: sqlite3.Connection, path: Path) -> None:
     """Raise StoreError unless a database is Shoal's, intact, and not from a newer version."""
     version = _pragma(connection, "user_version")
     if _pragma(connection, "application_id") != APPLICATION_ID and _pragma(connection, "schema_version"):
-        raise StoreError(f"{path} is another program's database: give another --data-dir")
+        raise StoreError(f"{path} is another program's database: use a different --data-dir")
     if version > len(MIGRATIONS):
-        raise StoreError(f"{path} was written by a newer version of Shoal: run that version, or a newer one")
+        raise StoreError(f"{path} was written by a newer version of Shoal: run that version or a newer one")
     found = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
     if found != "ok":
         raise StoreError(describe_damage(found, path))

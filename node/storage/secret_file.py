@@ -39,7 +39,7 @@ def read_secret(path: Path, size_max: int = SECRET_SIZE_MAX, *, check_owner: boo
             raise StoreError(exposure)
         data = file.read(size_max + 1)
         if len(data) > size_max:
-            raise StoreError(f"{path} is larger than {size_max} bytes: it is another file")
+            raise StoreError(f"{path} is larger than {size_max} bytes: check that it is the right file")
         return data
     return None
 
@@ -83,7 +83,9 @@ def read_identity(data_dir: Path) -> Identity | None:
     try:
         return Identity.from_bytes(blob)
     except MalformedMessage as error:
-        raise StoreError(f"{path}: {error}; put a copy back, or move the file away to start as a new member") from None
+        raise StoreError(
+            f"{path}: {error}; restore the file from a backup, or move it aside to start as a new member"
+        ) from None
 
 
 def read_admin_token(data_dir: Path) -> str | None:
@@ -95,9 +97,9 @@ def read_admin_token(data_dir: Path) -> str | None:
     try:
         token = decode_token(held)
     except EncodingError as error:
-        raise StoreError(f"{path} holds no token: it is {error}") from None
+        raise StoreError(f"{path} does not contain a token: it is {error}") from None
     if not _ADMIN_TOKEN.fullmatch(token):
-        raise StoreError(f"{path} holds no token: move it away, and the next start makes a new one")
+        raise StoreError(f"{path} does not contain a token: move it aside and restart to create a new one")
     return token
 
 

@@ -86,8 +86,8 @@ class State:
     def failure(self) -> str:
         """Why state cannot be stored at the moment, or an empty string."""
         if self.store.failure:
-            return f"state cannot be stored: {self.store.failure}"
-        return f"the data directory is not whole: {self.files.failure}" if self.files.failure else ""
+            return f"cannot save state: {self.store.failure}"
+        return f"the data directory needs repair: {self.files.failure}" if self.files.failure else ""
 
     def _has_admin_token(self) -> bool:
         return any(token.stored.name == ADMIN_TOKEN_NAME for token in self.tokens.list())
@@ -148,7 +148,7 @@ class State:
             await self._done.wait()
             if self._write_failure:
                 raise StoreError(
-                    f"{done}, but this is not stored: {self._write_failure}" if done else self._write_failure
+                    f"{done}, but the change was not saved: {self._write_failure}" if done else self._write_failure
                 )
 
     # --- writing --------------------------------------------------------------------------------
@@ -231,7 +231,7 @@ class State:
             try:
                 self.store.close()
             except StoreError as error:
-                _log.error("state was not stored at the end: %s", error)
+                _log.error("could not save state at shutdown: %s", error)
 
 
 async def _drain(queue: dict[K, T], save: Callable[[dict[K, T]], Awaitable[None]]) -> None:
@@ -265,7 +265,7 @@ async def open_state(data_dir: Path, key_file: Path | None = None) -> State:
     data_dir = store.path.parent
     try:
         if store.load_own().reserve and not (data_dir / IDENTITY_FILE_NAME).exists():
-            _log.warning("%s is gone: this node begins as a new member", data_dir / IDENTITY_FILE_NAME)
+            _log.warning("%s is missing: this node is starting as a new member", data_dir / IDENTITY_FILE_NAME)
         identity = open_identity(data_dir, unix_ms(), os.urandom)
         tokens = await open_tokens(data_dir, store, os.urandom)
         keyring, changed = await _open_keyring(store, given, key_file)
@@ -290,8 +290,8 @@ def check_cluster(store: Store, stored: Keyring, given: Keyring, key_file: Path 
     """Raise InvalidRequest if a key file belongs to another cluster, unless the node has always been alone."""
     if stored.cluster_id != given.cluster_id and (not store.load_own().is_lone or store.load_revocations()):
         raise InvalidRequest(
-            f"{store.path.parent} belongs to cluster {format_ulid(stored.cluster_id)}, and {key_file} is the key "
-            f"file of {format_ulid(given.cluster_id)}: give this node its own key file, or another --data-dir"
+            f"{store.path.parent} belongs to cluster {format_ulid(stored.cluster_id)}, but {key_file} is the key file "
+            f"of cluster {format_ulid(given.cluster_id)}: use the matching key file or a different --data-dir"
         )
 
 
@@ -332,6 +332,6 @@ async def _drop_cluster(store: Store, given: Keyring, given_file: Path | None) -
     if given_file is None or file_number(given_file) != file_number(former):
         set_aside(former)
     _log.warning(
-        "this node made a separate cluster when it first started, which nobody joined: it is in cluster %s from now on",
+        "no other node joined the cluster that this node created when it first started: switching to cluster %s",
         format_ulid(given.cluster_id),
     )

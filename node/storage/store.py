@@ -89,7 +89,7 @@ class Store(Database):
         return None
 
     def _damaged_meta(self) -> StoreError:
-        return StoreError(describe_damage("meta holds values that were never written", self.path))
+        return StoreError(describe_damage("the meta table contains invalid values", self.path))
 
     async def save_meta(self, values: Mapping[MetaKey, int | str | bytes]) -> None:
         """Store values of the node's own state."""
@@ -165,7 +165,7 @@ class Store(Database):
     async def save_seeds(self, addresses: Sequence[str]) -> None:
         """Replace the stored seeds. Raise InvalidRequest for more than `ADDRESSES_MAX`."""
         if len(addresses) > ADDRESSES_MAX:
-            raise InvalidRequest(f"{len(addresses)} seeds, at most {ADDRESSES_MAX}")
+            raise InvalidRequest(f"too many seeds: {len(addresses)} (the limit is {ADDRESSES_MAX})")
         rows = (("INSERT INTO seeds VALUES (?, ?)", row) for row in enumerate(addresses))
         await self._save(("DELETE FROM seeds", ()), *rows)
 
@@ -241,7 +241,7 @@ class Store(Database):
     async def save_token(self, token: StoredToken) -> None:
         """Store a token, replacing any with the same hash. Raise InvalidRequest if a scope contains whitespace."""
         if any(len(scope.split()) != 1 for scope in token.scopes):
-            raise InvalidRequest("a scope is one word")
+            raise InvalidRequest("a scope must be a single word")
         row = (token.hash, token.name, " ".join(token.scopes), token.created_at, token.expires_at, token.last_used_at)
         await self._save(("INSERT OR REPLACE INTO tokens VALUES (?, ?, ?, ?, ?, ?)", row))
 

@@ -123,7 +123,7 @@ class TokenStore:
         if not scopes:
             raise InvalidRequest("a token needs at least one scope")
         if expires_in_s is not None and not 0 < expires_in_s <= EXPIRY_MAX_S:
-            raise InvalidRequest("a token expires in more than 0 and at most 87600h (ten years), or never")
+            raise InvalidRequest("a token's lifetime, if set, must be more than 0 and at most 87600h (ten years)")
         async with self._lock:
             await self._evict_expired()
             secret, now = SECRET_PREFIX + secrets.token_urlsafe(TOKEN_SIZE), self._now()
@@ -150,7 +150,7 @@ class TokenStore:
                 other is not token and _is_permanent_admin(other.stored) for other in self._tokens.values()
             ):
                 raise LastAdminToken(
-                    "this is the last token with admin that does not expire: make another before it is revoked"
+                    "this is the last admin token that never expires: create another before revoking it"
                 )
             await self._remove(token)
         _log.info("token %s (%s) was revoked", id, ascii(token.stored.name))
@@ -167,7 +167,7 @@ class TokenStore:
             return
         expired = [token for token in others if token.has_expired(self._now())]
         if not expired:
-            raise InvalidRequest(f"{len(others)} tokens are held, no more is taken: revoke some")
+            raise InvalidRequest(f"this node already has {len(others)} tokens and cannot store more: revoke some")
         await self._remove(min(expired, key=lambda token: token.stored.expires_at or 0.0))
 
     async def _remove(self, token: HeldToken) -> None:
@@ -209,7 +209,7 @@ class TokenStore:
         except StoreError as error:
             known = {token.stored.hash for token in self._tokens.values()}
             self._uses = {hash: at for hash, at in uses.items() if hash in known} | self._uses
-            _log.debug("last-used times of tokens cannot be stored: %s", error)
+            _log.debug("cannot save the last-used times of tokens: %s", error)
 
 
 async def open_tokens(
@@ -229,7 +229,9 @@ async def open_tokens(
     else:
         same = [stored for stored in rows if stored.hash == wanted]
         if same and same[0].name != ADMIN_TOKEN_NAME:
-            _log.warning("%s has the secret of the token %s: it is the admin token now", ADMIN_TOKEN_NAME, same[0].name)
+            _log.warning(
+                "%s contains the secret of token %s, which is now the admin token", ADMIN_TOKEN_NAME, same[0].name
+            )
         elif same:
             wanted = None
     if wanted is not None:
@@ -250,9 +252,9 @@ def token_id(hash: bytes) -> str:
 def check_name(name: str) -> None:
     """Raise InvalidRequest if a token name is blank, too long, unprintable or reserved."""
     if not 1 <= len(name) <= NAME_LENGTH_MAX or not name.isprintable() or not name.strip():
-        raise InvalidRequest(f"a token's name has 1 to {NAME_LENGTH_MAX} printable characters")
+        raise InvalidRequest(f"a token's name must be 1 to {NAME_LENGTH_MAX} printable characters")
     if name == ADMIN_TOKEN_NAME:
-        raise InvalidRequest(f"the name {ADMIN_TOKEN_NAME} is that of the token in the data directory")
+        raise InvalidRequest(f"the name {ADMIN_TOKEN_NAME} is reserved for the token in the data directory")
 
 
 def _is_permanent_admin(stored: StoredToken) -> bool:

@@ -57,11 +57,11 @@ class AddressWatch:
         if found != advertised and (self.seems_unreachable or not is_own_host(advertised.host)):
             self._move(advertised, found)
         elif not is_wildcard(self._bound) and not is_own_host(self._bound.host):
-            _log.warning("this machine has no address %s any more: start again with another --bind", self._bound.host)
+            _log.warning("this machine no longer has the address %s: restart with a different --bind", self._bound.host)
         elif self.seems_unreachable:
             _log.warning(
-                "others accuse this node again and again: they may not reach it at %s; let UDP and TCP through, or "
-                "--advertise the address that they see",
+                "other members keep suspecting this node and may be unable to reach it at %s: "
+                "allow UDP and TCP traffic, or set --advertise to the address that they see",
                 advertised,
             )
 
@@ -80,4 +80,4 @@ class AddressWatch:
             _log.warning("the new address %s cannot be advertised: %s", found, error)
             return
         self._refuted_at.clear()
-        _log.warning("this machine's address changed: %s is advertised instead of %s", found, advertised)
+        _log.warning("this machine's address changed: advertising %s instead of %s", found, advertised)

@@ -149,7 +149,7 @@ class StreamConnection:
         except trio.TooSlowError:
             raise ConnectionEnded(f"the peer did not finish the handshake within {timeout_s:g} s") from None
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            raise ConnectionEnded(f"the peer broke the connection during the handshake{NO_REASON}") from None
+            raise ConnectionEnded(f"the peer dropped the connection during the handshake{NO_REASON}") from None
         self.established = True
         driver = self._driver
         driver.perform(driver.engine.handle_stream_opened(driver.now, self._number, peer.id, peer.purpose))
@@ -200,10 +200,10 @@ class StreamConnection:
             ) from None
         except MalformedMessage as error:
             # Dialing the HTTP port is a common mistake, and "HTTP" read as a frame length makes a confusing error.
-            why = ", but HTTP: give its gossip address" if data.startswith(b"HTTP/") else f": {error}"
+            why = ": this is an HTTP port; use its gossip address" if data.startswith(b"HTTP/") else f": {error}"
             raise ConnectionEnded(f"the peer does not speak Shoal's protocol{why}") from None
         if machine.peer is None:
-            raise ConnectionEnded("the peer did not say who it is")
+            raise ConnectionEnded("the peer did not identify itself")
         return machine.peer
 
     async def _propose(self, *, dialled: bool) -> None:
@@ -211,7 +211,7 @@ class StreamConnection:
         machine, driver = self._machine, self._driver
         peer = machine.peer
         if peer is None:
-            raise ConnectionEnded("the peer did not say who it is")
+            raise ConnectionEnded("the peer did not identify itself")
         if not self.is_watch and not self._admit(self._number, peer.id):
             await self._send_last(machine.refuse(Refusal.BUSY))
             raise ConnectionEnded(Refusal.BUSY.own_sentence, Refusal.BUSY)
@@ -260,7 +260,7 @@ class StreamConnection:
             if ended is not None:
                 raise ended
             if not self._finishing:
-                raise ConnectionEnded("the connection broke")
+                raise ConnectionEnded("the connection was lost")
 
     async def _read(self, channel: Channel, peer: PeerHello, timeout_s: float) -> None:
         data: bytes | bytearray = b""
@@ -269,7 +269,7 @@ class StreamConnection:
             try:
                 texts = channel.receive(bytes(data))
             except MalformedMessage as error:
-                raise ConnectionEnded(f"the peer broke the protocol: {error}") from None
+                raise ConnectionEnded(f"the peer violated the protocol: {error}") from None
             if texts:
                 self._progress_at = trio.current_time()
             for text in texts:
@@ -284,7 +284,7 @@ class StreamConnection:
                     return
                 raise ConnectionEnded("the stream was cut off")
             if self.received > RECEIVED_MAX:
-                raise ConnectionEnded(f"the peer sent over {RECEIVED_MAX} bytes")
+                raise ConnectionEnded(f"the peer sent more than {RECEIVED_MAX} bytes")
 
     async def _receive(self, timeout_s: float) -> bytes | bytearray:
         """Receive bytes, subject to the idle timeout. Sending counts as progress, because a first sync can be long."""
@@ -299,10 +299,10 @@ class StreamConnection:
             message = decode_stream_message(text, driver.verifier.open_statement)
             effects = driver.engine.handle_stream_message(driver.now, self._number, message)
         except MalformedMessage as error:
-            raise ConnectionEnded(f"the peer broke the protocol: {error}") from None
+            raise ConnectionEnded(f"the peer violated the protocol: {error}") from None
         except BadSignature as error:
             driver.cipher.mute(peer.id, driver.now + MUTE_S)
-            raise ConnectionEnded(f"the peer sent a false statement: {error}") from None
+            raise ConnectionEnded(f"the peer sent a forged statement: {error}") from None
         driver.perform(tag_key_changes(effects, self._machine.key_id))
 
     async def _write(self, channel: Channel, timeout_s: float, both_tasks: trio.CancelScope) -> None:
@@ -311,7 +311,7 @@ class StreamConnection:
             self._wake = trio.Event()
             while self._queue:
                 if self._queued > QUEUED_MAX:
-                    raise ConnectionEnded(f"the peer leaves over {QUEUED_MAX} bytes unread")
+                    raise ConnectionEnded(f"the peer left more than {QUEUED_MAX} bytes unread")
                 frame, has_more = self._queue.popleft()
                 self._queued -= len(frame)
                 await self._send(frame, timeout_s)
@@ -332,7 +332,7 @@ class StreamConnection:
             with trio.fail_after(timeout_s):
                 await self._stream.send_all(frame)
         except trio.TooSlowError:
-            raise ConnectionEnded(f"the peer took no bytes for {timeout_s:g} s") from None
+            raise ConnectionEnded(f"the peer read no data for {timeout_s:g} s") from None
         self.sent += len(frame)
         self._progress_at = trio.current_time()
 

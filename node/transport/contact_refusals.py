@@ -26,7 +26,7 @@ class ContactRefusals:
         shown = list(self._reasons.values())[: -SHOWN_MAX - 1 : -1]
         if len(self._reasons) > len(shown):
             shown.append(f"and {len(self._reasons) - len(shown)} more")
-        return f"refused by all former members that answer: {'; '.join(shown)}"
+        return f"rejected by every former peer that responded: {'; '.join(shown)}"
 
     def record(self, id: MemberId, reason: str) -> None:
         """Store and log a contact's rejection."""
@@ -34,7 +34,7 @@ class ContactRefusals:
         self._reasons[id] = reason
         if len(self._reasons) > REFUSALS_MAX:
             del self._reasons[next(iter(self._reasons))]
-        _log.warning("alone, and refused: %s", reason)
+        _log.warning("this node is alone and was rejected: %s", reason)
 
     def clear(self) -> None:
         """Forget all rejections."""

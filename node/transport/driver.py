@@ -153,7 +153,7 @@ class Driver:
             self.drops[DropReason.BAD_SIGNATURE] += 1
             self.cipher.mute(opened.sender, now + MUTE_S)
             sender = format_ulid(opened.sender)
-            _log.warning("%s is muted for %d s: it sent a false statement: %s", sender, MUTE_S, error)
+            _log.warning("%s is muted for %d s: it sent a forged statement: %s", sender, MUTE_S, error)
             return
         effects = self.engine.handle_introduced(now, opened.sender, packet, opened.introduction, opened.newest_key_id)
         if packet.claims and KeyChangeReceived in map(type, effects):

@@ -59,18 +59,19 @@ def advertise_address(bound: Address, advertise: Address | None) -> Address:
     address = bound if advertise is None else Address(advertise.host, advertise.port or bound.port)
     if is_wildcard(address):
         raise InvalidRequest(
-            f"--advertise {address.host} is no address that others can reach: give one of this machine's"
+            f"--advertise {address.host} is not an address that other members can reach: "
+            "use one of this machine's addresses"
         )
     ip = ip_address(address.host)
     if _needs_zone(ip):
         raise InvalidRequest(
             f"{address.host} is link-local and cannot be advertised, because a zone is only valid on one machine: "
-            "give --advertise an address that other members can reach"
+            "set --advertise to an address that other members can reach"
         )
     if ip.version not in ip_versions(bound):
         raise InvalidRequest(
-            f"--advertise {address.host} is not received: --bind {bound.host} listens to "
-            f"IPv{ip_address(bound.host).version} alone; --bind [::]:{bound.port} listens to both"
+            f"--advertise {address.host} is unreachable: --bind {bound.host} listens only on "
+            f"IPv{ip_address(bound.host).version}; use --bind [::]:{bound.port} to listen on both IPv4 and IPv6"
         )
     return address
 
@@ -81,8 +82,8 @@ def _route_host(bound: Address) -> str:
         if host is not None:
             return host
     raise InvalidRequest(
-        f"bound to all addresses ({bound.host}), and there is no default route that shows which one others "
-        "reach: give --advertise ADDRESS, or --bind ADDRESS:PORT"
+        f"cannot choose an address to advertise: the node is bound to all addresses ({bound.host}) and there is no "
+        "default route; use --advertise ADDRESS or --bind ADDRESS:PORT"
     )
 
 
@@ -164,17 +165,17 @@ def describe_bind_error(error: OSError, address: Address, what: str) -> str:
     """Explain why a listener (`what` is "gossip" or "HTTP") cannot bind an address."""
     match error.errno:
         case errno.EADDRINUSE:
-            reason = "the port is in use: another agent may be running; give another port, or 0 for any"
+            reason = "the port is in use: another agent may be running; choose another port, or 0 for a free one"
         case errno.EACCES | errno.EPERM:
-            reason = "this user may not listen there: take a port of 1024 or more"
+            reason = "this user is not permitted to bind that port: use port 1024 or higher"
         case errno.EADDRNOTAVAIL:
             reason = "this machine has no such address"
         case errno.EAFNOSUPPORT:
-            reason = "this machine does not speak that version of IP"
+            reason = "this machine does not support that IP version"
         case errno.EINVAL if _needs_zone(ip_address(address.host)):
             reason = ZONE_NEEDED
         case errno.EINVAL | errno.ENOPROTOOPT if address.host == "::":
-            reason = "this system does not receive IPv4 and IPv6 on one socket: give one of this machine's addresses"
+            reason = "this system does not support dual-stack sockets: use one of this machine's addresses"
         case _:
             reason = error.strerror or str(error)
     return f"{what} cannot listen on {address}: {reason}"

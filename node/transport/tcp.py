@@ -119,7 +119,7 @@ class StreamServer:
 
     def _dial(self, effect: Dial) -> None:
         if self._nursery is None or self._dialed[effect.purpose] >= DIALED_MAX[effect.purpose]:
-            reason = "this node dials as many streams as it may already"
+            reason = "this node has reached its limit of outgoing streams"
             self._report_closed(effect.stream, None, reason)
             return
         self._dialed[effect.purpose] += 1
@@ -140,7 +140,7 @@ class StreamServer:
                 del self._dials[effect.stream]
                 self._dialed[effect.purpose] -= 1
         if scope.cancelled_caught:
-            self._report_closed(effect.stream, None, "given up")
+            self._report_closed(effect.stream, None, "canceled")
 
     async def _dial_out(self, effect: Dial) -> None:
         try:
@@ -207,7 +207,7 @@ class StreamServer:
                         self._log_if_revoked(ended, connection)
                     self._report_closed(number, ended.refusal, str(ended), ended.is_self)
             if scope.cancelled_caught:
-                self._report_closed(number, None, "the stream took too long")
+                self._report_closed(number, None, "the stream timed out")
         finally:
             self._connections.pop(number, None)
             self._count_bytes(connection, dialled)
@@ -236,7 +236,7 @@ class StreamServer:
         An inviting peer is exempt: it rejects us first and then reinstates us, or reports the failure to its operator.
         """
         if ended.refusal is Refusal.REVOKED and ended.by_peer and not connection.is_invited:
-            _log.error("%s refuses this node: %s", connection.peer_name, Refusal.REVOKED.sentence)
+            _log.error("%s rejected this node: %s", connection.peer_name, Refusal.REVOKED.sentence)
 
     def _report_closed(self, number: int, refusal: Refusal | None, reason: str, own_echo: bool = False) -> None:
         driver = self._driver
@@ -260,7 +260,7 @@ async def connect(address: Address, timeout_s: float) -> trio.SocketStream:
             await connection.connect((address.host, address.port))
     except trio.TooSlowError:
         connection.close()
-        raise TimeoutError(errno.ETIMEDOUT, "no answer") from None
+        raise TimeoutError(errno.ETIMEDOUT, "no response") from None
     except BaseException:
         connection.close()
         raise
@@ -277,5 +277,5 @@ def _enable_keepalive(stream: trio.SocketStream) -> None:
 
 def _reason(error: OSError) -> str:
     if error.errno == errno.ECONNREFUSED:
-        return "connection refused: nobody listens there"
+        return "connection refused: nothing is listening on that port"
     return (error.strerror or str(error)).lower()

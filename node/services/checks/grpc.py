@@ -160,7 +160,7 @@ class _Call:
                 await throttle.wait()
                 received += len(data)
                 if not data or received > RECEIVED_MAX:
-                    raise CallFailed("Unavailable", "transport is closing" if not data else "the response does not end")
+                    raise CallFailed("Unavailable", "transport is closing" if not data else "the response is too long")
                 is_complete = await self._feed(bytes(data))
         except (h2.exceptions.ProtocolError, trio.BrokenResourceError):
             raise CallFailed("Unavailable", "connection closed") from None
@@ -179,7 +179,7 @@ class _Call:
                     if self._handle_event(event):
                         return True
             if self._event_count > EVENTS_MAX:
-                raise CallFailed("Unavailable", "the response does not end")
+                raise CallFailed("Unavailable", "the response is too long")
         return False
 
     def _split_frames(self, data: bytes) -> Iterator[bytes]:

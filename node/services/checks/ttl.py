@@ -73,7 +73,7 @@ class TtlStates:
         try:
             await self._write(waiting)
         except StoreError as error:
-            _log.debug("states of TTL checks cannot be stored: %s", error)
+            _log.debug("cannot save the state of TTL checks: %s", error)
             return False
         return True
 
