@@ -1,7 +1,8 @@
 """`shoal agent`: a node as a daemon, with its listeners, signal handling and service manager.
 
 Reading order: `run` (the life of the process; it builds the facade and attaches the listeners), `http` (the HTTP
-listeners, with `tls` and `offering`), `reload`, and `dry_run` (validation without starting).
+listeners, with `tls` and `offering`), `reload`, and `dry_run` (validation without starting). `handlers` runs scripts
+and webhooks.
 """
 
 from shoal.agent.run import run_agent

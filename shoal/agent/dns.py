@@ -47,7 +47,9 @@ async def start_dns(nursery: trio.Nursery, facade: Facade, config: Config, addre
     try:
         udp, listening = open_sockets(address)
     except OSError as error:
-        raise InvalidRequest(f"DNS cannot listen on {address}: {explain_listen_error(address, error)}") from None
+        raise InvalidRequest(
+            f"the DNS server cannot listen on {address}: {explain_listen_error(address, error)}"
+        ) from None
     facade.dns = bound_address(listening, address)
     await nursery.start(Server(Responder(facade, read_options(config)), udp, listening).serve)
     return facade.dns

@@ -50,7 +50,7 @@ class Reloader:
                     changes = await self._apply(fresh)
             except (InvalidRequest, StoreError) as error:
                 self._node.is_reloaded = False
-                refusal = f"the configuration stays as it was: {error}"
+                refusal = f"reload failed, so the configuration is unchanged: {error}"
                 _log.error("%s", refusal)
                 raise InvalidRequest(refusal) from None
             finally:
@@ -62,7 +62,7 @@ class Reloader:
             for line in (*changes, "configuration reloaded"):
                 _log.info("%s", line)
             if restart:
-                _log.warning("changed, and in force only after a restart: %s", ", ".join(restart))
+                _log.warning("restart the agent to apply: %s", ", ".join(restart))
             log.set_level(fresh.log_level)
             self._node.follow_log_level()
             return ReloadReport(changes, tuple(restart))
@@ -109,4 +109,4 @@ class Reloader:
             if before.get(key) != after.get(key):
                 line = f"tags.{key}: {before.get(key, 'none')} -> {after.get(key, 'none')}"
                 overridden = held.get(key) != after.get(key)
-                yield f"{line}, but it stays {held.get(key, 'deleted')}, as `shoal tags` has it" if overridden else line
+                yield f"{line} (overridden by `shoal tags`: {held.get(key, 'deleted')})" if overridden else line

@@ -55,11 +55,11 @@ async def start_rpc(nursery: trio.Nursery, facade: Facade, config: Config, addre
     try:
         listening = listen_tcp(address)
     except OSError as error:
-        raise InvalidRequest(f"the RPC cannot listen on {address}: {explain_listen_error(address, error)}") from None
+        raise InvalidRequest(
+            f"the RPC server cannot listen on {address}: {explain_listen_error(address, error)}"
+        ) from None
     bound = bound_address(listening, address)
     await nursery.start(serve, shared, listening)
     if not ip_address(bound.host).is_loopback:
-        _log.warning(
-            "the RPC listens on %s and is not encrypted: anyone on the network path can read its secret", bound
-        )
+        _log.warning("the RPC listener on %s is not encrypted: anyone on the network path can read its secret", bound)
     return bound

@@ -81,4 +81,4 @@ def debug(session: Session, file: Path | None) -> None:
     if session.as_json:
         print_json({"file": str(file)})
     else:
-        print_text(f"wrote {escape(str(file))}; it has no keys or tokens, but does list names, addresses and tags")
+        print_text(f"wrote {escape(str(file))}; it contains no keys or tokens, but does list names, addresses and tags")

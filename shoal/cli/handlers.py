@@ -59,7 +59,7 @@ def list_handlers(as_json: bool, **flags: object) -> None:
         print_table(("Name", "Events", "Timeout", "Runs"), rows)
 
 
-@handlers.command(cls=SettingsCommand, short_help="Run handlers once with a made-up event.")
+@handlers.command(cls=SettingsCommand, short_help="Run handlers once with a sample event.")
 @click.argument("event")
 @click.argument("payload", default="")
 @click.option("--only", metavar="NAME", help="Run only the handler with this name.")
@@ -87,7 +87,7 @@ def test(event: str, payload: str, only: str | None, member: str, as_json: bool,
     kind, name = _read_event(event, payload)
     config, specs = _load(flags)
     if only is not None and only not in (names := [spec.name for spec in specs]):
-        raise Failure(f"no handler is named {only}; there are: {', '.join(names) or 'none'}")
+        raise Failure(f"no handler is named {only}; configured handlers: {', '.join(names) or 'none'}")
     results = []
     for spec in specs:
         sample = sample_event(kind, name, payload, member, {key: value for key, value in spec.tags if value})

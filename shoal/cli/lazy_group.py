@@ -27,7 +27,7 @@ class CommandGroup(click.Group):
         """Exit with a usage error about an unknown command."""
         from shoal.node.config.suggestion import suggest
 
-        ctx.fail(f"there is no command {name!r}{suggest(name, self.list_commands(ctx))}")
+        ctx.fail(f"unknown command {name!r}{suggest(name, self.list_commands(ctx))}")
 
 
 class LazyGroup(CommandGroup):

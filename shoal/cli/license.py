@@ -161,7 +161,7 @@ def apply(session: Session, file: Path) -> None:
     if session.as_json:
         print_json(shown)
         return
-    print_text(f"license {escape(str(shown.get('license_id')))} is renewed on {session.client.url}")
+    print_text(f"renewed license {escape(str(shown.get('license_id')))} on {session.client.url}")
     _print(shown)
 
 
@@ -174,7 +174,7 @@ def _issue(
     from shoal.protocol.license.license import issue_license
 
     if file.exists():
-        raise InvalidRequest(f"{file} exists: it is never overwritten")
+        raise InvalidRequest(f"{file} already exists and will not be overwritten")
     if file == new_issuer:
         raise InvalidRequest("the license and the signing key cannot be the same file")
     now_ms = unix_ms()

@@ -56,7 +56,7 @@ def owner(session: Session, key: str, tags: tuple[tuple[str, str], ...], weight_
       shoal owner user:42 --tag role=cache --json | jq -r .owner.name
     """
     if len(dict(tags)) < len(set(tags)):
-        raise click.UsageError("--tag gives one key two values, which no member can match")
+        raise click.UsageError("--tag has two values for the same key, so no member can match")
     answer = session.typed.owner(key, tags=dict(tags), weight_tag=weight_tag)
     found = answer["owner"]
     session.report(answer, f"{found['name']}  {found['address']}  {found['status'].value}  {found['id']}")

@@ -139,4 +139,4 @@ def _local_row(session: Session) -> MemberRow:
     for row in read_members(session.client.get(MEMBERS_PATH)):
         if row.is_local:
             return row
-    raise ClientError("the agent does not list itself")
+    raise ClientError("the agent is missing from its own member list")

@@ -122,13 +122,13 @@ def _read_payload(argument: str | None, source: BinaryIO | None) -> bytes:
         return os.fsencode(argument or "")
     content = source.read(FILE_SIZE_MAX + 1)
     if len(content) > FILE_SIZE_MAX:
-        raise Failure(f"the payload is too large: it has more than {FILE_SIZE_MAX >> 10} KiB")
+        raise Failure(f"the payload is too large (the limit is {FILE_SIZE_MAX >> 10} KiB)")
     return content
 
 
 def _tag_filter(tags: Tags) -> dict[str, str]:
     if len(dict(tags)) < len(tags):
-        raise click.BadParameter("a key is repeated: use KEY='a|b' to accept several values", param_hint="--tag")
+        raise click.BadParameter("duplicate key: use KEY='a|b' to accept several values", param_hint="--tag")
     return dict(tags)
 
 

@@ -31,7 +31,7 @@ class AddressParam(click.ParamType[str]):
         except ValueError as error:
             self.fail(str(error), param, ctx)
         if port == 0:
-            self.fail(f"{text!r} has port 0: give the port that the node listens on", param, ctx)
+            self.fail(f"{text!r} has port 0: specify the port that the node listens on", param, ctx)
         return text
 
 
@@ -82,7 +82,7 @@ class PathParam(click.ParamType[Path | None]):
         except ValueError as error:
             self.fail(str(error), param, ctx)
         if param is not None and param.required:
-            self.fail("it is empty", param, ctx)
+            self.fail("the path must not be empty", param, ctx)
         return None
 
     def shell_complete(self, ctx: click.Context, param: click.Parameter, incomplete: str) -> list["CompletionItem"]:

@@ -61,7 +61,7 @@ def confirm_id(session: Session, text: str, answer: str | None) -> str:
     (peer_id, address), shown = _find(session, text, listed), escape(text)
     for id, at in _former_holders(session, text, peer_id, listed):
         ago = format_duration(max(0.0, time.time() - at))
-        raise Failure(f"{shown} was {id} until {ago} ago, and is {peer_id} now: pass the ID that you mean")
+        raise Failure(f"{shown} referred to {id} until {ago} ago and now refers to {peer_id}: pass an ID instead")
     if answer is None:
         if not _is_interactive():
             raise Failure(f"{shown} is {peer_id} at {address}: confirm it with --yes {peer_id}")
@@ -89,9 +89,9 @@ def check_joined_since(session: Session, id: str, without: Sequence[str], *, may
     names = ", ".join(f"{row.get('name')} ({row.get('id')})" for row in later)
     print_text(f"these members joined after that peer and will get the new key: {escape(names)}", err=True)
     if not (may_prompt and _is_interactive()):
-        print_text("to take the new key from one of them, run `shoal peers delete ID --rotate` for it next", err=True)
+        print_text("to exclude one of them, run `shoal peers delete ID --rotate` afterward", err=True)
         return
-    print_text("to keep the new key from one of them, answer no and add `--without ID`", err=True)
+    print_text("to exclude one of them, answer no and add `--without ID`", err=True)
     if not click.confirm("Continue?", err=True):
         raise Failure("nothing was done")
 

@@ -76,7 +76,7 @@ def _read_flags(**flags: Any) -> dict[str, Any]:
         raise click.UsageError("pass NAME and --port, or --file")
     for name in ("check_interval", "check_ttl"):
         if flags[name] == 0:
-            raise click.BadParameter("it must be longer than 0", param_hint=f"--{name.replace('_', '-')}")
+            raise click.BadParameter("must be greater than 0", param_hint=f"--{name.replace('_', '-')}")
     for url in flags["check_http"]:
         if not url.lower().startswith(("http://", "https://")):
             raise click.BadParameter(f"{url!r} does not start with http:// or https://", param_hint="--check-http")

@@ -38,7 +38,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "monitor": ("shoal.cli.monitor:monitor", "Stream member, service, check and user events."),
     "event": ("shoal.cli.messaging:event", "Fire a user event."),
     "query": ("shoal.cli.messaging:query", "Send a query and print the responses."),
-    "handlers": ("shoal.cli.handlers:handlers", "List or try event handlers and webhooks."),
+    "handlers": ("shoal.cli.handlers:handlers", "List or test event handlers and webhooks."),
     "ui": ("shoal.cli.ui:ui", "Print the dashboard's URL, or open it."),
     "services": ("shoal.cli.services:services", "List, register and deregister services."),
     "maint": ("shoal.cli.maint:maint", "Start or end maintenance for the node or a service."),

@@ -86,7 +86,7 @@ class EventFeed(Iterator[ServerEvent]):
                 met = met or isinstance(error, StreamBrokenError)
                 if not met:
                     raise
-                reason = str(error).partition(": start an agent")[0]  # this one was there, and may come back
+                reason = str(error).partition(": start an agent")[0]  # the agent may only be restarting
             if not self._closed.is_set():
                 if self.when_broken is not None:
                     self.when_broken(reason, pause_s)

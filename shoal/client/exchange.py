@@ -166,7 +166,7 @@ class HttpClient:
         except TimeoutError:
             raise kind(f"{self.url} did not respond within {deadline.limit_s:g} s") from None
         except socket.gaierror:
-            raise kind(f"the host name in {self.url} cannot be resolved") from None
+            raise kind(f"cannot resolve the host name in {self.url}") from None
         except UnicodeEncodeError as error:
             raise ClientError(_explain_character(error)) from None
         except (http.client.HTTPException, ConnectionError, OSError, ValueError) as error:
@@ -193,7 +193,7 @@ class HttpClient:
 def segment(text: str) -> str:
     """Percent-encode one path segment. Raises ClientError for an empty one, which would select another route."""
     if not text:
-        raise ClientError("the name or id is empty")
+        raise ClientError("the name or ID must not be empty")
     try:
         return quote(text, safe="")
     except UnicodeEncodeError as error:
@@ -204,8 +204,8 @@ def _explain_character(error: UnicodeEncodeError) -> str:
     """Name the character that cannot be sent. Command-line bytes that are not UTF-8 arrive as surrogates."""
     character = error.object[error.start]
     if error.encoding == "utf-8":
-        return f"text for an agent is UTF-8, and '{character}' is not: does this terminal use another encoding?"
-    return f"'{character}' cannot be in a token"
+        return f"'{character}' is not valid UTF-8: check your terminal's encoding"
+    return f"invalid character '{character}' in token"
 
 
 def _split_url(url: str) -> tuple[bool, str, int]:
@@ -234,7 +234,7 @@ def _bracket(host: str) -> str:
 def _read_body(response: http.client.HTTPResponse) -> bytes:
     body = response.read(BODY_SIZE_MAX + 1)
     if len(body) > BODY_SIZE_MAX:
-        raise ValueError(f"over {BODY_SIZE_MAX >> 20} MiB")
+        raise ValueError(f"body exceeds {BODY_SIZE_MAX >> 20} MiB")
     if response.length:  # read(n) does not report a body that ended early
         raise http.client.IncompleteRead(body, response.length)
     return body

@@ -373,7 +373,7 @@ class Client(HttpClient):
                     yield item
                     if item["event"] == "done":
                         return
-                raise StreamBrokenError(f"{self.url} closed the stream before the query was done")
+                raise StreamBrokenError(f"{self.url} closed the stream before the query finished")
             except StreamBrokenError:
                 if not deadline.is_ended:
                     raise

@@ -18,6 +18,8 @@ T = TypeVar("T")
 _TOKEN_ERROR = re.compile(r"token|Permission denied|ACL")
 """Matches a rejected token in any of the agent's APIs. Other 403 responses are about the client's address."""
 _UNKNOWN = re.compile(r"not found|not known")
+_MISSING_SCOPE = re.compile(r"(?<=the right )\S+|\S+(?= scope)")
+"""The wording depends on the agent's version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +34,7 @@ class Response:
         try:
             return msgspec.json.decode(self.body)
         except msgspec.DecodeError:
-            raise ClientError("the response is not JSON: is this the HTTP address of a shoal agent?") from None
+            raise ClientError("the response is not JSON: is this the HTTP address of a Shoal agent?") from None
 
 
 def expect(value: object, kind: type[T], what: str, key: str = "") -> T:
@@ -48,7 +50,7 @@ def rejection_error(url: str, response: Response, token_origin: str) -> RefusedE
     reason = _reason(response.body) or http.client.responses.get(response.status, "no reason given")
     code = _error_field(response.body, "code")
     number = "" if code else f" {response.status}"  # the agent's own messages are clear without it
-    text = f"the agent at {url} answers{number}: {reason}"
+    text = f"the agent at {url} responded{number}: {reason}"
     if response.status in (401, 403):
         text = _explain_token(url, token_origin, response.status, reason) or text
     return RefusedError(text, response.status, code, reason)
@@ -67,12 +69,14 @@ def _explain_token(url: str, origin: str, status: int, reason: str) -> str:
         return ""
     if not origin:
         return (
-            f"the agent at {url} requires a token: pass --token, set SHOAL_TOKEN, or on its machine pass --data-dir DIR"
+            f"the agent at {url} requires a token: pass --token, set SHOAL_TOKEN, or pass --data-dir DIR if it is local"
         )
     if status == 403 and not _UNKNOWN.search(reason):
-        right = reason.partition("the right ")[2]
-        return f"the token {origin} does not carry the right {right or 'to do this'}"
-    return f"the agent at {url} does not know the token {origin}: pass one that it issued, with --token or --data-dir"
+        scope = _MISSING_SCOPE.search(reason)
+        return f"the token {origin} does not have the {scope[0] if scope else 'required'} scope"
+    return (
+        f"the agent at {url} does not recognize the token {origin}: pass one that it issued, with --token or --data-dir"
+    )
 
 
 def _error_field(body: bytes, name: str) -> str:

@@ -35,7 +35,7 @@ def read_events(response: http.client.HTTPResponse, deadline: Deadline) -> Itera
         deadline.renew()
         size += len(line)
         if size > EVENT_SIZE_MAX:
-            raise ValueError(f"an event of over {EVENT_SIZE_MAX >> 10} KiB")
+            raise ValueError(f"event exceeds {EVENT_SIZE_MAX >> 10} KiB")
         field, _, value = line.decode(errors="replace").rstrip("\r\n").partition(":")
         value = value.removeprefix(" ")
         if field == "event":
@@ -56,4 +56,4 @@ def _event(kind: str, index: int | None, data: str) -> ServerEvent:
     try:
         return ServerEvent(kind, index, msgspec.json.decode(data) if data else None)
     except msgspec.DecodeError:
-        raise ValueError("an event that is not JSON") from None
+        raise ValueError("event is not valid JSON") from None

@@ -17,9 +17,9 @@ _NOT_YET, _EXPIRED, _WRONG_NAME = 9, 10, frozenset({62, 64})
 _ASKS_FOR_CERTIFICATE = "requires a client certificate: pass one with --client-cert FILE or SHOAL_CLIENT_CERT"
 _REFUSALS = {
     "CERTIFICATE_REQUIRED": _ASKS_FOR_CERTIFICATE,
-    "UNKNOWN_CA": "refuses the client certificate: an authority signed it that the agent does not trust",
-    "CERTIFICATE_EXPIRED": "refuses the client certificate: it has expired, or is not valid yet",
-    "PROTOCOL_VERSION": "asks for a later version of TLS than this machine has",
+    "UNKNOWN_CA": "rejected the client certificate: it is signed by a CA that the agent does not trust",
+    "CERTIFICATE_EXPIRED": "rejected the client certificate: it has expired or is not valid yet",
+    "PROTOCOL_VERSION": "requires a newer TLS version than this machine supports",
 }
 """Keyed by the TLS alert that the server sent."""
 
@@ -33,7 +33,7 @@ def trust(ca_file: Path | None, client_cert: Path | None = None, client_key: Pat
     try:
         context = tls_context(authorities=None if ca_file is None else _read_authorities(ca_file))
     except (ssl.SSLError, ValueError):
-        raise ClientError(f"--ca-file: a certificate in {ca_file} is damaged") from None
+        raise ClientError(f"--ca-file: a certificate in {ca_file} is malformed") from None
     if client_cert is not None:
         _load_certificate(context, client_cert, client_key or client_cert)
     elif client_key is not None:
@@ -59,8 +59,8 @@ def _load_certificate(context: ssl.SSLContext, certificate: Path, key: Path) -> 
         raise ClientError(f"{option}: {error}") from None
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
         if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
-            raise ClientError(f"--client-key: the key in {key} does not belong to {certificate}") from None
-        raise ClientError(f"--client-cert: {certificate} or its key {key} is damaged") from None
+            raise ClientError(f"--client-key: the key in {key} does not match {certificate}") from None
+        raise ClientError(f"--client-cert: {certificate} or its key {key} is malformed") from None
 
 
 def explain_handshake(url: str, error: ssl.SSLError, *, has_certificate: bool = False) -> str:
@@ -70,12 +70,14 @@ def explain_handshake(url: str, error: ssl.SSLError, *, has_certificate: bool = 
     code = error.verify_code
     if code in _UNKNOWN_ISSUER:
         return (
-            f"the certificate of {url} is signed by an authority that this machine does not trust: "
-            "name its authority's certificate with --ca-file FILE or SHOAL_CA_FILE"
+            f"the certificate of {url} is signed by an untrusted CA: pass the CA certificate with --ca-file FILE or "
+            "SHOAL_CA_FILE"
         )
     if code in _WRONG_NAME:
-        return f"the certificate of {url} is for another name: call the agent by one that the certificate has"
-    reason = {_EXPIRED: "has expired", _NOT_YET: "is not valid yet"}.get(code, f"is refused: {error.verify_message}")
+        return f"the certificate of {url} does not match the host name: connect with a name that it lists"
+    reason = {_EXPIRED: "has expired", _NOT_YET: "is not valid yet"}.get(
+        code, f"failed verification: {error.verify_message}"
+    )
     return f"the certificate of {url} {reason}"
 
 
@@ -87,7 +89,7 @@ def _explain_alert(error: ssl.SSLError, *, has_certificate: bool) -> str:
     if not has_certificate and alert == "HANDSHAKE_FAILURE":  # TLS 1.2 has no specific alert for this
         return _ASKS_FOR_CERTIFICATE
     what = "the client certificate" if has_certificate else "the TLS handshake"
-    return _REFUSALS.get(alert, f"refuses {what}: {alert.replace('_', ' ').lower()}")
+    return _REFUSALS.get(alert, f"rejected {what}: {alert.replace('_', ' ').lower()}")
 
 
 def speaks_tls(host: str, port: int) -> bool:

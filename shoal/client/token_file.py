@@ -69,10 +69,10 @@ def read_token(path: Path, *, is_named: bool) -> str:
             return ""
         if isinstance(error, FileNotFoundError):
             if path.name != ADMIN_TOKEN_FILE_NAME:
-                raise ClientError(f"there is no {path}") from None
-            hint = "give the data directory of an agent on this machine, or --token"
-            raise ClientError(f"there is no {path}: {hint}") from None
-        raise ClientError(f"the token in {path} cannot be read: {error.strerror}") from None
+                raise ClientError(f"{path} does not exist") from None
+            hint = "pass the data directory of a local agent, or use --token"
+            raise ClientError(f"{path} does not exist: {hint}") from None
+        raise ClientError(f"cannot read the token in {path}: {error.strerror}") from None
     if exposure:
         raise ClientError(exposure)
     try:

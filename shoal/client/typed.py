@@ -107,4 +107,4 @@ def convert(value: object, kind: type[T]) -> T:
 
 
 def _unexpected(error: Exception) -> ClientError:
-    return ClientError(f"the response is not from an agent of this version: {error}")
+    return ClientError(f"unexpected response, possibly from another version of Shoal: {error}")

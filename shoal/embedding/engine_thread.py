@@ -36,10 +36,7 @@ SUFFIX_SIZE = 3
 """Random bytes in a name. Among 100 workers, a collision happens once in 3,000 starts and only changes a shown name."""
 
 NOT_STARTED = "the cluster is not started: use it in a `with` block, or call start()"
-FORKED = (
-    "this process was forked from the one that started the cluster, and has no part in it: "
-    "start a cluster in each process, after the fork"
-)
+FORKED = "a cluster cannot be used in a forked child process: start a cluster in each process, after the fork"
 
 
 def configure_temporary(config: Config, directory: Path) -> Config:
@@ -82,7 +79,7 @@ class EngineThread:
         """
         reject_green_threads()
         if self._thread is not None:
-            raise RuntimeError("the cluster was started before: make another one")
+            raise RuntimeError("the cluster was already started: create another one")
         self._pid = os.getpid()
         self._thread = threading.Thread(target=self._main, name=f"shoal {self._config.name}", daemon=True)
         process_exit.register(self._leave_at_exit)
@@ -97,7 +94,9 @@ class EngineThread:
         """
         token = self.check()
         if threading.current_thread() is self._thread:
-            raise RuntimeError("this is the node's own thread: ask the node that your function was given")
+            raise RuntimeError(
+                "cannot call the cluster from the node's own thread: use the node passed to your function"
+            )
         future: Future[T] = Future()
         try:
             token.run_sync_soon(self._begin, function, future)

@@ -14,7 +14,7 @@ class FrozenTags(dict[str, str]):
     __slots__ = ()
 
     def _reject(self, *_: object, **__: object) -> NoReturn:
-        raise TypeError("a member's tags are read-only: use set_tags() to change this node's")
+        raise TypeError("a member's tags are read-only: use set_tags() to change the local node's tags")
 
     __setitem__ = __delitem__ = __ior__ = clear = pop = popitem = setdefault = update = _reject
 

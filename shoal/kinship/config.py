@@ -304,7 +304,7 @@ class Config:
             yield "gossip_interval", f"must not exceed probe_interval, which is {self.probe_interval:g} s"
         yield from self._find_size_problems()
         if len(set(self.keys)) > KEY_COUNT_MAX:
-            yield "keys", f"Shoal holds at most {KEY_COUNT_MAX} keys"
+            yield "keys", f"Shoal supports at most {KEY_COUNT_MAX} keys"
         if not (self.keys or self.insecure_plaintext or values.is_loopback(self.bind)):
             yield (
                 "keys",
@@ -325,12 +325,12 @@ class Config:
         if per_ip is not None and per_ip < self.max_stream_frame + FRAME_PREFIX_SIZE:
             yield "max_inbound_bytes_per_ip", f"must be at least {FRAME_PREFIX_SIZE} bytes more than max_stream_frame"
         if (size := encoded_size(self.meta)) > self.max_meta_bytes:
-            yield "meta", f"takes {size} bytes, and max_meta_bytes is {self.max_meta_bytes}"
+            yield "meta", f"is {size} bytes, which exceeds max_meta_bytes ({self.max_meta_bytes})"
 
 
 def _check_names(settings: dict[str, Any]) -> dict[str, Any]:
     for name in sorted(settings.keys() - ({setting.name for setting in fields(Config)} - {"preset"})):
-        raise UnknownSetting.about(name, "there is no such setting")
+        raise UnknownSetting.about(name, "unknown setting")
     return settings
 
 

@@ -82,7 +82,7 @@ class Messenger:
             raise KinshipClosed("this node has left the cluster")
         if len(data) > size_max:
             self.counters["user_messages_too_large"] += 1
-            raise MessageTooLarge(f"the data takes {len(data)} bytes, and the limit is {size_max}")
+            raise MessageTooLarge(f"the data is too large: {len(data)} bytes (the limit is {size_max})")
         return bytes(data)
 
     def _find_recipient(self, member: object) -> str:
@@ -91,9 +91,9 @@ class Messenger:
         name, epoch = (member, 0) if isinstance(member, str) else (member.name, member.epoch)
         holder = choose_holder([one for one in self._engine.view.members() if name_of(one) == name])
         if holder is None or holder.is_local or not holder.is_live:
-            raise NotAMember(f"no other live member has the name {name!r}")
+            raise NotAMember(f"no other live member is named {name!r}")
         if epoch not in (0, holder.begun):
-            raise NotAMember(f"{name} has restarted: read the member again, or send to its name")
+            raise NotAMember(f"{name} has restarted: look up the member again, or address it by name")
         return holder.id
 
     async def _drain(self, id: str, queued: trio.MemoryReceiveChannel[bytes]) -> None:

@@ -42,7 +42,7 @@ def read_where(where: Where) -> Where:
     if where is None or callable(where):
         return where
     if not isinstance(where, Mapping):
-        raise TypeError(f"where takes a mapping or a function, got {type(where).__name__}")
+        raise TypeError(f"`where` must be a mapping or a function, got {type(where).__name__}")
     return dict(where)
 
 

@@ -144,7 +144,7 @@ class Base:
             if any(attempt.refusal is Refusal.NAME_IN_USE for attempt in attempts):
                 raise JoinError(f"a live member already has the name {node.config.name}")
             if not any(attempt.joined or attempt.is_self for attempt in attempts):
-                LOGGER.warning("no seed responded, so the node starts alone and keeps trying")
+                LOGGER.warning("no seed responded; starting alone and retrying in the background")
 
     async def _join(self, node: Node, seeds: Iterable[str] | None) -> int:
         addresses = read_list(self._config.seeds if seeds is None else seeds, read_address)
@@ -187,7 +187,9 @@ class Base:
     def _check_meta(self, meta: Mapping[str, str]) -> dict[str, str]:
         checked = read_meta(meta)
         if (size := encoded_size(checked)) > self._config.max_meta_bytes:
-            raise MetaTooLarge(f"the metadata takes {size} bytes, and max_meta_bytes is {self._config.max_meta_bytes}")
+            raise MetaTooLarge(
+                f"the metadata is {size} bytes, which exceeds max_meta_bytes ({self._config.max_meta_bytes})"
+            )
         return checked
 
     async def _leave(self, node: Node, limit: Timeout) -> None:

@@ -21,7 +21,7 @@ def read_seconds(value: object) -> float:
     if isinstance(seconds, bool) or not isinstance(seconds, int | float):
         raise TypeError(f"expected seconds or a timedelta, got {value!r}")
     if not 0 <= seconds < 2**64:
-        raise ValueError(f"a duration must be finite and not negative, got {value!r}")
+        raise ValueError(f"a duration must be finite and non-negative, got {value!r}")
     return float(seconds)
 
 
@@ -33,7 +33,7 @@ def read_timeout(value: Timeout) -> float:
 def read_count(value: object) -> int:
     """Read an unsigned integer."""
     if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 2**64:
-        raise ValueError(f"expected an integer that is not negative, got {value!r}")
+        raise ValueError(f"expected a non-negative integer, got {value!r}")
     return value
 
 
@@ -65,7 +65,7 @@ def read_key(key: object) -> bytes:
     except ValueError:
         raw = b""
     if not isinstance(raw, bytes) or len(raw) != CLUSTER_KEY_SIZE:
-        raise ValueError(f"a key must be {CLUSTER_KEY_SIZE} bytes, or the base64 text of {CLUSTER_KEY_SIZE} bytes")
+        raise ValueError(f"a key must be {CLUSTER_KEY_SIZE} bytes, either raw or base64-encoded")
     return raw
 
 

@@ -163,7 +163,7 @@ class LocalCluster:
                 return 0
             if time.monotonic() > deadline:
                 lagging = "; ".join(f"{row.name} is {row.seen}" for row in rows if not row.is_healthy)
-                raise UpError(f"after {ONCE_TIMEOUT_S:g} s the cluster has not converged: {lagging}")
+                raise UpError(f"the cluster did not converge within {ONCE_TIMEOUT_S:g} s: {lagging}")
             self._pause(REFRESH_S)
 
     def stop(self) -> None:
@@ -212,14 +212,14 @@ class LocalCluster:
                     child.log_path.unlink(missing_ok=True)
                 child.spawn(join=self._seeds(child))
             except OSError as error:
-                raise UpError(f"{child.name} cannot be started: {error}") from None
+                raise UpError(f"cannot start {child.name}: {error}") from None
         deadline = time.monotonic() + START_TIMEOUT_S
         while waiting := [child for child in children if not child.poll_listening()]:
             for child in waiting:
                 if exited := describe_exit(child):
                     raise UpError(f"{child.name} {exited} before it was ready: {read_last_line(child.log_path)}")
             if time.monotonic() > deadline:
-                raise UpError(f"{waiting[0].name} did not listen within {START_TIMEOUT_S:g} s")
+                raise UpError(f"{waiting[0].name} did not start listening within {START_TIMEOUT_S:g} s")
             self._pause(POLL_S)
             if self._is_due():
                 ready = sum(child.poll_listening() for child in self.children)
@@ -298,7 +298,7 @@ def _write_environment(child: ChildAgent) -> None:
     try:
         _environment_path(child).write_text("\n".join([*lines, ""]), errors="surrogateescape")
     except OSError as error:
-        raise UpError(f"{_environment_path(child)} cannot be written: {error.strerror}") from None
+        raise UpError(f"cannot write {_environment_path(child)}: {error.strerror}") from None
 
 
 def _wrap_command(program: str, arguments: Sequence[str]) -> list[str]:

@@ -112,7 +112,7 @@ def summarize(member_id: str, views: Sequence[AgentView]) -> tuple[str, bool]:
     counts = Counter(member.status for view in views for member in view.members if member.id == member_id)
     total = len(views)
     if not counts:
-        return ("unknown to all" if total else "no node responds"), False
+        return ("not listed" if total else "no responses"), False
     if len(counts) == 1 and counts.total() == total:
         status = next(iter(counts))
         return f"{status} {total}/{total}", status == "alive"

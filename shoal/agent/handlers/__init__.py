@@ -7,7 +7,7 @@
     script_input
                 a script's environment and standard input, in Serf's format
     webhook     the sink that posts to a URL
-    sample      made-up events for `shoal handlers test`
+    sample      sample events for `shoal handlers test`
 
 The configuration is parsed in `node.config.handlers`. An agent without handlers does not import this package.
 """

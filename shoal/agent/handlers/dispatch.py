@@ -163,7 +163,9 @@ class Dispatcher:
         bus = self._facade.events
         batch, self._index = bus.since(self._index, kinds=USER | CATALOG), bus.last_index(USER | CATALOG)
         if batch.gap and not self._facade.is_leaving:  # leaving discards the history
-            _log.warning("handlers may have missed service, check or user events that left the node's history")
+            _log.warning(
+                "handlers fell behind the node's event history and may have missed service, check or user events"
+            )
         for event in filter(None, map(from_bus, batch.entries)):
             for handler in self._handlers.values():
                 if handler.spec.script or event.kind != "user":

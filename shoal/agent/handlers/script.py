@@ -37,11 +37,11 @@ async def run_script(spec: HandlerSpec, event: HandlerEvent, origin: Origin, inh
     try:
         code = await run_program(["/bin/sh", "-c", spec.script], spec.timeout_s, tail, standard_input(event), variables)
     except (OSError, ValueError) as error:  # ValueError: a NUL in the event's name
-        return Trial(False, f"not started: {reason_of(error)}")
+        return Trial(False, f"could not start: {reason_of(error)}")
     if code is None:
-        return Trial(False, f"killed after its timeout of {spec.timeout_s:g} s", tail.raw())
+        return Trial(False, f"timed out after {spec.timeout_s:g} s and was killed", tail.raw())
     if code == 0 and event.kind == "query" and tail.size > OUTPUT_SIZE_MAX:
-        return Trial(False, f"{tail.size} bytes of output, and a response has at most {OUTPUT_SIZE_MAX}")
+        return Trial(False, f"output too large for a response: {tail.size} bytes (the limit is {OUTPUT_SIZE_MAX})")
     return Trial(code == 0, f"exit code {code}" if code >= 0 else f"killed by signal {-code}", tail.raw())
 
 
@@ -140,10 +140,10 @@ class ScriptSink:
 
     def _respond(self, query: Query, output: bytes) -> None:
         if not query.remaining_s:
-            _log.warning("handler %s finished after the query %s had expired", self.spec.name, query.name)
+            _log.warning("handler %s finished after query %s had expired", self.spec.name, query.name)
         elif query.is_open:  # otherwise another handler was faster
             try:
                 query.respond(output)
             except InvalidRequest as error:
-                _log.warning("handler %s cannot respond to the query %s: %s", self.spec.name, query.name, error)
+                _log.warning("handler %s cannot respond to query %s: %s", self.spec.name, query.name, error)
                 query.decline()

@@ -70,7 +70,7 @@ class Courier:
             self._queued.set()
             return
         if not self._overflow_count:
-            _log.error("the queue of handler %s is full: new events are dropped", self._spec.name)
+            _log.error("handler %s is dropping new events because its queue is full", self._spec.name)
         self._overflow_count += 1
         self.stats.dropped += 1
 
@@ -90,16 +90,16 @@ class Courier:
             stats.failed += 1
             stats.last_error = str(error)
             if error.is_final:
-                _log.error("handler %s discards delivery %s, which the receiver rejected: %s", name, id, error)
+                _log.error("handler %s dropped delivery %s because the receiver rejected it: %s", name, id, error)
                 stats.dropped += 1
                 return True
             if self._backoff_s in (0, BACKOFF_S_MAX):
-                _log.warning("handler %s failed, and retries with %d queued: %s", name, stats.queued, error)
+                _log.warning("handler %s failed and will retry (%d queued): %s", name, stats.queued, error)
             self._backoff_s = min(max(2 * self._backoff_s, BACKOFF_S_MIN), BACKOFF_S_MAX)
             await trio.sleep(self._backoff_s * random.uniform(0.5, 1))
             return False
         if self._backoff_s:
-            _log.info("handler %s delivers again", name)
+            _log.info("handler %s has resumed delivery", name)
         stats.succeeded += 1
         self._backoff_s = 0.0
         return True

@@ -74,7 +74,7 @@ def parse_url(spec: HandlerSpec) -> Url:
     try:
         url = Url.parse(spec.url)
     except BadUrl as error:
-        raise InvalidRequest(f"the url of handler {spec.name} is invalid: {error}") from None
+        raise InvalidRequest(f"handler {spec.name} has an invalid URL: {error}") from None
     return replace(url, path=ALERTS_PATH) if spec.format == "alertmanager" and url.path in ("", "/") else url
 
 
