@@ -28,7 +28,7 @@ INSTALL_LOG := $(VENV)/install.log
 BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip --disable-pip-version-check
 PYTEST := $(BIN)/python -m pytest
-CODE := shoal node protocol api simulations benchmarks tests
+CODE := shoal node protocol api simulations benchmarks tests tools
 CLIENTS := .clients
 PY_CLIENTS := py-consul==1.8.0 python-consul==1.1.0 python-consul2==0.1.5 consulate==0.6.0 serfclient==1.2.0
 NPM_CLIENT := consul@2.0.1
@@ -137,9 +137,9 @@ release: test test-long docs
 	@ls -l dist
 
 pictures: setup
-	$(BIN)/python -m tests.pages.diagram
-	$(BIN)/python -m tests.pages.terminal
-	$(BIN)/python -m tests.pages.screenshots
+	$(BIN)/python -m tools.pages.diagram
+	$(BIN)/python -m tools.pages.terminal
+	$(BIN)/python -m tools.pages.screenshots
 
 # Three of the clients install the same top-level module, `consul`, so each gets its own folder. Their dependencies are
 # in the development lock.

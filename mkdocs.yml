@@ -5,7 +5,7 @@ docs_dir: docs
 site_dir: site
 use_directory_urls: false
 strict: true
-hooks: [tests/pages/site.py]
+hooks: [tools/pages/site.py]
 
 theme:
   name: material

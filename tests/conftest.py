@@ -12,8 +12,9 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from shoal.node.process.repeat_limit import REPEATS
-from tests.effort import examples
-from tests.end_to_end.strange_server import closed_port
+from tests.support import ROOT
+from tests.support.effort import examples
+from tests.support.strange_server import closed_port
 
 settings.register_profile(
     "suite",
@@ -41,7 +42,7 @@ def _write_to_memory() -> None:
 
 _write_to_memory()  # before pytest asks for a directory; its workers and the agents inherit it
 
-FETCHED_PROGRAMS = Path(__file__).parents[1] / ".clients" / "bin"
+FETCHED_PROGRAMS = ROOT / ".clients" / "bin"
 """Where `make clients` puts Serf, Consul, Prometheus, Traefik and Nomad."""
 os.environ["PATH"] = os.pathsep.join((str(FETCHED_PROGRAMS), os.environ.get("PATH", os.defpath)))
 os.environ["CHECKPOINT_DISABLE"] = "1"  # HashiCorp's programs check for updates otherwise

@@ -9,11 +9,11 @@ import time
 from contextlib import closing
 from graphlib import TopologicalSorter
 from http.client import HTTPConnection
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parent.parent
+from tests.support import ROOT
+
 PACKAGES = ("node", "protocol", "api", "simulations", "benchmarks")
 
 

@@ -22,7 +22,7 @@ from shoal.node.transport import idle_loop
 from shoal.protocol.security import aead
 from tests.api.http_client import fetch_app, make_app
 from tests.api.memory_node import MemoryNode
-from tests.certificate import make_certificate
+from tests.support.certificate import make_certificate
 
 EMBEDDER = """
 import hashlib, multiprocessing, os, sys

@@ -10,10 +10,11 @@ import click
 import pytest
 
 from shoal.cli.root import COMMANDS, shoal
-from tests import drawings
-from tests.pages.diagram import DIAGRAMS
-from tests.pages.reference import PAGES
-from tests.pages.svg import PICTURES, ROOT
+from tests.support import ROOT
+from tools.pages import drawings
+from tools.pages.diagram import DIAGRAMS
+from tools.pages.reference import PAGES
+from tools.pages.svg import PICTURES
 
 WRITTEN = [
     file
@@ -46,19 +47,19 @@ def test_commands_of_a_page_exist(page: str, typed: str) -> None:
 
 @pytest.mark.parametrize("name", PAGES)
 def test_reference_is_that_of_the_code(name: str) -> None:
-    """The pages of settings and commands are up to date: `python -m tests.pages.reference` has nothing to change."""
+    """The pages of settings and commands are up to date: `python -m tools.pages.reference` has nothing to change."""
     assert (ROOT / "docs" / name).read_text() == PAGES[name]()
 
 
 @pytest.mark.parametrize("name", DIAGRAMS)
 def test_diagram_is_that_of_the_tables(name: str) -> None:
-    """The diagrams are up to date: `python -m tests.pages.diagram` has nothing to change."""
+    """The diagrams are up to date: `python -m tools.pages.diagram` has nothing to change."""
     assert (PICTURES / name).read_text() == DIAGRAMS[name]()
 
 
 @pytest.mark.parametrize("page", drawings.PAGES, ids=lambda page: page.stem)
 def test_generated_tables_match_the_code(page):
-    """The generated tables are up to date: `python -m tests.drawings` has nothing to change."""
+    """The generated tables are up to date: `python -m tools.pages.drawings` has nothing to change."""
     assert drawings.redraw(page.read_text()) == page.read_text()
 
 

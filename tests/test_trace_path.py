@@ -1,8 +1,8 @@
-"""`python -m tests.trace_path` follows a change through a running node."""
+"""`python -m tools.trace_path` follows a change through a running node."""
 
 import pytest
 
-from tests.trace_path import trace
+from tools.trace_path import trace
 
 pytestmark = pytest.mark.end_to_end
 

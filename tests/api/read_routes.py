@@ -9,8 +9,8 @@ from shoal.api.ui.bundle import load_bundle
 from shoal.protocol.catalog.service import Service
 from tests.api.http_client import make_app, make_consul_app
 from tests.api.memory_node import MemoryNode, member_id, place, remote_service
-from tests.api.test_access import APPS as ACCESS
-from tests.api.test_access import ARGUMENTS, concrete
+from tests.api.route_table import APPS as ACCESS
+from tests.api.route_table import ARGUMENTS, concrete
 
 APPS: dict[str, Callable[[MemoryNode, bool], QuartTrio]] = {
     "http": lambda view, acl: make_app(view, acl=acl),

@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 from tests.api.http_client import ADMIN, HttpResponse, fetch
 from tests.api.memory_node import MemoryNode
-from tests.api.test_access import ROUTES, STREAMS, concrete
-from tests.effort import examples
+from tests.api.route_table import ROUTES, STREAMS, concrete
+from tests.support.effort import examples
 
 SENTENCE_LENGTH_MAX = 400
 

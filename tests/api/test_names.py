@@ -7,7 +7,7 @@ import pytest
 
 from tests.api.http_client import fetch_app, make_app, make_consul_app
 from tests.api.memory_node import MemoryNode
-from tests.effort import long_except
+from tests.support.effort import long_except
 
 NAMES = [
     *("/web", "a\nb", "maintenance", "deregister/other", "../a", "register", "deregister", "maintenance/x"),

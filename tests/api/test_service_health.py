@@ -11,7 +11,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
-from tests.work import finish
+from tests.support.work import finish
 
 NODES = [CatalogNode("", id, id, Address("10.0.0.1", 1), "dc1", {}, False, None, 0, 0) for id in ("a", "b", "c")]
 

@@ -10,7 +10,7 @@ from shoal.benchmarks.micro.material import make_authors, make_keyring
 from shoal.benchmarks.micro.subject import SUBJECTS
 from shoal.benchmarks.micro.subjects.merge import measure_memory
 from shoal.simulations.machine import this_machine
-from tests.effort import long_cases, long_except
+from tests.support.effort import long_cases, long_except
 
 IN_MEMORY = (
     "catalog",

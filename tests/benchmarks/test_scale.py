@@ -22,7 +22,7 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Packet, Ping
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.effort import long_cases
+from tests.support.effort import long_cases
 
 SIZES = NodeCounts(3, 500, may_be_none=True)
 SIMULATED_ONLY = {"simulator-cpu", "simulator-memory", "last-no-grace"}

@@ -17,8 +17,8 @@ from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.timers import DUE_AT_ONCE
 from shoal.protocol.wire.statement import SIGNATURE_SIZE
 from shoal.protocol.wire.sync import CLAIMS_SIZE_MAX
-from tests.effort import long_cases
-from tests.work import count_lines
+from tests.support.effort import long_cases
+from tests.support.work import count_lines
 
 FEW, MANY = 60, 1_500
 SORTS_MEMBERS = ("a sync that lacks all members", "a sync's next frame")

@@ -1,31 +1,16 @@
 """Agents of 9033d749 and of this checkout form one cluster."""
 
-import sys
-
 import pytest
 
 from shoal.client import Client
 from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
 from shoal.protocol.catalog.service import Service, service_key
-from shoal.simulations.processes.agent_process import COMMAND, wait_until
+from shoal.simulations.processes.agent_process import COMMAND
+from shoal.simulations.processes.cluster import Cluster
 from tests.compatibility.write_data import STRANGER
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.environment import run
-from tests.end_to_end.test_rolling_upgrade import export
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
-
-RELEASE = "9033d749"
-
-
-@pytest.fixture(scope="module")
-def released(tmp_path_factory):
-    """Return the command that runs the release's `shoal`."""
-    folder = tmp_path_factory.mktemp("released")
-    source = export(RELEASE, folder)
-    python = ("env", f"PYTHONPATH={source}", sys.executable, "-P")
-    assert run(*python, "-c", "import shoal; print(shoal.__file__)", cwd=folder).stdout.startswith(str(source))
-    return (*python, "-m", "shoal")
 
 
 def consul(agent):

@@ -7,21 +7,8 @@ from shoal.node.config.config import Config
 from shoal.node.messaging.values import QuerySummary, UnsupportedMember
 from shoal.node.startup import open_node
 from shoal.protocol.status import Status
-from tests.compatibility.test_mixed_cluster import released  # noqa: F401
-from tests.end_to_end.cluster import Cluster
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
-
-
-@pytest.fixture
-def old(released, tmp_path):  # noqa: F811
-    cluster = Cluster(tmp_path, ("--profile", "lan"))
-    try:
-        cluster.make("old").command = released
-        cluster.start_made()
-        yield cluster.seed
-    finally:
-        cluster.take_down()
 
 
 async def test_released_agent_stays_healthy_while_events_flow(old, tmp_path):

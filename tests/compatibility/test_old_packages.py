@@ -4,15 +4,15 @@ import shutil
 import sys
 import sysconfig
 import venv
-from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.environment import install, run
+from tests.support import ROOT
+from tests.support.environment import install
+from tests.support.programs import run
 
 pytestmark = pytest.mark.end_to_end
 
-ROOT = Path(__file__).parents[2]
 PROGRAM = """
 import sys
 import trio

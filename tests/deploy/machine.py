@@ -13,7 +13,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.end_to_end.agent_process import ExpectationFailed, wait_until
+from shoal.simulations.processes.agent_process import ExpectationFailed
+from tests.support.polling import wait_until
 
 SYSTEMD = "/lib/systemd/systemd"
 LAYER = "run/layer"

@@ -3,7 +3,8 @@
 import shutil
 from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
+
 NOT_COPIED = shutil.ignore_patterns(".*", "build", "dist", "*.egg-info", "tests", "__pycache__")
 
 

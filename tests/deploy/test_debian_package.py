@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.deploy.machine import Machine, running_machine, why_no_machine
 from tests.deploy.manifest import DEPLOY
 from tests.deploy.source import copy_source
-from tests.end_to_end.agent_process import ExpectationFailed, wait_until
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 

@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
+from shoal.simulations.processes.network import NamespaceNetwork, address_of, why_not
 from tests.deploy.manifest import DEPLOY, read_yaml
 from tests.deploy.source import copy_source
-from tests.end_to_end.agent_process import wait_until
-from tests.end_to_end.network import NamespaceNetwork, address_of, why_not
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 

@@ -16,8 +16,9 @@ from shoal.client.http import Client
 from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError
 from shoal.node.storage.key_file import write_key_file
+from shoal.simulations.processes.agent_process import AgentProcess
 from tests.deploy.manifest import pod_environ
-from tests.end_to_end.agent_process import AgentProcess, wait_until
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

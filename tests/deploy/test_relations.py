@@ -13,7 +13,7 @@ import pytest
 from shoal.api.http.server.connection import SUPERVISED
 from shoal.node.config.load import load_config
 from tests.deploy.manifest import DEPLOY, KUBERNETES, pod_container, pod_environ, read_kind, read_yaml
-from tests.deploy.source import ROOT
+from tests.support import ROOT
 
 DOCKERFILE = (DEPLOY / "Dockerfile").read_text()
 UNIT = (ROOT / "node" / "shoal.service").read_text()

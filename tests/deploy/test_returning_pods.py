@@ -6,10 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
+from shoal.simulations.processes.network import NamespaceNetwork, address_of, inside, why_not
 from tests.deploy.manifest import pod_environ
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.network import NamespaceNetwork, address_of, inside, why_not
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

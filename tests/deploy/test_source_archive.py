@@ -9,8 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.deploy.source import ROOT, copy_source
-from tests.end_to_end.environment import install, run
+from tests.deploy.source import copy_source
+from tests.support import ROOT
+from tests.support.environment import install
+from tests.support.programs import run
 
 pytestmark = pytest.mark.end_to_end
 

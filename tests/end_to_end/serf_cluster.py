@@ -6,10 +6,11 @@ import socket
 import subprocess
 from contextlib import ExitStack, contextmanager
 
+from shoal.simulations.processes.agent_process import run_shoal
+from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.port_block import free_address
 from tests.clients.client_process import find_program
-from tests.end_to_end.agent_process import run_shoal, wait_until
-from tests.end_to_end.cluster import Cluster
+from tests.support.polling import wait_until
 
 SERF_KEY = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
 COMMAND_TIMEOUT_S = 30

@@ -12,9 +12,10 @@ from shoal.node.storage.key_file import write_key_file
 from shoal.protocol.swim.keys.key_file import encode_key_file, parse_key_file
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ClusterId
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster, running_cluster
 from shoal.simulations.processes.port_block import free_address
-from tests.end_to_end.agent_process import AgentProcess, hold_for, wait_until
-from tests.end_to_end.cluster import Cluster, running_cluster
+from tests.support.polling import hold_for, wait_until
 
 pytestmark = pytest.mark.end_to_end
 

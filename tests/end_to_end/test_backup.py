@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.agent_process import AgentProcess, run_shoal
-from tests.end_to_end.cluster import running_cluster
+from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
+from shoal.simulations.processes.cluster import running_cluster
 
 pytestmark = pytest.mark.end_to_end
 

@@ -14,8 +14,8 @@ import trio
 
 from shoal import Status
 from shoal.client import AsyncClient, Client, ClientError, MemberEvent, RefusedError, UnreachableError
+from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.port_block import free_address
-from tests.end_to_end.agent_process import AgentProcess
 
 pytestmark = pytest.mark.end_to_end
 

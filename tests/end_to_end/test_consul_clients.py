@@ -9,10 +9,11 @@ from urllib.parse import quote
 
 import pytest
 
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
 from tests.clients.client_process import ClientError, ClientProcess, running_client
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import consul_port, get, has_all_checks, put, running_consul_cluster
+from tests.support.consul_cluster import consul_port, get, has_all_checks, put, running_consul_cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from shoal.simulations.processes.cluster import Cluster
 from tests.clients.client_process import ClientProcess, running_client
-from tests.end_to_end.agent_process import wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import consul_port, running_consul_cluster
+from tests.support.consul_cluster import consul_port, running_consul_cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -17,9 +17,10 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.consul_cluster import CONSUL, consul, get, print_figure, put, running_consul_cluster, wait_catalog
-from tests.end_to_end.test_crash import ANSWER_TIMEOUT_S, Cell
+from shoal.simulations.processes.agent_process import AgentProcess
+from tests.end_to_end.crash_model import ANSWER_TIMEOUT_S, Cell
+from tests.support.consul_cluster import CONSUL, consul, get, print_figure, put, running_consul_cluster, wait_catalog
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -1,24 +1,22 @@
 """Prometheus and VictoriaMetrics discover registered services through the Consul API, and drop removed ones."""
 
-import http.client
-import json
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.port_block import free_port
 from tests.clients.client_process import find_program
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import consul_port, print_figure, put, running_consul_cluster
+from tests.end_to_end.scrapers import running
+from tests.support.consul_cluster import consul_port, print_figure, put, running_consul_cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
-START_TIMEOUT_S = 20.0
 SEEN_TIMEOUT_S = 20.0
 """How long a change takes at most until it is a target: VictoriaMetrics polls each second, Prometheus groups 5 s of
 changes."""
@@ -59,38 +57,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Run three nodes."""
     with running_consul_cluster(tmp_path_factory.mktemp("discovery"), 3) as trio:
         yield trio
-
-
-@contextmanager
-def running(command: list[str], directory: Path, port: int) -> Iterator[Callable[[], list[dict[str, Any]]]]:
-    """Run a scraper; yield a function that returns its active targets."""
-
-    def targets() -> list[dict[str, Any]]:
-        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=5)
-        try:
-            connection.request("GET", "/api/v1/targets?state=active")
-            found: list[dict[str, Any]] = json.loads(connection.getresponse().read())["data"]["activeTargets"]
-            return found
-        finally:
-            connection.close()
-
-    def answers() -> bool:
-        if process.poll() is not None:
-            pytest.fail(f"it ended: {(directory / 'log').read_text(errors='replace')[-2000:]}")
-        try:
-            targets()
-        except (OSError, ValueError):  # plain text of a Prometheus that is still starting
-            return False
-        return True
-
-    with (directory / "log").open("wb") as log:
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=directory)
-    try:
-        wait_until("it answers", answers, START_TIMEOUT_S)
-        yield targets
-    finally:
-        process.kill()
-        process.wait()
 
 
 def follow(cluster: Cluster, targets: Callable[[], list[dict[str, Any]]]) -> None:

@@ -12,9 +12,10 @@ from typing import Any
 
 import pytest
 
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import consul_port, put, running_consul_cluster
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
+from tests.support.consul_cluster import consul_port, put, running_consul_cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from tests.end_to_end.agent_process import AgentProcess
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import consul, running_consul_cluster, wait_catalog
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
+from tests.support.consul_cluster import consul, running_consul_cluster, wait_catalog
 
 pytestmark = pytest.mark.end_to_end
 

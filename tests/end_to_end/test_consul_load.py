@@ -20,9 +20,10 @@ from pathlib import Path
 import pytest
 
 from shoal.benchmarks.process_cost import read_used
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import consul, consul_port, get, print_figure, put, running_consul_cluster
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
+from tests.support.consul_cluster import consul, consul_port, get, print_figure, put, running_consul_cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

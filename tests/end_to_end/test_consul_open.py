@@ -7,8 +7,9 @@ import pytest
 
 from shoal.node.storage.services import ServiceStore
 from shoal.node.storage.store import Store
-from tests.end_to_end.agent_process import AgentProcess, hold_for, wait_until
-from tests.end_to_end.consul_cluster import CONSUL, consul, get
+from shoal.simulations.processes.agent_process import AgentProcess
+from tests.support.consul_cluster import CONSUL, consul, get
+from tests.support.polling import hold_for, wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -6,9 +6,10 @@ from functools import partial
 
 import pytest
 
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import get, put, running_consul_cluster, wait_catalog
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
+from tests.support.consul_cluster import get, put, running_consul_cluster, wait_catalog
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.end_to_end.agent_process import AgentProcess
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import (
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
+from tests.support.consul_cluster import (
     SEEN_WITHIN_S,
     Reply,
     consul,

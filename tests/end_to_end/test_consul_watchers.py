@@ -14,10 +14,11 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
 from tests.clients.client_process import find_program
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import consul_port, get, print_figure, put, running_consul_cluster
+from tests.support.consul_cluster import consul_port, get, print_figure, put, running_consul_cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

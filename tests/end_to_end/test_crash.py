@@ -14,7 +14,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
-from typing import Any
 
 import pytest
 
@@ -24,14 +23,14 @@ from shoal.node.storage.secret_file import write_secret
 from shoal.protocol.license.license import issue_license
 from shoal.protocol.license.signing_key import SigningKey
 from shoal.protocol.ulid import compose_ulid, format_ulid
-from tests.end_to_end.agent_process import AgentProcess
+from shoal.simulations.processes.agent_process import AgentProcess
+from tests.end_to_end.crash_model import ANSWER_TIMEOUT_S, Cell
 
 pytestmark = pytest.mark.end_to_end
 
 ROUNDS = int(os.environ.get("SHOAL_CRASH_ROUNDS", "6"))
 KILLED_WITHIN_S = 0.12
 """Time after the first answer: some dozen changes, of which each thread always has one under way."""
-ANSWER_TIMEOUT_S = 30.0
 TOKENS_KEPT = 12
 """With more tokens than this the oldest is revoked again; a node holds 256."""
 IDS = [format_ulid(compose_ulid(1_700_000_000_000 + number, bytes([number]) * 10)) for number in range(16)]
@@ -43,30 +42,6 @@ TOKENS, REVOCATIONS, LICENSE, PEERS = (
     "/v1/cluster/license",
     "/v1/peers",
 )
-
-
-@dataclass(slots=True)
-class Cell:
-    """One value that changes: the last confirmed one, and the one that was requested and not confirmed yet."""
-
-    settled: Any = None
-    asked: Any = None
-    is_open: bool = False
-    """Whether the last request was not answered."""
-
-    def ask(self, value: Any) -> None:
-        """Note that a change is requested."""
-        self.asked, self.is_open = value, True
-
-    def settle(self) -> None:
-        """Note that the change was confirmed."""
-        self.settled, self.is_open = self.asked, False
-
-    def check(self, what: str, found: Any) -> None:
-        """Compare with the value after the kill, which is the confirmed one from now on."""
-        allowed = [self.settled, *([self.asked] if self.is_open else [])]
-        assert found in allowed, f"{what} is {found!r} after the kill, and was {allowed!r} before"
-        self.settled, self.is_open = found, False
 
 
 @dataclass(slots=True)

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.end_to_end.agent_process import wait_until
-from tests.end_to_end.cluster import running_cluster
+from shoal.simulations.processes.cluster import running_cluster
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 

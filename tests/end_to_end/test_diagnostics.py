@@ -8,8 +8,9 @@ from base64 import b64encode
 import pytest
 
 from shoal.client import AsyncClient, Client
-from tests.end_to_end.agent_process import AgentProcess, run_shoal, wait_until
-from tests.end_to_end.test_secrets import secrets_of, spellings
+from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
+from tests.end_to_end.secret_search import secrets_of, spellings
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

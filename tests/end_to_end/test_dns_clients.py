@@ -11,9 +11,9 @@ import pytest
 
 from shoal.simulations.processes.port_block import free_port
 from tests.clients.client_process import find_program
-from tests.end_to_end.agent_process import wait_until
-from tests.end_to_end.consul_cluster import print_figure, put, running_consul_cluster
-from tests.end_to_end.test_traefik import backend, request
+from tests.end_to_end.backends import backend, request
+from tests.support.consul_cluster import print_figure, put, running_consul_cluster
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 

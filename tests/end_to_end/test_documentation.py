@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.cluster import running_cluster
-from tests.end_to_end.consul_cluster import CONSUL, consul_port
+from shoal.simulations.processes.cluster import running_cluster
+from tests.support.consul_cluster import CONSUL, consul_port
 
 pytestmark = pytest.mark.end_to_end
 

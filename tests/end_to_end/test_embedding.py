@@ -19,8 +19,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.license import issue_license
 from shoal.protocol.license.signing_key import SigningKey
 from shoal.protocol.status import Status
-
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
 
 pytestmark = pytest.mark.end_to_end
 

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from shoal.node.storage.key_file import write_key_file
-from tests.end_to_end.environment import run
+from tests.support import ROOT
+from tests.support.programs import run
 
 pytestmark = pytest.mark.end_to_end
 
-ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "docs" / "embedding.md", ROOT / "docs" / "events.md", ROOT / "README.md")
 BLOCKS = [block for page in PAGES for block in re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)]
 PRINTED = {

@@ -19,10 +19,10 @@ from shoal import Config, Status, blocking
 from shoal.node.storage.key_file import write_key_file
 from shoal.ring import Ring
 from shoal.simulations.processes.port_block import free_port
-from tests.end_to_end.agent_process import wait_until
-from tests.end_to_end.environment import run
+from tests.support import ROOT
+from tests.support.polling import wait_until
+from tests.support.programs import run
 
-ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
 WORKERS = 4
 

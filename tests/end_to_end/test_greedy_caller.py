@@ -14,9 +14,9 @@ import trio
 from shoal import Config, open_node
 from shoal.api.facade.tokens import Scope
 from shoal.protocol.status import Status
+from shoal.simulations.processes.agent_process import AgentProcess
 from tests.api.http_client import RawClient, make_app, serving
 from tests.api.memory_node import MemoryNode, token_of
-from tests.end_to_end.agent_process import AgentProcess
 
 pytestmark = pytest.mark.end_to_end
 

@@ -16,9 +16,9 @@ from typing import Final
 
 import pytest
 
+from shoal.simulations.processes.agent_process import AgentProcess
 from tests.clients.upsync import ask_as_upsync
-from tests.end_to_end.agent_process import AgentProcess
-from tests.end_to_end.consul_cluster import consul_port, put, running_consul_cluster, wait_catalog
+from tests.support.consul_cluster import consul_port, put, running_consul_cluster, wait_catalog
 
 pytestmark = pytest.mark.end_to_end
 

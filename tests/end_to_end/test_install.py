@@ -8,11 +8,12 @@ import pytest
 
 import shoal
 from shoal.client import AsyncClient
-from tests.end_to_end.environment import install, run
+from tests.support import ROOT
+from tests.support.environment import install
+from tests.support.programs import run
 
 pytestmark = pytest.mark.end_to_end
 
-ROOT = Path(__file__).parents[2]
 NOT_COPIED = shutil.ignore_patterns(".*", "build", "*.egg-info", "tests", "__pycache__")
 
 OWN_PACKAGES = ("api", "node", "protocol", "simulations", "benchmarks")

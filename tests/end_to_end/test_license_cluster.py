@@ -12,9 +12,9 @@ from shoal.client.response import Response
 from shoal.node.clock import unix_ms
 from shoal.protocol.license.license import issue_license
 from shoal.protocol.license.signing_key import SigningKey
-from shoal.simulations.processes.agent_process import ExpectationFailed
-from tests.end_to_end.agent_process import SEEN_TIMEOUT_S, AgentProcess, hold_for, wait_until
-from tests.end_to_end.cluster import Cluster
+from shoal.simulations.processes.agent_process import SEEN_TIMEOUT_S, AgentProcess, ExpectationFailed
+from shoal.simulations.processes.cluster import Cluster
+from tests.support.polling import hold_for, wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -13,10 +13,10 @@ import pytest
 import trio
 
 from shoal.client import AsyncClient, RefusedError
-from shoal.simulations.processes.agent_process import wait_until
+from shoal.simulations.processes.cluster import Cluster
 from tests.clients.client_process import find_program
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import consul_port, get, running_consul_cluster
+from tests.support.consul_cluster import consul_port, get, running_consul_cluster
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 

@@ -14,16 +14,16 @@ from urllib.parse import quote
 
 import pytest
 
+from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.port_block import free_port
 from tests.clients.client_process import find_program
-from tests.end_to_end.agent_process import wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import consul, running_consul_cluster
-from tests.end_to_end.test_consul_discovery import running
+from tests.end_to_end.scrapers import running
+from tests.support import ROOT
+from tests.support.consul_cluster import consul, running_consul_cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
-ROOT = Path(__file__).parents[2]
 NODES = 3
 SCRAPED_WITHIN_S = 30.0
 CONFIG = """

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.agent_process import SEEN_TIMEOUT_S, AgentProcess, hold_for, wait_until
-from tests.end_to_end.cluster import Cluster, running_cluster
+from shoal.simulations.processes.agent_process import SEEN_TIMEOUT_S, AgentProcess
+from shoal.simulations.processes.cluster import Cluster, running_cluster
+from tests.support.polling import hold_for, wait_until
 
 pytestmark = pytest.mark.end_to_end
 

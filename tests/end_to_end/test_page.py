@@ -9,17 +9,16 @@ import pytest
 
 from shoal.api.native import answers
 from shoal.api.native.event import STREAMS_MAX
-from shoal.simulations.processes.agent_process import wait_until
-from tests.end_to_end.browser import CHROMIUM, Page, open_browser
-from tests.end_to_end.cluster import Cluster, running_cluster
+from shoal.simulations.processes.cluster import Cluster, running_cluster
+from tests.end_to_end.page_checks import AXE, HOSTILE, violations
+from tests.support.browser import CHROMIUM, Page, open_browser
+from tests.support.polling import wait_until
 
 pytestmark = [
     pytest.mark.end_to_end,
     pytest.mark.skipif(CHROMIUM is None, reason="there is no Chromium: apt-get install chromium"),
 ]
 
-AXE = Path(__file__).parents[2] / ".clients" / "npm-axe" / "node_modules" / "axe-core" / "axe.min.js"
-HOSTILE = "<img src=x onerror=alert(1)>"
 TYPE = (
     "{{ const typed = document.getElementById('typed'); typed.value = '{name}';"
     " typed.dispatchEvent(new Event('input')); }}"
@@ -177,28 +176,19 @@ def test_page_is_accessible(page: Page, tmp_path: Path, is_dark: bool) -> None:
         for width in (1200, 360):
             page.open(f"{cluster.seed.url}/ui/", width=width, is_dark=is_dark)
             page.wait(f"{ROWS}.length === 3 && {ROWS}[0].innerText.includes('failed')")
-            assert _violations(page) == []
+            assert violations(page) == []
             page.evaluate(f"{ROWS}[0].click()")
             page.wait(f"{_button('details', 'Revoke')} !== undefined")
-            assert _violations(page) == []
+            assert violations(page) == []
             page.evaluate(f"{_button('details', 'Revoke')}.click()")
-            assert _violations(page) == []
+            assert violations(page) == []
             page.evaluate("document.getElementById('change').close()")
             for name in ("services", "timeline", "distances", "access"):
                 page.evaluate(f"document.getElementById('tab-{name}').click()")
                 page.wait(f"document.getElementById('{name}').innerText.length > 0")
-                assert _violations(page) == [], name
+                assert violations(page) == [], name
             page.open(f"{cluster.seed.url}/docs", width=width, is_dark=is_dark)
-            assert _violations(page) == []
-
-
-def _violations(page: Page) -> list[str]:
-    """Return what axe-core finds, each with the first element that it names."""
-    if not page.evaluate("'axe' in window"):
-        page.evaluate(AXE.read_text() + "; true")
-    shown = "`${one.id} (${one.impact}): ${one.nodes[0].html.slice(0, 200)}`"
-    found: list[str] = page.evaluate(f"axe.run().then((found) => found.violations.map((one) => {shown}))")
-    return found
+            assert violations(page) == []
 
 
 def _button(place: str, title: str) -> str:

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.browser import CHROMIUM, Page, open_browser
-from tests.end_to_end.cluster import Cluster, running_cluster
-from tests.end_to_end.sample_services import REASON, REFUSED, cluster_with_services, consul, register, report
-from tests.end_to_end.test_page import AXE, HOSTILE, _violations
+from shoal.simulations.processes.cluster import Cluster, running_cluster
+from tests.end_to_end.page_checks import AXE, HOSTILE, violations
+from tests.support.browser import CHROMIUM, Page, open_browser
+from tests.support.sample_services import REASON, REFUSED, cluster_with_services, consul, register, report
 
 pytestmark = [
     pytest.mark.end_to_end,
@@ -184,7 +184,7 @@ def test_services_are_accessible(page: Page, cluster: Cluster, width: int, is_da
     for fragment, ready in [("services", SERVICES), ("services/web", INSTANCES), ("members/n2", "#details .check")]:
         page.open(f"{cluster.seed.url}/ui/#{fragment}", width=width, is_dark=is_dark)
         page.wait(f"!!document.querySelector({ready!r})")
-        assert _violations(page) == [], fragment
+        assert violations(page) == [], fragment
         assert page.evaluate("document.documentElement.scrollWidth") <= width
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.browser import CHROMIUM, Page, open_browser
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.consul_cluster import CONSUL, put, wait_catalog
+from shoal.simulations.processes.cluster import Cluster
+from tests.support.browser import CHROMIUM, Page, open_browser
+from tests.support.consul_cluster import CONSUL, put, wait_catalog
 
 pytestmark = [
     pytest.mark.end_to_end,

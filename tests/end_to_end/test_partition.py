@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.agent_process import hold_for, wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.network import NamespaceNetwork, address_of, inside, why_not
+from shoal.simulations.processes.cluster import Cluster
+from shoal.simulations.processes.network import NamespaceNetwork, address_of, inside, why_not
+from tests.support.polling import hold_for, wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -14,8 +14,9 @@ import pytest
 
 from shoal.client.response import Response
 from shoal.protocol.ulid import parse_ulid, ulid_time_ms
-from tests.end_to_end.agent_process import AgentProcess, run_shoal, wait_until
-from tests.end_to_end.cluster import Cluster, running_cluster
+from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
+from shoal.simulations.processes.cluster import Cluster, running_cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

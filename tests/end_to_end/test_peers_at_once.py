@@ -10,8 +10,8 @@ from random import Random
 import pytest
 
 from shoal.client.response import Response
-from tests.end_to_end.agent_process import AgentProcess
-from tests.end_to_end.cluster import Cluster, running_cluster
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster, running_cluster
 from tests.node.peer_order import Done, Kind, Place, World, is_explained
 
 pytestmark = pytest.mark.end_to_end

@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 
 from shoal.client.response import Response
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.disk import SmallDisk, why_not
-from tests.end_to_end.agent_process import AgentProcess, hold_for, wait_until
-from tests.end_to_end.cluster import Cluster
+from tests.support.polling import hold_for, wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -19,9 +19,10 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.keys.key_file import encode_key_file, parse_key_file
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ClusterId
-from tests.end_to_end import strange_server as strange
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.cluster import Cluster
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
+from tests.support import strange_server as strange
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

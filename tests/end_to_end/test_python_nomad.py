@@ -11,8 +11,9 @@ import nomad
 import pytest
 from nomad.api.exceptions import URLNotFoundNomadException
 
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.cluster import Cluster
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -21,8 +21,7 @@ import pytest
 from shoal.client import Client
 from shoal.simulations.processes.port_block import free_port
 from tests.deploy.source import copy_source
-
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
 
 
 def _read_examples(page: str, section: str = "") -> list[tuple[str, str]]:

@@ -9,7 +9,7 @@ import pytest
 
 from shoal.node.storage.database import DATABASE_NAME
 from shoal.node.storage.key_file import write_key_file
-from tests.end_to_end.agent_process import AgentProcess, run_shoal
+from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
 
 pytestmark = pytest.mark.end_to_end
 

@@ -13,8 +13,9 @@ import pytest
 
 from shoal.client.response import Response
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
-from tests.end_to_end.agent_process import AgentProcess, hold_for, run_shoal, wait_until
-from tests.end_to_end.cluster import Cluster
+from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
+from shoal.simulations.processes.cluster import Cluster
+from tests.support.polling import hold_for, wait_until
 
 pytestmark = pytest.mark.end_to_end
 

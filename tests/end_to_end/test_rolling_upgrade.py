@@ -1,7 +1,6 @@
 """A cluster is upgraded to the next protocol version and taken back, one agent after the other, while it works."""
 
 import json
-import shutil
 import signal
 import subprocess
 import sys
@@ -12,33 +11,21 @@ from pathlib import Path
 import pytest
 
 from shoal.client.http import Client
-from shoal.simulations.processes.agent_process import COMMAND, AgentProcess, wait_until
+from shoal.simulations.processes.agent_process import COMMAND, AgentProcess
 from shoal.simulations.processes.child import child_environ, start_child
+from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.port_block import free_address
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.environment import install, run
+from tests.support.environment import export, install
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
-ROOT = Path(__file__).parents[2]
 FIRST = "b199f18a27fa51b60302810be0e22b3b73fa4741"
 """The commit that froze version 1 of the protocol."""
 LATER = (sys.executable, str(Path(__file__).with_name("later_agent.py")))
 STRANGER = "01M7YK369WX3QVW8RXX885F0H2"
 
 Command = tuple[str, ...]
-
-
-def export(commit: str, folder: Path) -> Path:
-    """Unpack a commit into `folder`/source and return that; skip the test where git does not have the commit."""
-    if shutil.which("git") is None:
-        pytest.skip(f"git is needed to get commit {commit[:8]}")
-    archive = folder / "source.tar"
-    found = run("git", "-C", ROOT, "archive", "--prefix=source/", "-o", archive, commit, cwd=folder)
-    if found.returncode:
-        pytest.skip(f"git has no commit {commit[:8]} here: {found.stderr.strip()}")
-    assert run("tar", "-xf", archive, cwd=folder).returncode == 0
-    return folder / "source"
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ import os
 import socket
 import time
 from base64 import b64encode, urlsafe_b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -15,15 +15,13 @@ from urllib.parse import urlsplit
 import pytest
 
 from shoal.node.storage.data_files import KEY_FILE_NAME
-from shoal.node.storage.secret_file import IDENTITY_FILE_NAME
-from shoal.node.storage.store import Store
-from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.keys.key_file import parse_key_file
-from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.wire.key_change import derive_key_id
-from tests.api.test_access import ARGUMENTS, CONSUL_ROUTES, ROUTES, concrete
-from tests.end_to_end.agent_process import AgentProcess, wait_until
-from tests.end_to_end.consul_cluster import CONSUL
+from shoal.simulations.processes.agent_process import AgentProcess
+from tests.api.route_table import ARGUMENTS, CONSUL_ROUTES, ROUTES, concrete
+from tests.end_to_end.secret_search import secrets_of, spellings
+from tests.support.consul_cluster import CONSUL
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
@@ -81,33 +79,6 @@ class Reader:
             while chunk := stream.recv(65_536):
                 self.read += chunk
         stream.close()
-
-
-def spellings(secret: bytes) -> Iterator[bytes]:
-    """Return how a secret may appear in a text: raw, in hex, in base64 at any offset, and in JSON."""
-    yield secret
-    yield secret.hex().encode()
-    yield secret.hex().upper().encode()
-    yield json.dumps(secret.decode("latin-1"))[1:-1].encode()
-    yield repr(secret)[2:-1].encode()
-    for encode in (b64encode, urlsafe_b64encode):
-        for shift in range(3):
-            yield encode(bytes(shift) + secret)[4 if shift else 0 :].rstrip(b"=")[:-2]
-
-
-def secrets_of(agent: AgentProcess) -> dict[str, bytes]:
-    """Return the secrets on the disk of an ended agent."""
-    identity = Identity.from_bytes((agent.data_dir / IDENTITY_FILE_NAME).read_bytes())
-    with Store.open(agent.data_dir) as store:
-        blob = store.load_keyring()
-    assert blob is not None
-    rings = [parse_key_file((agent.data_dir / KEY_FILE_NAME).read_text()), Keyring.decode(blob)]
-    keys = {key_id.hex(): ring.key_for(key_id) for ring in rings for key_id in ring.key_ids}
-    return {
-        f"{agent.name}'s seed": identity.seed,
-        f"{agent.name}'s exchange secret": identity.exchange_secret,
-        **{f"key {id}": key for id, key in keys.items() if key is not None},
-    }
 
 
 def test_keys_and_identities_are_in_no_answer_and_no_log(tmp_path: Path, closed_address: str) -> None:

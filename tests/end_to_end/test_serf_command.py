@@ -9,8 +9,8 @@ import re
 
 import pytest
 
-from tests.end_to_end.agent_process import wait_until
 from tests.end_to_end.serf_cluster import SERF_KEY, running_agents
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 

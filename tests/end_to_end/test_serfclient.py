@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.port_block import free_address
 from tests.clients.client_process import find_client
-from tests.end_to_end.agent_process import wait_until
-from tests.end_to_end.cluster import Cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -18,7 +18,7 @@ from shoal.node.process import parent_death
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.services.restore import open_services
 from shoal.node.storage.store import Store
-from tests.effort import long_cases
+from tests.support.effort import long_cases
 
 pytestmark = pytest.mark.end_to_end
 

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from shoal.client import Client, ClientError
-from tests.certificate import Authority, make_certificate
-from tests.end_to_end.agent_process import AgentProcess, wait_until
+from shoal.simulations.processes.agent_process import AgentProcess
+from tests.support.certificate import Authority, make_certificate
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

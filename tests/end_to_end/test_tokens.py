@@ -24,8 +24,9 @@ from shoal.client.error import ClientError
 from shoal.node.process import parent_death
 from shoal.node.storage.store import Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens
-from tests.effort import long_cases
-from tests.end_to_end.agent_process import AgentProcess, run_shoal, wait_until
+from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
+from tests.support.effort import long_cases
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -1,21 +1,20 @@
 """The real Traefik keeps its route while its agent restarts, and drops the instances of a failed node."""
 
-import http.client
 import signal
 import subprocess
 import threading
 import time
 from collections import Counter
 from contextlib import ExitStack, contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
 from shoal.simulations.processes.port_block import free_port
 from tests.clients.client_process import find_program
-from tests.effort import long_except
-from tests.end_to_end.agent_process import wait_until
-from tests.end_to_end.consul_cluster import consul_port, print_figure, put, running_consul_cluster
+from tests.end_to_end.backends import backend, request
+from tests.support.consul_cluster import consul_port, print_figure, put, running_consul_cluster
+from tests.support.effort import long_except
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
@@ -29,27 +28,6 @@ TAGS = ["traefik.enable=true", "traefik.http.routers.web.rule=PathPrefix(`/`)"]
 PAUSE_S = 4.0
 REACTION_S = 1.0
 """Time for Traefik to poll and to apply a new configuration."""
-
-
-@contextmanager
-def backend(name):
-    """Serve `name` at every path; yield the port."""
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self):
-            self.send_response(200)
-            self.end_headers()
-            self.wfile.write(name.encode())
-
-        def log_message(self, *_):
-            pass
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=(0.02,)).start()
-        try:
-            yield server.server_port
-        finally:
-            server.shutdown()
 
 
 @contextmanager
@@ -69,19 +47,6 @@ def traefik(provider, agent, directory):
         finally:
             process.kill()
             process.wait()
-
-
-def request(port):
-    """Return the name of the backend that answered, or else the status; 0 if Traefik does not listen."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
-    try:
-        connection.request("GET", "/")
-        response = connection.getresponse()
-        return response.read().decode() if response.status == 200 else response.status
-    except OSError:
-        return 0
-    finally:
-        connection.close()
 
 
 @contextmanager

@@ -16,12 +16,12 @@ from typing import Final
 
 import pytest
 
+from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.port_block import free_port
 from tests.clients.client_process import find_program
 from tests.clients.counting_proxy import counting_proxy
 from tests.clients.watchers import NOMAD_PROGRAMS, PROGRAMS, watch
-from tests.end_to_end.agent_process import AgentProcess
-from tests.end_to_end.consul_cluster import consul_port, print_figure, put, running_consul_cluster, wait_catalog
+from tests.support.consul_cluster import consul_port, print_figure, put, running_consul_cluster, wait_catalog
 
 pytestmark = pytest.mark.end_to_end
 

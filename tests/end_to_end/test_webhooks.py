@@ -12,10 +12,10 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
+from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.port_block import free_address
 from tests.clients.client_process import find_program
-from tests.end_to_end.agent_process import hold_for, wait_until
-from tests.end_to_end.cluster import Cluster
+from tests.support.polling import hold_for, wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 

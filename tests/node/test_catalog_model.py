@@ -11,90 +11,30 @@ from random import Random
 
 import pytest
 
-from shoal.node.events.event import CheckChange, ServiceChange, ServiceChangeKind
 from shoal.node.services import removal_queue
-from shoal.node.services.catalog import Catalog
-from shoal.node.services.changes import pop_changes
 from shoal.node.services.removal_queue import REMOVALS_PER_ITERATION
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import Effect
 from shoal.protocol.swim.facts import overflow, store
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.ulid import MemberId, parse_ulid
-from shoal.protocol.wire.message import Claim
+from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Statement
-from tests.effort import examples
-from tests.node.catalog_feed import external_names, feed, instances_of, tags_of
-from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, advance, started
+from tests.node.catalog_feed import FedNode, external_names, instances_of, tags_of
+from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import HOME, Author, author
+from tests.support.effort import examples
 
 OWNERS = [author(number) for number in range(10, 14)]
 IDS = ("a", "b", "c")
 EXTERNAL_KEYS = (ExternalKey("x", Part.NODE), ExternalKey("x", Part.SERVICE, "a"), ExternalKey("x", Part.CHECK, "a"))
 KEYS = (*map(service_key, IDS), *map(check_key, IDS), COORDINATE_KEY, *(key.encode() for key in EXTERNAL_KEYS), b"s")
 GARBAGE = b"\xc1"
-
-
-class FedNode:
-    """An engine, and the catalog that gets its effects."""
-
-    def __init__(self, settings: Settings | None = None) -> None:
-        self.engine = started(ME, settings, PEER.record(FIRST))
-        self.catalog = Catalog(self.engine.membership, 1, on_change=self.replay)
-        self.services, self.statuses = {}, {}
-        self.now = 0.0
-
-    def perform(self, effects: list[Effect]) -> None:
-        """Pass effects to the catalog."""
-        for effect in effects:
-            feed(self.catalog, effect)
-
-    def receive(self, *statements: Statement) -> None:
-        """Merge statements as one frame of a sync."""
-        self.engine.updates.accept_all(self.now, PEER.id, [Claim(statement) for statement in statements])
-        self.perform(self.engine.context.drain())
-
-    def wait(self, duration_s: float) -> None:
-        """Serve the timers of some time."""
-        self.now += duration_s
-        self.perform(advance(self.engine, self.now))
-
-    def replay(self, change: ServiceChange | CheckChange) -> None:
-        """Follow a report, which must differ from the previous one about the same service or check."""
-        if isinstance(change, ServiceChange):
-            before = self.services.pop((parse_ulid(change.node_id), change.service.id), None)
-            assert (before is None) == (change.kind is ServiceChangeKind.REGISTERED)
-            if change.kind is not ServiceChangeKind.DEREGISTERED:
-                assert before != change.service
-                self.services[parse_ulid(change.node_id), change.service.id] = change.service
-        elif change.check.id != "serfHealth":
-            assert (
-                self.statuses.pop((parse_ulid(change.node_id), change.check.id), None)
-                is change.previous
-                is not change.status
-            )
-            if change.status is not None:
-                self.statuses[parse_ulid(change.node_id), change.check.id] = change.status
-
-    def check_reports(self) -> None:
-        """Check that the reports so far add up to the listings."""
-        for change in pop_changes(self.catalog.listings):
-            self.replay(change)
-        nodes = [(node, self.catalog.of(node)) for node in self.catalog.shown_ids()]
-        assert self.services == {(node, id): one.value for node, of in nodes for id, one in of.services.items()}
-        assert self.statuses == {(node, id): one.value.status for node, of in nodes for id, one in of.checks.items()}
-
-    def settle(self) -> None:
-        """Carry out all removals that wait."""
-        while self.catalog.removals.backlog:
-            self.catalog.removals.start_iteration()
 
 
 def _value(rng: Random, key: bytes, version: int) -> bytes:

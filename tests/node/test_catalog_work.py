@@ -21,7 +21,7 @@ from shoal.protocol.wire.statement import Statement, decode_statement
 from tests.node.catalog_feed import feed
 from tests.protocol.swim.bench import FIRST, ME, PEER, started
 from tests.protocol.wire.sample import Author, author
-from tests.work import count_lines
+from tests.support.work import count_lines
 
 FEW, MANY = 30, 1_500
 OWNER = author(500)

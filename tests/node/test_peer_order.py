@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 from shoal.node.config.config import Config
 from shoal.node.node import Node
 from shoal.node.startup import bring_up
-from tests.effort import long_cases
 from tests.node.node_harness import NodeHarness
 from tests.node.peer_order import Done, Kind, Place, StagedPeer, World, answers, is_explained
+from tests.support.effort import long_cases
 
 AT_ONCE = 8
 SAMPLES = int(os.environ.get("SHOAL_PEER_ORDERS", "50"))

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import ROOT
+
 STARTED = """
 import os, sys, trio
 from pathlib import Path
@@ -33,7 +35,7 @@ def _count_syncs(directory: Path) -> int:
     trace = directory.with_name("trace")
     subprocess.run(
         [*STRACE, str(trace), sys.executable, "-c", STARTED, str(directory)],
-        cwd=Path(__file__).parents[2],
+        cwd=ROOT,
         check=True,
         timeout=60,
     )

@@ -18,7 +18,8 @@ from shoal.node.storage.store import Store, StoredToken
 from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import Contact
 from shoal.protocol.ulid import MemberId
-from tests.effort import examples
+from tests.support import ROOT
+from tests.support.effort import examples
 
 KILLS = 4
 ACKNOWLEDGED_BEFORE_KILL = 25
@@ -50,7 +51,7 @@ def test_store_killed_writer_loses_no_acknowledged_save(tmp_path: Path) -> None:
     acknowledged = 0
     for round_number in range(KILLS):
         with subprocess.Popen(
-            [sys.executable, "-c", WRITER, str(tmp_path)], stdout=subprocess.PIPE, cwd=Path(__file__).parents[2]
+            [sys.executable, "-c", WRITER, str(tmp_path)], stdout=subprocess.PIPE, cwd=ROOT
         ) as writer:
             assert writer.stdout is not None
             for _ in range(ACKNOWLEDGED_BEFORE_KILL + round_number):

@@ -7,7 +7,6 @@ import socket
 import subprocess
 import sys
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -19,6 +18,7 @@ from shoal.embedding.instance import Instance
 from shoal.node.transport.udp import bind_pair
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
+from tests.support import ROOT
 
 JOINED = [
     ("fd00::1", 80, "[fd00::1]:80"),
@@ -75,7 +75,7 @@ def test_command_line_shows_brackets(host, port, expected):
 
 @pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
 def test_dashboard_shows_brackets():
-    source = (Path(__file__).parents[2] / "api/ui/files/checks.js").read_text()
+    source = (ROOT / "api/ui/files/checks.js").read_text()
     function = re.search(r"function endpoint\(.*?^}", source, re.M | re.S)[0]
     program = f"{function} for (const [a, port] of {json.dumps(JOINED)}) console.log(endpoint({{ address: a, port }}))"
     shown = subprocess.run(["node", "-e", program], capture_output=True, text=True, check=True).stdout

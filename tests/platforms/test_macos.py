@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from shoal.node.process import log_queue
-from tests.effort import long_cases
+from tests.support.effort import long_cases
 
 pytestmark = pytest.mark.end_to_end
 

@@ -9,7 +9,7 @@ import trio.testing
 from shoal.api.http.server import load_tls
 from shoal.client.tls import trust
 from shoal.node.services.checks import tls
-from tests.certificate import Authority
+from tests.support.certificate import Authority
 
 
 @pytest.fixture(autouse=True)

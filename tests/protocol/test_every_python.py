@@ -10,21 +10,18 @@ import subprocess
 import sys
 from functools import cache
 from pathlib import Path
-from shutil import which
 from typing import Any
 
 import msgpack
 import pytest
 
-from tests.effort import long_cases, long_except
 from tests.protocol.security.golden import examples
-from tests.protocol.wire.test_golden import PACKETS, STATEMENTS, STREAM
+from tests.protocol.wire.golden import PACKETS, STATEMENTS, STREAM
+from tests.support.effort import long_cases, long_except
+from tests.support.interpreters import TIMEOUT_S, VERSIONS, pythons
 
 SCRIPT = Path(__file__).with_name("any_python.py")
 PACKAGES = Path(msgpack.__file__).parents[1]
-TIMEOUT_S = 60
-VERSIONS = range(11, 15)
-NAMED = os.environ.get("SHOAL_PYTHONS", "").split(os.pathsep)
 SEEDS = ("0", "1", "4294967295")
 
 GOLDEN: dict[str, dict[str, str]] = {
@@ -35,28 +32,6 @@ GOLDEN: dict[str, dict[str, str]] = {
 REFUSED_DIGEST = "a809e2478092708aff7aacfb81727fb0"
 """Of one byte for each code point from 0 on: 1 where it is refused."""
 FOLDED_DIGEST = "aa0c382b55818173595b77a8db7a4cef"
-
-
-def _candidates() -> list[str]:
-    on_path = [which(f"python3.{minor}") for minor in VERSIONS]
-    root = Path(os.environ.get("PYENV_ROOT") or Path.home() / ".pyenv") / "versions"
-    installed = [str(path) for minor in VERSIONS for path in sorted(root.glob(f"3.{minor}*/bin/python3.{minor}"))]
-    return [path for path in (sys.executable, *NAMED, *installed, *on_path) if path]
-
-
-@cache
-def pythons() -> dict[str, str]:
-    """Return an interpreter for each version that runs: this one first, then those that SHOAL_PYTHONS names."""
-    found: dict[str, str] = {}
-    for path in dict.fromkeys(_candidates()):
-        command = [path, "-c", "import platform; print(platform.python_version())"]
-        try:
-            done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
-        except OSError:
-            continue
-        if done.returncode == 0:  # a shim of pyenv's may stand for a version that is not chosen
-            found.setdefault(done.stdout.strip(), path)
-    return found
 
 
 @cache

@@ -14,13 +14,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.effort import examples
+from tests.support import ROOT
+from tests.support.effort import examples
 
 from . import codec, seals
 from .codec import PACKET, STREAM, RefusedError
 from .seals import Cluster, Identity
 
-PAGE: Final = (Path(__file__).parents[2] / "docs/protocol.md").read_text()
+PAGE: Final = (ROOT / "docs/protocol.md").read_text()
 FENCED: Final = dict(re.findall(r'^```\S+ title="(\S+)"\n(.*?)^```$', PAGE, re.MULTILINE | re.DOTALL))
 HEX: Final = {name: bytes.fromhex(text) for name, text in FENCED.items() if re.fullmatch(r"[0-9a-f\s]+", text)}
 ROWS: Final = [  # name, kind, example or ""

@@ -7,8 +7,8 @@ from shoal.protocol.swim.own_record import ANNOUNCE_FANOUT
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.effort import long_cases
 from tests.simulations.playbook import all_alive, all_see
+from tests.support.effort import long_cases
 
 LONGEST_TRIP_S = 0.002
 """Of a datagram, in the world's default latency."""

@@ -11,8 +11,8 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.effort import long_except
 from tests.simulations.playbook import all_alive, changes
+from tests.support.effort import long_except
 
 STEPS = 40
 FAULTS = ("crash", "restart", "pause", "cut", "half", "heal", "leave", "join", "force", "prune", "loss", "tags")

@@ -11,8 +11,8 @@ from shoal.protocol.wire.message import Ack, Claim, Nack, Packet, Ping, PingReq
 from shoal.simulations.attackers.signer import made_up_signer
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.effort import long_cases
 from tests.simulations.playbook import all_see
+from tests.support.effort import long_cases
 
 BEFORE_S = 700.0
 """Until the five have known each other for long."""

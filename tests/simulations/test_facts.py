@@ -14,8 +14,8 @@ from shoal.simulations.world import Node, Step, World
 from shoal.simulations.world.object_transport import ObjectTransport
 from shoal.simulations.world.sealed_transport import SealedTransport
 from shoal.simulations.world.transport import Transport
-from tests.effort import long_cases
 from tests.simulations.playbook import HOUR_S, lan_cluster
+from tests.support.effort import long_cases
 
 LARGE = bytes(range(1, 251)) * 10
 """2,500 bytes: no datagram holds it."""

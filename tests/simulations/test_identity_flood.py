@@ -5,10 +5,10 @@ import pytest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Claim
-from tests.effort import long_cases
 from tests.protocol.swim.bench import ACCUSER, FIRST, ME, PEER, SUBJECT, advance, deliver_claim, started, status
 from tests.protocol.wire.sample import author
 from tests.simulations.playbook import all_see, deliver, failures, lan_cluster
+from tests.support.effort import long_cases
 
 CONGESTED = 64
 """Broadcasts with which a refutation waits its turn for longer than it has."""

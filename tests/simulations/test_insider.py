@@ -6,7 +6,6 @@ from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.wire.message import Claim, Forgotten, Packet
-from tests.effort import long_cases
 from tests.protocol.wire.sample import author
 from tests.simulations.playbook import (
     accusation,
@@ -18,6 +17,7 @@ from tests.simulations.playbook import (
     local_cluster,
     sent,
 )
+from tests.support.effort import long_cases
 
 MINUTES_10_S = 600
 

@@ -4,32 +4,14 @@ import pytest
 
 from shoal.protocol.swim.facts import store as facts
 from shoal.protocol.swim.keys.rotation import RotationDone
-from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_VERSION_MAX, KeyStep, derive_key_id
 from shoal.protocol.wire.message import Claim, KeysShown, Packet, Ping
 from shoal.simulations.attackers.signer import made_up_signer, own_signer
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.sealed_transport import SealedTransport
+from tests.simulations.key_harness import SETTLED_S, dial_sync, settled
 from tests.simulations.playbook import all_alive
 from tests.simulations.world.sealed_cluster import sealed_cluster
-
-SETTLED_S = 70.0
-"""By then all know each other for a minute."""
-Cluster = tuple[World, SealedTransport, list[Node]]
-
-
-def settled(size: int, seed: int = 1) -> Cluster:
-    """Return a cluster in which all know each other."""
-    world, transport, nodes = sealed_cluster(size, seed)
-    world.run(SETTLED_S)
-    return world, transport, nodes
-
-
-def dial_sync(world: World, node: Node, target: MemberId) -> None:
-    """Begin a sync at once, though the node may have done so a moment ago."""
-    node.engine.streams.limiter._last_at = float("-inf")
-    node.engine.streams.dial_sync(node.now(world.now), target)
-    world.perform(node, "dial", node.engine.context.drain())
 
 
 def restart_each(world: World, nodes: list[Node], pause_s: float) -> None:

@@ -10,8 +10,8 @@ from shoal.protocol.wire.message import Claim, Packet
 from shoal.simulations.attackers.signer import own_signer
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.sealed_transport import SealedTransport
+from tests.simulations.key_harness import SETTLED_S, dial_sync, settled
 from tests.simulations.playbook import all_alive
-from tests.simulations.test_key_attack import SETTLED_S, dial_sync, settled
 
 PLANTED = bytes(range(CLUSTER_KEY_SIZE))
 PLANTED_ID = derive_key_id(PLANTED)

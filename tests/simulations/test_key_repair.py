@@ -10,8 +10,8 @@ from shoal.protocol.wire.message import KeysShown, Packet, ShowKeys
 from shoal.simulations.world import World
 from shoal.simulations.world.network import Latency
 from shoal.simulations.world.sealed_transport import SealedTransport
-from tests.effort import long_except
 from tests.simulations.playbook import all_alive
+from tests.support.effort import long_except
 
 
 def cluster(size, settings, seed=1):

@@ -12,9 +12,9 @@ from shoal.protocol.wire.message import Claim, Packet
 from shoal.simulations.attackers.signer import Signer, made_up_signer
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.sealed_transport import SealedTransport
-from tests.effort import long_cases
 from tests.simulations.playbook import all_alive
 from tests.simulations.world.sealed_cluster import sealed_cluster
+from tests.support.effort import long_cases
 
 SETTLED_S = 70.0
 """By then all know each other for a minute."""

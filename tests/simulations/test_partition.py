@@ -8,8 +8,8 @@ from shoal.protocol.swim.effects import Contact
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.effort import long_cases
 from tests.simulations.playbook import HOUR_S, all_alive, all_see, lan_cluster, local_cluster, sent, status
+from tests.support.effort import long_cases
 
 RETRY_CAP_S = 60.0
 """The longest pause between two tries at a contact that is off the list, at an interval of 1 s."""

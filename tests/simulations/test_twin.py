@@ -8,8 +8,8 @@ from shoal.simulations.faults.joining import keep_joining
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
 from shoal.simulations.world.sealed_transport import SealedTransport
-from tests.effort import long_cases
 from tests.simulations.playbook import all_alive
+from tests.support.effort import long_cases
 
 
 @pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport], ids=["objects", "sealed"])

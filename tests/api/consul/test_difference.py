@@ -1,7 +1,6 @@
 """The table of differences in docs/services.md is accurate, and covers every client request that has no route."""
 
 import re
-from pathlib import Path
 
 import pytest
 from werkzeug.exceptions import HTTPException
@@ -10,8 +9,9 @@ from werkzeug.routing import MapAdapter
 from tests.api.http_client import fetch_consul, make_consul_app
 from tests.api.memory_node import MemoryNode
 from tests.clients.client_process import CLIENTS
+from tests.support import ROOT
 
-PAGE = (Path(__file__).parents[3] / "docs" / "services.md").read_text()
+PAGE = (ROOT / "docs" / "services.md").read_text()
 ROWS = re.findall(r"^\| `(GET|PUT) (/v1/[^`]+)` \| (\d{3}) \| (.+) \|$", PAGE, re.MULTILINE)
 EMPTY = [path for _, path, _, why in ROWS if "`[]`" in why]
 

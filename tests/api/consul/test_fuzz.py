@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from tests.api.http_client import ADMIN, HttpResponse, fetch_consul
 from tests.api.memory_node import MemoryNode, remote_service
 from tests.api.observe import snapshot
-from tests.api.test_access import CONSUL_ROUTES, concrete
-from tests.effort import examples
+from tests.api.route_table import CONSUL_ROUTES, concrete
+from tests.support.effort import examples
 
 SENTENCE_LENGTH_MAX = 500
 ENDLESS = {"/v1/cluster/events", "/v1/cluster/queries", "/v1/cluster/messages", "/v1/cluster/logs", "/v1/agent/monitor"}

@@ -6,7 +6,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.api.consul.agent.test_service import PATHS, REGISTER
+from tests.api.consul.agent.paths import PATHS, REGISTER
 from tests.api.http_client import HttpResponse, RawClient, fetch_app, fetch_consul, make_consul_app, serving
 from tests.api.memory_node import MemoryNode
 from tests.api.observe import Waiters

@@ -14,7 +14,7 @@ from shoal.protocol.catalog.service import Service
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 from tests.node.catalog_feed import external_names
-from tests.rounds import counting_rounds
+from tests.support.rounds import counting_rounds
 
 SOMEBODY = MemberId(b"\1\x8b" + b"\5" * 14)
 REMEMBERED = 10

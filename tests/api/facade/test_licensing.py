@@ -18,7 +18,7 @@ from shoal.node.startup import bring_up
 from shoal.node.storage.store import Store
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.license import License
-from tests.node.cluster.test_license import DAY_S, EXPIRY_S, ISSUER, START_MS, cluster_license_of, make_license
+from tests.support.licenses import DAY_S, EXPIRY_S, ISSUER, START_MS, cluster_license_of, make_license
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from shoal.api.nomad.selection import REGISTRATION
 from shoal.protocol.status import Status
 from tests.api.consul.filter_catalog import entries, make_view
 from tests.api.consul.filter_table import Row, read_table
-from tests.api.filter.test_regexp import HAS_RE2
+from tests.api.filter.engines import HAS_RE2
 from tests.api.http_client import HttpResponse, fetch_app, fetch_consul, make_consul_app
 from tests.api.memory_node import MemoryNode
 

@@ -1,7 +1,6 @@
 """Regular expressions in filters: run by RE2 where it is installed, refused where it is not."""
 
 import sys
-from importlib.util import find_spec
 
 import pytest
 from hypothesis import given
@@ -10,8 +9,8 @@ from hypothesis import strategies as st
 from shoal.api.consul.filters import NODE, read_filter
 from shoal.api.http.responses import Problem
 from shoal.node.runtime.regexp import LISTING_S_MAX, PACKAGE_MISSING, BadRegexp, Regexp, TimeSpent
+from tests.api.filter.engines import HAS_RE2
 
-HAS_RE2 = find_spec("re2") is not None
 needs_re2 = pytest.mark.skipif(not HAS_RE2, reason="google-re2 is not installed")
 
 

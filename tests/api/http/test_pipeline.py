@@ -6,9 +6,10 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from shoal.api.http.pipeline import CONCURRENCY_MAX, GET, POST, REMOTE_MAX
+from shoal.api.http.pipeline import CONCURRENCY_MAX, GET, REMOTE_MAX
 from shoal.api.http.responses import Problem, Response, StreamingResponse
 from shoal.node.runtime.scheduler import run_job
+from tests.api.http.slow_writes import SlowWrites
 from tests.api.http_client import RawClient, fetch_app, make_app, make_consul_app, serving
 from tests.api.memory_node import MemoryNode
 
@@ -16,27 +17,6 @@ TIMEOUT_S = 15.0
 SLOW_REQUEST = b"POST /slow HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 both_servers = pytest.mark.parametrize("http_server", ["h11", "hypercorn"], indirect=True)
-
-
-class SlowWrites:
-    """An app with a write that lasts until the test releases it."""
-
-    def __init__(self) -> None:
-        self.started, self.release, self.ended = trio.Event(), trio.Event(), trio.Event()
-        self.running = self.finished = 0
-        self.app = make_app(MemoryNode())
-        self.app.extensions["pipeline"].add_routes([("/slow", POST, self._write)])
-
-    async def _write(self, _request) -> Response:
-        self.running += 1
-        self.started.set()
-        try:
-            await self.release.wait()
-            self.finished += 1
-        finally:
-            self.running -= 1
-            self.ended.set()
-        return Response(b"")
 
 
 def app_with(handler):

@@ -32,7 +32,7 @@ from shoal.protocol.wire.fact import Fact
 from tests.api.http_client import HttpResponse, RawClient, fetch_app, serving
 from tests.api.read_routes import READS, target_of
 from tests.shoal.agent.catalog_harness import CatalogHarness
-from tests.work import count_lines, finish
+from tests.support.work import count_lines, finish
 
 FEW, MANY = 60, 260
 STEPS_MAX = 5_000

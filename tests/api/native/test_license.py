@@ -6,7 +6,7 @@ import pytest
 
 from tests.api.http_client import ADMIN, fetch
 from tests.api.memory_node import MemoryNode
-from tests.node.cluster.test_license import ISSUER, make_license
+from tests.support.licenses import ISSUER, make_license
 
 LICENSE = make_license(expires_at_ms=4_102_444_800_500)
 RENEWAL = make_license(1, max_nodes=2, expires_at_ms=None)

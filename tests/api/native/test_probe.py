@@ -7,7 +7,7 @@ from tests.api.http_client import RawClient, fetch, make_app, serving
 from tests.api.memory_node import (
     MemoryNode,
 )
-from tests.node.cluster.test_license import START_MS, make_license
+from tests.support.licenses import START_MS, make_license
 
 
 async def test_probes_of_a_healthy_node() -> None:

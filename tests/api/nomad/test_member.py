@@ -10,7 +10,7 @@ from shoal.api.nomad.member import RESERVED_TAGS, leader_address, local_answer, 
 from shoal.node.version import VERSION
 from shoal.protocol.status import Status
 from tests.api.memory_node import MemoryNode, member_id
-from tests.work import finish
+from tests.support.work import finish
 
 MEMBER_KEYS = {
     *("Name", "Addr", "Port", "Tags", "Status", "ProtocolMin", "ProtocolMax", "ProtocolCur"),

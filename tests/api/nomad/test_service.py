@@ -14,14 +14,14 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.filter.filter import FILTER_LENGTH_MAX
 from shoal.api.nomad.selection import Selection
 from shoal.node.runtime import regexp
-from tests.api.filter.test_regexp import HAS_RE2
+from tests.api.filter.engines import HAS_RE2
 from tests.api.http_client import HttpResponse, fetch
 from tests.api.memory_node import (
     MemoryNode,
     remote_service,
     token_of,
 )
-from tests.work import finish
+from tests.support.work import finish
 
 QUERY = "?namespace=default&region=global&stale="
 

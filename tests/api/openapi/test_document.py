@@ -18,9 +18,9 @@ from shoal.protocol.catalog.fields import Fields
 from shoal.protocol.status import Status
 from tests.api.http_client import ADMIN, HttpResponse, fetch, fetch_app
 from tests.api.memory_node import ADMIN_TOKEN, WEAK_TOKEN, MemoryNode, id_of, member_id
-from tests.api.openapi.http_page import PAGE, render
 from tests.api.read_routes import GIVEN, make_view, target_of
-from tests.api.test_access import APPS, STREAMS
+from tests.api.route_table import APPS, STREAMS
+from tools.pages.http_page import PAGE, render
 
 ROUTES = {name: {(one.path, one.method): one for one in read_routes(build(MemoryNode(), False))}
           for name, (build, _) in APPS.items()}  # fmt: skip
@@ -223,7 +223,7 @@ def test_operations_have_names_of_their_kind() -> None:
 
 def test_page_of_routes_is_current() -> None:
     """docs/http.md has all routes as they are."""
-    assert PAGE.read_text() == render(), "python -m tests.api.openapi.http_page writes it again"
+    assert PAGE.read_text() == render(), "python -m tools.pages.http_page writes it again"
 
 
 def test_undocumented_route_is_named() -> None:

@@ -9,7 +9,7 @@ import pytest
 from shoal.api.serf.framing import FEED_SIZE_MAX, VALUE_SIZE_MAX, Decoder
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from tests.api.serf.client import connect
-from tests.effort import examples
+from tests.support.effort import examples
 
 BODIES = {
     "auth": {"AuthKey": ""},

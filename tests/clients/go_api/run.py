@@ -31,8 +31,8 @@ from typing import Final
 
 from tests.clients.client_process import CLIENTS
 from tests.clients.go_api.consul_command import KEY_FILE
+from tests.support import ROOT
 
-ROOT: Final = Path(__file__).resolve().parents[3]
 GO_PATH: Final = Path("/usr/share/gocode")
 """Where Debian puts the sources of Go libraries."""
 SOURCES: Final = GO_PATH / "src/github.com/hashicorp/consul"

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.end_to_end.agent_process import wait_until
+from shoal.simulations.processes.cluster import Cluster, running_cluster
 from tests.end_to_end.attack.insider import Insider
-from tests.end_to_end.cluster import Cluster, running_cluster
+from tests.support.polling import wait_until
 
 
 @pytest.fixture(scope="session")

@@ -35,7 +35,7 @@ from shoal.protocol.wire.statement import (
     encode_eviction,
     encode_record,
 )
-from tests.end_to_end.agent_process import AgentProcess
+from shoal.simulations.processes.agent_process import AgentProcess
 
 SOCKET_TIMEOUT_S = 5.0
 READ_SIZE = 65_536

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from shoal.protocol.refusal import Refusal
-from tests.end_to_end.agent_process import hold_for, wait_until
-from tests.end_to_end.cluster import Cluster
-from tests.end_to_end.strange_server import refuse, strange_server
+from shoal.simulations.processes.cluster import Cluster
+from tests.support.polling import hold_for, wait_until
+from tests.support.strange_server import refuse, strange_server
 
 pytestmark = pytest.mark.end_to_end
 

@@ -16,9 +16,10 @@ from shoal.protocol.security.datagram import NEWCOMERS_BURST, NEWCOMERS_PER_SECO
 from shoal.protocol.wire.framing import FRAME_SIZE_MAX
 from shoal.protocol.wire.message import Claim, Join, Ping, StreamPing, StreamPong, SyncRoot
 from shoal.protocol.wire.stream import encode_stream_message
-from tests.end_to_end.agent_process import AgentProcess, wait_until
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
 from tests.end_to_end.attack.insider import Insider, read_to_end
-from tests.end_to_end.cluster import Cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -17,10 +17,11 @@ from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ClusterId, MemberId, parse_ulid
 from shoal.protocol.wire.message import Claim, Ping
 from shoal.protocol.wire.statement import decode_statement
-from tests.effort import long_cases
-from tests.end_to_end.agent_process import AgentProcess, hold_for, wait_until
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import Cluster
 from tests.end_to_end.attack.insider import Insider
-from tests.end_to_end.cluster import Cluster
+from tests.support.effort import long_cases
+from tests.support.polling import hold_for, wait_until
 
 pytestmark = pytest.mark.end_to_end
 

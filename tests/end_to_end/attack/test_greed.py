@@ -9,7 +9,8 @@ import pytest
 
 from shoal.protocol.swim.sync.streams import PEER_STREAMS_MAX
 from shoal.protocol.ulid import format_ulid
-from tests.end_to_end.agent_process import AgentProcess, ExpectationFailed, wait_until
+from shoal.simulations.processes.agent_process import AgentProcess, ExpectationFailed
+from shoal.simulations.processes.cluster import Cluster, running_cluster
 from tests.end_to_end.attack.greed import (
     ALL_FACTS,
     FACT_SIZE,
@@ -24,7 +25,7 @@ from tests.end_to_end.attack.greed import (
 )
 from tests.end_to_end.attack.insider import READ_SIZE, Insider
 from tests.end_to_end.attack.unprotected import unprotected_cluster
-from tests.end_to_end.cluster import Cluster, running_cluster
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 

@@ -15,8 +15,8 @@ from shoal.protocol.swim.keys import rotation as key_rotation
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.simulations.processes.cluster import Cluster
+from tests.support import ROOT
 
-ROOT = Path(__file__).parents[3]
 NO_BOUND = 1 << 40
 
 

@@ -11,7 +11,7 @@ import trio
 from shoal.node.cluster import identity_lookup
 from shoal.node.cluster.identity_lookup import BODY_SIZE_MAX, HEAD_SIZE_MAX, LookupFailed, look_up_gossip_address
 from shoal.protocol.address import Address
-from tests.certificate import make_certificate
+from tests.support.certificate import make_certificate
 
 Serve = Callable[[trio.abc.Stream], Awaitable[None]]
 TLS_HELLO = b"\x16\x03"

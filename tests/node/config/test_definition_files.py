@@ -10,8 +10,8 @@ import pytest
 from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError
 from shoal.protocol.catalog.registration import CHECK_FIELDS, SERVICE_FIELDS
-from tests.effort import examples
-from tests.node.config.test_definitions import CONSUL, TOML, load_text
+from tests.node.config.sample import CONSUL, TOML, load_text
+from tests.support.effort import examples
 
 HTTP = {"http": "http://h/", "interval": "10s"}
 WEB = {"name": "web", "port": 80}

@@ -10,7 +10,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.api.consul.bodies import ConsulCheckBody, ConsulServiceBody
-from shoal.node.config.config import Definitions
 from shoal.node.config.definitions import KEYS, DefinitionReader
 from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError
@@ -18,51 +17,7 @@ from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.registration import ABSENT_KINDS, CHECK_FIELDS, OF_SERVICE, SERVICE_FIELDS
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.escape import escape
-
-TOML = """
-[[service]]
-name = "web"
-id = "web-1"
-port = 80
-tags = ["a", "b"]
-enable_tag_override = true
-meta = {team = "x"}
-weights = {passing = 2, warning = 1}
-tagged_addresses.lan = {address = "10.0.0.1", port = 81}
-[service.check]
-http = "http://h/"
-interval = "10s"
-deregister_critical_service_after = "90m"
-header = {X = ["1"]}
-[[check]]
-name = "up"
-service_id = "web-1"
-ttl = "30s"
-status = "passing"
-[[check]]
-name = "mem"
-alias_service = "web-1"
-"""
-CONSUL = {
-    "service": {
-        "Name": "web", "ID": "web-1", "port": 80, "Tags": ["a", "b"], "EnableTagOverride": True, "meta": {"team": "x"},
-        "weights": {"passing": 2, "warning": 1}, "tagged_addresses": {"lan": {"address": "10.0.0.1", "port": 81}},
-        "check": {"http": "http://h/", "interval": "10s", "DeregisterCriticalServiceAfter": "90m",
-                  "header": {"X": ["1"]}},
-        "connect": {"sidecar_service": {}}, "a_field_of_later_versions": 1,
-    },
-    "checks": [
-        {"name": "up", "service_id": "web-1", "ttl": "30s", "status": "passing"},
-        {"Name": "mem", "alias_service": "web-1"},
-    ],
-}  # fmt: skip
-
-
-def load_text(directory: Path, text: str, ending: str = "toml", **flags: Any) -> Definitions:
-    """Load the definitions of one file."""
-    file = directory / f"a.{ending}"
-    file.write_text(text)
-    return load_config({"config": str(file), **flags}, {"HOME": "/h"}).definitions
+from tests.node.config.sample import CONSUL, TOML, load_text
 
 
 def test_definitions_of_toml_and_of_consul_are_the_same(tmp_path: Path) -> None:

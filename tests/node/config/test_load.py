@@ -17,7 +17,7 @@ from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError, parse_duration
 from shoal.node.config.schema import GROUPS, UNGROUPED, Kind
 from shoal.protocol.address import Address
-from tests.pages.reference import settings_table
+from tools.pages.reference import settings_table
 
 HOME = {"HOME": "/h"}
 KEY = "A6EHv/POEL4dcN0Y50vAmWfk1jCbpQ1fHdyGZBJVMbg="

@@ -9,7 +9,7 @@ from shoal.node.config.config import SETTINGS, Config
 from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError
 from shoal.node.config.schema import MANY, Kind
-from tests.effort import long_except
+from tests.support.effort import long_except
 
 HOME = {"HOME": "/h"}
 KEY = "A6EHv/POEL4dcN0Y50vAmWfk1jCbpQ1fHdyGZBJVMbg="

@@ -18,8 +18,8 @@ from shoal.api.facade.metrics import measure
 from shoal.node.config.config import Config
 from shoal.node.process import log, log_queue
 from shoal.node.startup import open_node
+from tests.support import ROOT
 
-ROOT = Path(__file__).parents[3]
 WITHIN_S = 20.0
 
 _log = logging.getLogger("shoal.node")

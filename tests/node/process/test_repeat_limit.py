@@ -3,14 +3,13 @@
 import ast
 import logging
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from shoal.node.process.log import log_event
 from shoal.node.process.repeat_limit import LOGGERS, MESSAGES_MAX, PERIOD_S, REPEATS, RepeatLimit
+from tests.support import ROOT
 
-ROOT = Path(__file__).resolve().parent.parent.parent.parent
 METHODS = {"warning": logging.WARNING, "error": logging.ERROR, "exception": logging.ERROR}
 
 

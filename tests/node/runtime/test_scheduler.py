@@ -7,7 +7,7 @@ import trio
 from trio.testing import MockClock, assert_no_checkpoints, wait_all_tasks_blocked
 
 from shoal.node.runtime.scheduler import BUDGET_S, DEBT_ALLOWED_S, POLLING_MAX, SLICE_S, run_job, yield_if_busy
-from tests.rounds import counting_rounds
+from tests.support.rounds import counting_rounds
 
 TASKS = 4 * POLLING_MAX
 

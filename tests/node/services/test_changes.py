@@ -11,7 +11,7 @@ from shoal.node.services.publisher import ServicePublisher
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.ulid import format_ulid
-from tests.node.test_catalog_model import FedNode
+from tests.node.catalog_feed import FedNode
 from tests.protocol.swim.bench import FIRST, PEER, SUBJECT
 from tests.protocol.wire.fact_sample import sign_fact
 

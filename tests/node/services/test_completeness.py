@@ -19,11 +19,11 @@ from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.swim.effects import FactMerged
 from shoal.protocol.swim.facts import publisher
 from shoal.protocol.wire.fact import WATERMARK_KEY
-from tests.effort import examples
+from tests.node.catalog_feed import FedNode
 from tests.node.service_fixture import ServiceFixture, ttl
-from tests.node.test_catalog_model import FedNode
 from tests.protocol.swim.bench import ACCUSER, FIRST, SUBJECT, started
 from tests.shoal.agent.catalog_harness import CatalogHarness
+from tests.support.effort import examples
 
 PASSING, WARNING, CRITICAL = CheckStatus
 WEB = Service("web", "web", port=1)

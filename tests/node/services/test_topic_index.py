@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.node.services.topic_index import SOURCES_MIN, Topic, TopicIndex
-from tests.work import count_lines
+from tests.support.work import count_lines
 
 FIRST = 1_000
 WEB: Topic = ("service", "web")

@@ -13,7 +13,7 @@ from shoal.node.storage.key_file import read_key_file, write_key_file
 from shoal.node.storage.pem_file import BadPem, check_private_key, read_certificates
 from shoal.node.storage.secret_file import read_admin_token
 from shoal.protocol.error import InvalidRequest
-from tests.certificate import make_certificate
+from tests.support.certificate import make_certificate
 
 TOKEN = "a" * 64
 SAVED = {

@@ -25,8 +25,8 @@ from shoal.node.storage.tokens import (
     token_id,
 )
 from shoal.protocol.error import InvalidRequest
-from tests.effort import examples
 from tests.node.token_fixture import START, TokenFixture, refuse_commit
+from tests.support.effort import examples
 
 
 @pytest.fixture

@@ -18,8 +18,8 @@ from shoal.node.services.checks.script import Tail, run_program
 from shoal.node.storage.key_file import write_key_file
 from shoal.node.transport import stream_slots, tcp
 from shoal.protocol.swim.effects import StreamClose
-from shoal.simulations.processes.agent_process import wait_until
-from tests.shoal.embedding.test_fork import open_files
+from tests.shoal.embedding.forking import open_files
+from tests.support.polling import wait_until
 
 SOON_S = 30.0
 

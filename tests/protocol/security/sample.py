@@ -4,10 +4,13 @@ from hashlib import blake2b
 
 from shoal.protocol.address import Address
 from shoal.protocol.purpose import Purpose
-from shoal.protocol.security.datagram import DatagramCipher
+from shoal.protocol.security.datagram import (
+    DatagramCipher,
+)
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.security.identity import Entropy, Identity, StatementSigner
+from shoal.protocol.security.opened import Dropped, DropReason, Opened
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ClusterId, MemberId
@@ -180,3 +183,17 @@ def use_key(keyring: Keyring, key_id: bytes, now_ms: int) -> None:
 def retire_key(keyring: Keyring, key_id: bytes, now_ms: int) -> None:
     """Retire a key as an operator does."""
     change_keys(keyring, sign_change(keyring, KeyStep.RETIRE, key_id, keyring.plan_retire(key_id, now_ms)))
+
+
+def opened(node: Node, datagram: bytes, now: float = 0.0) -> Opened:
+    """Return the opened datagram; fail if it is dropped."""
+    found = node.gate.open(now, datagram)
+    assert isinstance(found, Opened), found
+    return found
+
+
+def reason(node: Node, datagram: bytes, now: float = 0.0) -> DropReason:
+    """Return why a datagram is dropped; fail if it opens."""
+    found = node.gate.open(now, datagram)
+    assert isinstance(found, Dropped), found
+    return found.reason

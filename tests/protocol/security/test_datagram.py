@@ -25,25 +25,13 @@ from tests.protocol.security.sample import (
     make_keyring,
     make_pair,
     make_record,
+    opened,
+    reason,
     retire_key,
     use_key,
 )
 
 BODY_START = 2 + 4 + 16 + 24
-
-
-def opened(node: Node, datagram: bytes, now: float = 0.0) -> Opened:
-    """Return the opened datagram; fail if it is dropped."""
-    found = node.gate.open(now, datagram)
-    assert isinstance(found, Opened), found
-    return found
-
-
-def reason(node: Node, datagram: bytes, now: float = 0.0) -> DropReason:
-    """Return why a datagram is dropped; fail if it opens."""
-    found = node.gate.open(now, datagram)
-    assert isinstance(found, Dropped), found
-    return found.reason
 
 
 def test_datagram_first_contact_takes_one_round() -> None:

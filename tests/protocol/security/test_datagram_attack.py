@@ -17,8 +17,7 @@ from shoal.protocol.security.identity import StatementSigner
 from shoal.protocol.security.opened import Dropped, DropReason, Opened
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.wire.statement import SIGNATURE_SIZE, encode_accusation
-from tests.protocol.security.sample import NOW_MS, Node, make_keyring, make_pair
-from tests.protocol.security.test_datagram import opened, reason
+from tests.protocol.security.sample import NOW_MS, Node, make_keyring, make_pair, opened, reason
 
 
 def introduction_by_hand(claimed: Node, receiver: Node, body: bytes) -> bytes:

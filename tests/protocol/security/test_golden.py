@@ -4,14 +4,13 @@ import json
 import re
 from base64 import b64decode
 from hashlib import blake2b
-from pathlib import Path
 
 import pytest
 from nacl import bindings
 
 from tests.protocol.security.golden import cluster, examples, identities
+from tests.support import ROOT
 
-ROOT = Path(__file__).parents[3]
 PAGES = ("docs/protocol.md",)
 FENCE = re.compile(r'^```(hex|text) title="([a-z-]+)"\n(.*?)^```$', re.MULTILINE | re.DOTALL)
 

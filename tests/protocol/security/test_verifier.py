@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import BadSignature, MalformedMessage
-from shoal.protocol.security.identity import Identity, StatementSigner, derive_member_id
+from shoal.protocol.security.identity import Identity, derive_member_id
 from shoal.protocol.security.verifier import REVOCATION_AHEAD_MAX_MS, Verifier
 from shoal.protocol.ulid import ClusterId, MemberId
 from shoal.protocol.wire.field import pack
@@ -24,21 +24,9 @@ from shoal.protocol.wire.statement import (
 )
 from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from tests.protocol.security.sample import NOW_MS, make_identity, make_record
+from tests.protocol.security.verifier_sample import CLUSTER, ONE, OPERATOR, OTHER, make_verifier, signed
 
-CLUSTER = ClusterId(b"c" * 16)
-ONE, OTHER = make_identity("one"), make_identity("other")
 RECORD = make_record(ONE, CLUSTER)
-
-
-def signed(identity: Identity, body: bytes, cluster: ClusterId = CLUSTER) -> bytes:
-    """Return the raw bytes of a statement that the identity signed."""
-    return StatementSigner(identity, cluster).sign(body) + body
-
-
-def make_verifier(*known: Identity, remembered_max: int = 8) -> Verifier:
-    """Return a verifier that has the keys of some identities."""
-    keys = {identity.id: identity.public_key for identity in known}
-    return Verifier(CLUSTER, keys.get, remembered_max)
 
 
 def test_verifier_opens_a_record_of_a_stranger() -> None:
@@ -150,8 +138,6 @@ def test_verifier_opens_no_mutated_record(bit: int) -> None:
 
 
 # --- revocations --------------------------------------------------------------------------------
-
-OPERATOR = make_identity("operator")
 
 
 def revocation_by(

@@ -6,7 +6,7 @@ from shoal.protocol.error import BadSignature
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.wire.key_change import KeyChange, KeyStep, derive_key_id, encode_key_change
 from tests.protocol.security.sample import NOW_MS
-from tests.protocol.security.test_verifier import CLUSTER, ONE, OPERATOR, OTHER, make_verifier, signed
+from tests.protocol.security.verifier_sample import CLUSTER, ONE, OPERATOR, OTHER, make_verifier, signed
 
 KEY = bytes(range(32))
 

@@ -15,10 +15,8 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, position_of
 from shoal.protocol.wire.field import INCARNATION_MAX
-from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import (
     Ack,
-    Claim,
     Forgotten,
     Join,
     JoinAnswer,
@@ -44,38 +42,14 @@ from shoal.protocol.wire.message import (
     TwinPing,
 )
 from shoal.protocol.wire.packet import PACKET_SIZE_MAX, decode_packet, encode_packet
-from shoal.protocol.wire.statement import CAPABILITIES, Process, Revocation, Statement, decode_statement
-from tests.effort import examples
+from shoal.protocol.wire.statement import CAPABILITIES, Process, Revocation, decode_statement
 from tests.protocol.swim.bench import FIRST, ME, make_engine
-from tests.protocol.wire.sample import Author, author, open_any
+from tests.protocol.swim.strategies import PEOPLE, ages, claims, incarnations, some_claims, who
+from tests.protocol.wire.sample import Author, open_any
+from tests.support.effort import examples
 
-PEOPLE = [author(index) for index in range(1, 7)]  # ME among them
-OPERATOR = author(200)
-
-who = st.sampled_from(PEOPLE)
-incarnations = st.sampled_from([FIRST - 1, FIRST, FIRST, FIRST + 1, FIRST + 2, FIRST + 9, INCARNATION_MAX])
-ages = st.sampled_from([0, 0, 0, 5, 3_600, 86_400, 10**9])
 numbers = st.integers(0, 3)
-statements: st.SearchStrategy[Statement] = st.one_of(
-    st.builds(
-        lambda w, i, g, s, name: w.record(i, has_left=g, start=s, name=name, capabilities=CAPABILITIES),
-        who,
-        incarnations,
-        st.booleans(),
-        st.integers(1, 2),
-        st.sampled_from([None, "twin", "other"]),
-    ),
-    st.builds(lambda w, s, i: w.accuse(s.id, i), who, who, incarnations),
-    st.builds(lambda w, s, i, p: w.evict(s.id, i, prune=p), who, who, incarnations, st.booleans()),
-    st.builds(
-        lambda w, s, v, r: w.revoke(s.id, v, revoked=r), st.just(OPERATOR), who, st.integers(1, 4), st.booleans()
-    ),
-    st.builds(lambda w, r: w.add_key(bytes(32), rotates=r), who, st.booleans()),
-    st.builds(lambda w, k: w.change_key(KeyStep.RETIRE, k), who, st.just(b"key1")),
-)
 key_ids = st.lists(st.sampled_from([b"key1", b"key2"]), max_size=2).map(tuple)
-claims = st.builds(Claim, statements, ages)
-some_claims = st.lists(claims, max_size=4).map(tuple)
 ids = who.map(lambda w: w.id)
 messages: st.SearchStrategy[Message] = st.one_of(
     st.builds(Ping, numbers),

@@ -17,7 +17,6 @@ from shoal.protocol.wire.message import Claim, Packet, StreamMessage
 from shoal.protocol.wire.packet import encode_packet
 from shoal.protocol.wire.statement import statement_digest
 from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
-from tests.effort import long_cases
 from tests.protocol.swim.bench import (
     ME,
     PEER,
@@ -31,6 +30,7 @@ from tests.protocol.swim.bench import (
 )
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import Author, author, open_any
+from tests.support.effort import long_cases
 
 T = 1_700_000_000_000
 STRANGER = author(9)

@@ -13,7 +13,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim, SyncBuckets, SyncClaims, SyncSummaries, Topic
 from shoal.protocol.wire.statement import Revocation, Statement
 from tests.protocol.swim.bench import ACCUSER, FIRST, PEER, SUBJECT, deliver_claim, exchange_messages, status
-from tests.protocol.swim.sync.test_push_pull import Conversation, exchange, pair, sync
+from tests.protocol.swim.sync.conversation import Conversation, exchange, pair, sync
 from tests.protocol.wire.sample import author
 
 NOW = 1.0

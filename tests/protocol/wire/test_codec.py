@@ -13,55 +13,34 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire import kinds
 from shoal.protocol.wire.claim import AGE_S_MAX, encoded_claim_size
 from shoal.protocol.wire.field import pack
-from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import (
     Ack,
     Claim,
-    Forgotten,
     Join,
-    JoinAnswer,
-    KeyringOffer,
-    KeysShown,
     Message,
-    Nack,
-    NoSeat,
     Packet,
     Ping,
-    PingReq,
-    RecordReq,
-    ShowKeys,
     StreamMessage,
-    StreamPing,
-    StreamPong,
     Summary,
-    SyncBuckets,
     SyncClaims,
-    SyncEnd,
-    SyncRoot,
     SyncSummaries,
     Topic,
-    TwinPing,
     Unknown,
 )
 from shoal.protocol.wire.packet import PACKET_ITEM_MAX, decode_packet, encode_message, encode_packet
 from shoal.protocol.wire.segment import SegmentMessage
-from shoal.protocol.wire.statement import Process
 from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX, decode_stream_message, encode_stream_message
-from shoal.protocol.wire.sync import CLAIMS_SIZE_MAX, KEY_CHANGES_MAX, SUMMARIES_MAX, WANTED_MAX
+from shoal.protocol.wire.sync import CLAIMS_SIZE_MAX, SUMMARIES_MAX, WANTED_MAX
 from shoal.protocol.wire.transfer import Fragment, FragmentAck
 from tests.protocol.wire.sample import (
-    addresses,
-    ages,
     author,
-    authors,
     claims,
-    hashes,
-    ids,
-    incarnations,
-    numbers,
     open_any,
-    record_claims,
-    topics,
+)
+from tests.protocol.wire.strategies import (
+    FIELDS,
+    messages,
+    stream_messages,
 )
 
 A, B = author(1), author(2)
@@ -71,48 +50,7 @@ DEEP: list[Any] = []
 for _ in range(17):
     DEEP = [DEEP]
 
-key_ids = st.lists(st.binary(min_size=4, max_size=4), max_size=8).map(tuple)
-key_changes = st.one_of(
-    st.builds(lambda who, key: who.add_key(key), authors, st.binary(min_size=32, max_size=32)),
-    st.builds(lambda who, key: who.change_key(KeyStep.RETIRE, key), authors, st.binary(min_size=4, max_size=4)),
-)
-keyrings = st.builds(KeyringOffer, st.lists(key_changes, max_size=KEY_CHANGES_MAX).map(tuple))
-FIELDS: dict[type[Message], tuple[st.SearchStrategy[Any], ...]] = {
-    Ping: (numbers,),
-    Ack: (numbers, hashes),
-    PingReq: (numbers, ids, st.integers(0, 600_000)),
-    Nack: (numbers,),
-    Forgotten: (ids, incarnations),
-    NoSeat: (ids,),
-    RecordReq: (ids, incarnations),
-    TwinPing: (numbers, st.builds(Process, incarnations, hashes), addresses),
-    ShowKeys: (),
-    KeysShown: (key_ids, hashes),
-}
-"""The values of each message in datagrams."""
-messages: st.SearchStrategy[Message] = st.one_of([st.builds(kind, *fields) for kind, fields in FIELDS.items()])
 packets = st.builds(Packet, st.lists(messages, max_size=5).map(tuple), st.lists(claims, max_size=5).map(tuple))
-digests = st.binary(min_size=16, max_size=16)
-places = st.binary(max_size=18)
-summaries = st.builds(Summary, topics, ids, incarnations, digests)
-stream_messages: st.SearchStrategy[StreamMessage] = st.one_of(
-    st.builds(StreamPing, numbers),
-    st.builds(StreamPong, numbers, hashes),
-    st.builds(Join, record_claims),
-    st.builds(JoinAnswer, record_claims, st.booleans()),
-    st.builds(SyncRoot, digests, digests),
-    st.builds(SyncBuckets, digests.map(lambda part: part * 256), digests),
-    st.builds(SyncSummaries, st.binary(max_size=256), places, places, st.lists(summaries, max_size=5).map(tuple)),
-    st.builds(
-        SyncClaims,
-        st.lists(claims, max_size=4).map(tuple),
-        st.lists(st.tuples(topics, ids), max_size=4).map(tuple),
-        st.lists(st.tuples(ids, incarnations, ages), max_size=4).map(tuple),
-        st.booleans(),
-    ),
-    st.just(SyncEnd()),
-    keyrings,
-)
 
 
 def test_codec_is_tried_with_each_message() -> None:

@@ -29,10 +29,10 @@ from shoal.protocol.wire.message import (
 from shoal.protocol.wire.packet import decode_packet, encode_message, encode_packet
 from shoal.protocol.wire.statement import CAPABILITIES, SIGNATURE_SIZE, Statement, decode_statement
 from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
-from tests.effort import examples
 from tests.protocol.swim.bench import ME, PEER, SUBJECT, started
 from tests.protocol.wire.sample import Author, open_any
-from tests.protocol.wire.test_codec import messages, stream_messages
+from tests.protocol.wire.strategies import messages, stream_messages
+from tests.support.effort import examples
 
 LATER_KINDS = tuple(range(200, kinds.KIND_MAX + 1))
 values = st.recursive(

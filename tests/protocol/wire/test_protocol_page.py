@@ -2,7 +2,6 @@
 
 import re
 from hashlib import blake2b
-from pathlib import Path
 
 import pytest
 
@@ -22,9 +21,9 @@ from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX
 from shoal.protocol.wire.sync import CLAIMS_MAX, CLAIMS_SIZE_MAX, KEY_CHANGES_MAX, SUMMARIES_MAX
 from shoal.protocol.wire.text import REFUSED
 from tests.protocol.security.golden import cluster, identities
-from tests.protocol.wire.test_golden import PACKETS, STREAM
+from tests.protocol.wire.golden import PACKETS, STREAM
+from tests.protocol.wire.protocol_page import PAGE, shown
 
-PAGE = Path(__file__).parents[3] / "docs/protocol.md"
 IN_TABLES = [
     *(("packet", name) for name, (packet, _) in PACKETS.items() if packet.messages),
     *(("stream", name) for name in ("stream ping", "stream pong", "sync root", "sync summaries", "sync end")),
@@ -57,12 +56,6 @@ def test_protocol_page_shows_the_golden_bytes(where: str, name: str) -> None:
     expected = PACKETS[name][1] if where == "packet" else STREAM[name][1]
     rows = [line for line in PAGE.read_text().splitlines() if line.startswith(f"| {name},")]
     assert any(f"`{expected}`" in row for row in rows)
-
-
-def shown(name: str) -> bytes:
-    """Return the bytes of an example."""
-    found = re.search(rf'^```hex title="{name}"\n(.*?)^```$', PAGE.read_text(), re.MULTILINE | re.DOTALL)
-    return bytes.fromhex(found.group(1)) if found else b""
 
 
 def test_protocol_page_shows_a_fact_with_its_id_and_mark() -> None:

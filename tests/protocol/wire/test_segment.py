@@ -29,10 +29,10 @@ from shoal.protocol.wire.segment import (
 )
 from shoal.protocol.wire.statement import KIND_SEGMENT
 from shoal.protocol.wire.user_event import EventBody, EventFilter, decode_events, encode_event, join_events
-from tests.effort import examples
 from tests.protocol.security.golden import cluster, identities
+from tests.protocol.wire.protocol_page import shown
 from tests.protocol.wire.sample import hashes, ids, open_any, texts
-from tests.protocol.wire.test_protocol_page import shown
+from tests.support.effort import examples
 
 ALICE, BOB = identities()
 SIGNATURE = bytes(64)

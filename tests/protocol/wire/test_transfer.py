@@ -15,8 +15,8 @@ from shoal.protocol.wire.message import Packet
 from shoal.protocol.wire.packet import decode_packet, encode_message, encode_packet
 from shoal.protocol.wire.statement import RECORD_SIZE_MAX, decode_statement
 from shoal.protocol.wire.transfer import BLOCK_SIZE, BLOCKS_MAX, TRANSFER_WINDOW, Fragment, FragmentAck
-from tests.effort import examples
-from tests.protocol.wire.test_protocol_page import PAGE, shown
+from tests.protocol.wire.protocol_page import PAGE, shown
+from tests.support.effort import examples
 
 FRAGMENT = Fragment(5, 8, 0, 7, 6, 5_000, 2, 0, b"hi")
 ACK = FragmentAck(5, 0, 6, b"\x00", 7, 0b101)

@@ -29,10 +29,10 @@ from shoal.protocol.ulid import format_ulid
 from shoal.protocol.wire.message import Claim, Packet
 from tests.api.http_client import fetch_app
 from tests.api.read_routes import SLOW, target_of
-from tests.api.test_access import concrete
-from tests.effort import examples, long_cases
+from tests.api.route_table import concrete
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import author
+from tests.support.effort import examples, long_cases
 
 MEMBERS = [author(number) for number in range(10, 15)]
 WITNESS = author(9)

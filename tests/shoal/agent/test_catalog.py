@@ -18,7 +18,7 @@ from shoal.protocol.catalog.service import Service
 from shoal.protocol.wire.message import Claim
 from tests.protocol.wire.sample import HOME, author
 from tests.shoal.agent.catalog_harness import CatalogHarness
-from tests.work import count_lines
+from tests.support.work import count_lines
 
 LONG = "o" * (OUTPUT_SIZE_MAX + 100)
 WEB = Service(

@@ -11,9 +11,9 @@ from shoal.node.services.topic_index import Topic, TopicIndex
 from shoal.protocol.swim.effects import Change
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
-from tests.effort import examples
+from tests.shoal.agent.catalog_actions import ACTS, act, begun
 from tests.shoal.agent.catalog_harness import CatalogHarness
-from tests.shoal.agent.test_catalog_law import ACTS, act, begun
+from tests.support.effort import examples
 
 
 class PlainCatalog(Catalog):

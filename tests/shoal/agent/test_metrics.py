@@ -19,7 +19,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.swim.context import Counters
 from shoal.protocol.wire.message import Claim, Packet
 from tests.protocol.wire.sample import author
-from tests.shoal.agent.metrics_page import PAGE, RULES, all_metrics, render
+from tools.pages.metrics_page import PAGE, RULES, all_metrics, render
 
 MEMBERS = 20
 
@@ -30,7 +30,7 @@ MEASURED_WITHIN_S = 20.0
 async def test_page_lists_what_a_node_measures(tmp_path: Path) -> None:
     """docs/metrics.md is that of a running node; every metric in the alert rules is one of them."""
     metrics = await all_metrics(tmp_path)
-    assert PAGE.read_text() == render(metrics), "python -m tests.shoal.agent.metrics_page writes it again"
+    assert PAGE.read_text() == render(metrics), "python -m tools.pages.metrics_page writes it again"
     series = {metric.name + ("_bucket" if metric.kind == "histogram" else "") for metric in metrics}
     expressions = re.findall(r"expr: (.+?)\n +(?:for|labels)", RULES.read_text(), re.DOTALL)
     named = set(re.findall(r"shoal_[a-z_]+", "\n".join(expressions)))

@@ -1,25 +1,19 @@
 """Reading the configuration again while the node runs: what is applied, what is logged, and refusals."""
 
 import logging
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NoReturn
 
 import pytest
 
-from shoal.agent.reload import Reloader
 from shoal.api.facade import Facade
 from shoal.node.config.config import Config
-from shoal.node.config.load import load_config
-from shoal.node.node import Node
-from shoal.node.process.systemd import Notifier
-from shoal.node.startup import open_node
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
+from tests.shoal.agent.reload_harness import reloading
 
 WEB = """
 [[service]]
@@ -34,36 +28,6 @@ MEM = """
 name = "mem"
 ttl = "1h"
 """
-
-
-class Reloading:
-    """A node with a file that it reads again."""
-
-    def __init__(self, node: Node, config: Config, file: Path) -> None:
-        self.node = node
-        self.file = file
-        self.reloader = Reloader(node, config, lambda: read(file), Notifier.from_environ())
-
-    async def write(self, text: str) -> tuple[str, ...]:
-        """Change the file and reload it; return the changes."""
-        self.file.write_text(text)
-        return (await self.reloader.reload()).changes
-
-
-def read(file: Path) -> Config:
-    """Read the configuration of a node without HTTP."""
-    flags = {"name": "n1", "bind": "127.0.0.1:0", "http": "off", "data_dir": str(file.parent / "d")}
-    return load_config({**flags, "config": str(file)}, {})
-
-
-@asynccontextmanager
-async def reloading(directory: Path, text: str) -> AsyncIterator[Reloading]:
-    """Run a node with a file."""
-    file = directory / "shoal.toml"
-    file.write_text(text)
-    config = read(file)
-    async with open_node(config) as node:
-        yield Reloading(node, config, file)
 
 
 async def test_reload_logs_a_line_for_each_change(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

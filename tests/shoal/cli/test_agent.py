@@ -17,8 +17,7 @@ from shoal.node.process import parent_death
 from shoal.node.version import VERSION
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_node import is_running, wait_for_end
-
-ROOT = Path(__file__).parents[3]
+from tests.support import ROOT
 
 
 @pytest.fixture

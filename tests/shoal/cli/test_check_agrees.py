@@ -10,7 +10,7 @@ from shoal.node.config.config import Config
 from shoal.node.startup import open_node
 from shoal.node.storage.key_file import write_key_file
 from shoal.protocol.error import InvalidRequest
-from tests.certificate import make_certificate
+from tests.support.certificate import make_certificate
 
 
 def _content(folder):

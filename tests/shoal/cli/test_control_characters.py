@@ -12,9 +12,7 @@ from shoal.cli.up_screen import ClusterLines, FinalTable
 from shoal.up.watch import ClusterRow
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, FakeAgent, Reply, listing, member
-from tests.shoal.cli.test_explain import evidence
-from tests.shoal.cli.test_monitor import event, stream
-from tests.shoal.cli.test_services import check, instance
+from tests.shoal.cli.responses import check, event, evidence, instance, stream
 
 SPITE = (
     "x\n2026-01-01T00:00:00.000Z WARNING member-failed\r\x1b[2J\x07\x7f\x9b31m\u2028\u202e\u2066\u200b"

@@ -2,29 +2,14 @@
 
 import json
 import re
-import time
 from typing import Any
 
 import pytest
 
 from shoal.cli.output import fold
 from tests.shoal.cli.conftest import Run
-from tests.shoal.cli.fake_agent import ID_3, FakeAgent, moment
-
-
-def evidence(**changes: Any) -> dict[str, Any]:
-    """Return the evidence about n3: suspected, then failed."""
-    now = time.time()
-    suspected = {
-        "time": moment(now - 5), "change": "member-suspect", "status": "suspect", "incarnation": 7, "by": ["n1", "n2"],
-        "paths": ["direct ping: no answer in 120 ms", "through n4: nack after 80 ms"],
-        "rtt_s": 0.0012, "awareness": 2, "stall_s": 0.75, "text": "no path led to an answer",
-    }  # fmt: skip
-    failed = {
-        "time": moment(now), "change": "member-failed", "status": "failed", "incarnation": 7, "by": [], "paths": [],
-        "rtt_s": None, "awareness": 0, "stall_s": 0.0, "text": "",
-    }  # fmt: skip
-    return {"id": ID_3, "name": "n3", "status": "failed", "forgotten": 4, "entries": [suspected, failed]} | changes
+from tests.shoal.cli.fake_agent import ID_3, FakeAgent
+from tests.shoal.cli.responses import evidence
 
 
 def test_explain_prints_each_change_with_its_evidence(agent: FakeAgent, run: Run) -> None:

@@ -9,9 +9,7 @@ import pytest
 from shoal.cli.output import SECONDS_MAX, format_duration, format_time
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, FakeAgent, Reply, listing, member
-from tests.shoal.cli.test_explain import evidence
-from tests.shoal.cli.test_monitor import stream
-from tests.shoal.cli.test_services import check, instance, service
+from tests.shoal.cli.responses import check, evidence, instance, service, stream
 
 DIGITS_MAX = 4_300
 """Digits of a number in JSON; an answer with a longer one is refused as no JSON."""

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.shoal.cli.man_pages import PAGES, read_pages, render
+from tools.pages.man_pages import PAGES, read_pages, render
 
 READERS = {
     "man": ("man", "--warnings", "-E", "UTF-8", "-l"),
@@ -19,7 +19,7 @@ def _is_man_db() -> bool:
 
 
 def test_man_pages_are_those_of_the_commands() -> None:
-    """The pages are up to date: `python -m tests.shoal.cli.man_pages` has nothing to change."""
+    """The pages are up to date: `python -m tools.pages.man_pages` has nothing to change."""
     assert read_pages() == render()
 
 

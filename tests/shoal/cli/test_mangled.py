@@ -17,9 +17,9 @@ from shoal.agent import run as agent_run
 from shoal.cli.root import shoal
 from shoal.node.storage.key_file import write_key_file, write_signing_key
 from shoal.protocol.license.license import issue_license
-from tests.certificate import make_certificate
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, FakeAgent
+from tests.support.certificate import make_certificate
 
 NOW_MS = 1_700_000_000_000
 

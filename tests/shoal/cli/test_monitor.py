@@ -11,6 +11,7 @@ import pytest
 from shoal.cli import main
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_3, Asked, FakeAgent, Reply
+from tests.shoal.cli.responses import event, stream
 
 EVENTS = "GET /v1/cluster/events"
 KINDS = ("kind", "member,user")
@@ -21,18 +22,6 @@ OPENING = b"retry: 2000\nid: 40\n\n"
 def _no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     """Remove the pause before a reconnect."""
     monkeypatch.setattr("shoal.client.event_feed.EventFeed._pause", lambda *_: None)
-
-
-def event(index: int, kind: str = "member-failed", status: str | None = "failed") -> bytes:
-    """Return one event as the agent sends it."""
-    data = {"index": index, "time": "2023-11-14T22:13:20.253Z", "event": kind, "id": ID_3, "name": "n3",
-            "address": "127.0.0.1:7943", "incarnation": 7, "status": status}  # fmt: skip
-    return b"id: %d\nevent: %b\ndata: %b\n\n" % (index, kind.encode(), msgspec.json.encode(data))
-
-
-def stream(*pieces: bytes, holds: bool = False) -> Reply:
-    """Return a stream that ends after the pieces, unless it holds."""
-    return Reply(content_type="text/event-stream", pieces=pieces, holds=holds)
 
 
 def in_turn(agent: FakeAgent, replies: Sequence[Reply]) -> None:

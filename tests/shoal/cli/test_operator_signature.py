@@ -15,7 +15,7 @@ from shoal.protocol.wire.key_change import KeyChange, KeyStep
 from shoal.protocol.wire.statement import Revocation
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, ID_3, FakeAgent
-from tests.shoal.cli.test_peers import revocation
+from tests.shoal.cli.responses import revocation
 
 PEERS = "/v1/peers"
 MEMBERS = "/v1/cluster/members"

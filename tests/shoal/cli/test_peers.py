@@ -9,6 +9,7 @@ import pytest
 from shoal.cli import peer_lookup
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, ID_3, Asked, FakeAgent, Reply, listing, member, moment
+from tests.shoal.cli.responses import revocation
 
 PEERS = "/v1/peers"
 MEMBERS = "/v1/cluster/members"
@@ -22,11 +23,6 @@ def peer(id: str, member: str, **changes: Any) -> dict[str, Any]:
         "id": id, "name": member, "public_key": "AAAA", "is_local": False, "address": f"127.0.0.1:794{member[-1]}",
         "created_at": "2026-11-21T02:28:23Z",
     } | changes  # fmt: skip
-
-
-def revocation(id: str, revoked: bool = True, version: int = 1_763_000_001_234, issuer: str = ID_1) -> dict[str, Any]:
-    """Return a revocation as in the agent's answer."""
-    return {"id": id, "revoked": revoked, "version": version, "issuer": issuer, "at": "2025-11-13T02:13:21.234Z"}
 
 
 # --- listing ----------------------------------------------------------------------------------------

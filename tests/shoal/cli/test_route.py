@@ -2,15 +2,14 @@
 
 import ast
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from shoal.api.facade.errors import CannotDeleteLocal
 from shoal.api.http.errors import as_problem
 from shoal.cli.session import name_commands
+from tests.support import ROOT
 
-ROOT = Path(__file__).parents[3]
 SPEAKING = ("api/native", "api/peers", "api/facade")
 """The source of all answers to commands."""
 

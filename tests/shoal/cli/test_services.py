@@ -8,7 +8,6 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 from select import select
 from time import monotonic
 from typing import Any
@@ -20,28 +19,13 @@ from shoal.cli import output
 from shoal.cli.services import WAIT_S
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, Asked, FakeAgent, Reply
+from tests.shoal.cli.responses import check, instance, service
+from tests.support import ROOT
 
 SERVICES = "GET /v1/cluster/services"
 WEB = "GET /v1/cluster/services/web"
 PATIENCE_S = 60.0
 """For a busy machine; the run takes under a second."""
-
-
-def service(name: str, passing: int = 0, warning: int = 0, critical: int = 0, *tags: str) -> dict[str, Any]:
-    """Return a service as in the agent's answer."""
-    return {"name": name, "tags": list(tags), "instances": passing + warning + critical,
-            "passing": passing, "warning": warning, "critical": critical}  # fmt: skip
-
-
-def check(id: str, status: str, text: str = "") -> dict[str, Any]:
-    """Return a check as in the agent's answer."""
-    return {"id": id, "name": id, "status": status, "notes": "", "output": text, "service_id": "", "kind": "ttl"}
-
-
-def instance(node_id: str, node: str, status: str, *checks: dict[str, Any], **changes: Any) -> dict[str, Any]:
-    """Return an instance as in the agent's answer."""
-    return {"node": node, "node_id": node_id, "address": "10.0.0.1", "port": 80, "id": "web-1", "tags": ["v2"],
-            "meta": {}, "status": status, "checks": list(checks)} | changes  # fmt: skip
 
 
 LISTING = {"index": 7, "services": [service("db", 1), service("web", 2, 0, 1, "v1", "v2"), service("x", 0, 1, 0, "v2")]}
@@ -359,9 +343,7 @@ def test_watch_on_a_terminal_is_drawn_again_until_ctrl_c(agent: FakeAgent, termi
     in_turn(agent, SERVICES, LISTING, {"index": 8, "services": [service("later", 5)]}, Reply(holds=True))
     environ = os.environ | {"SHOAL_HTTP_ADDR": agent.url, "TERM": "xterm", "COLUMNS": "120", "LINES": "40"}
     command = [sys.executable, "-m", "shoal", "services", "--watch", "--token", "t"]
-    process = subprocess.Popen(
-        command, cwd=Path(__file__).parents[3], env=environ, stdout=writing, stderr=writing, start_new_session=True
-    )
+    process = subprocess.Popen(command, cwd=ROOT, env=environ, stdout=writing, stderr=writing, start_new_session=True)
     os.close(writing)
     try:
         text = _read_until(reading, "", r"later.*Ctrl-C")

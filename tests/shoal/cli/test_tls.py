@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.certificate import make_certificate
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import FakeAgent, serve, three_members
+from tests.support.certificate import make_certificate
 
 
 @contextmanager

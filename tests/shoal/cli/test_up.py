@@ -20,8 +20,8 @@ from shoal.up.forked_process import CAN_FORK
 from shoal.up.watch import AgentView, summarize
 from tests.shoal.cli.fake_agent import ID_1, ID_2, member, three_members
 from tests.shoal.cli.fake_node import PATIENCE_S, is_running, wait_for_end
+from tests.support import ROOT
 
-ROOT = Path(__file__).parents[3]
 Start = Callable[..., "Up"]
 
 

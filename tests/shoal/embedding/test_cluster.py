@@ -7,7 +7,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -19,10 +19,10 @@ from shoal.embedding.change import HELD_MAX, Lost, MemberChange, Subscription
 from shoal.embedding.member import Member
 from shoal.node.storage.key_file import write_key_file
 from shoal.ring import Ring
+from tests.shoal.embedding.harness import SOON_S, run, wait_until
 
 pytestmark = pytest.mark.end_to_end
 
-SOON_S = 20.0
 PAUSED_S = 4.0
 """Longer than a suspicion among two lasts in the local profile."""
 
@@ -46,24 +46,6 @@ def seed(make_config: Callable[..., shoal.Config]) -> Iterator[blocking.Cluster]
     """Run a first node."""
     with blocking.Cluster(make_config("seed")) as cluster:
         yield cluster
-
-
-def run(main: Callable[[], Awaitable[None]]) -> None:
-    """Run a test's program on asyncio, for so long at most."""
-
-    async def bounded() -> None:
-        async with asyncio.timeout(2 * SOON_S):
-            await main()
-
-    asyncio.run(bounded())
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    """Wait until a condition holds."""
-    deadline = time.monotonic() + SOON_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def test_asyncio_program_has_the_whole_surface(

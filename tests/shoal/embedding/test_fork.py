@@ -1,16 +1,14 @@
 """Nodes in programs that fork, and in the worker processes of pools."""
 
 import multiprocessing.util
-import os
 import signal
 import socket
 import sqlite3
-import stat
 import subprocess
 import sys
 import tempfile
 import time
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing
 from types import SimpleNamespace
 
 import pytest
@@ -19,11 +17,9 @@ import trio
 import shoal
 from shoal import blocking, kinship
 from shoal.node.storage.key_file import write_key_file
+from tests.shoal.embedding.forking import FORK, SOON_S, child, open_files
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")]
-
-SOON_S = 20.0
-FORK = multiprocessing.get_context("fork")
 
 
 @pytest.fixture
@@ -34,32 +30,6 @@ def config(tmp_path, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     write_key_file(tmp_path / "cluster.key")
     return shoal.Config.local(name="a", bind="127.0.0.1:0", key_file=tmp_path / "cluster.key", data_dir=tmp_path / "a")
-
-
-@contextmanager
-def child(function=lambda: None):
-    """Keep a forked child alive during the block. It then calls a function, which must not raise."""
-    go = FORK.Event()
-    process = FORK.Process(target=lambda: (go.wait(SOON_S), function()))
-    process.start()
-    try:
-        yield
-    finally:
-        go.set()
-        process.join(SOON_S)
-        process.kill()
-    assert process.exitcode == 0
-
-
-def open_files():
-    """Return the device and inode of each descriptor of this process, except pipes and devices."""
-    found = {}
-    for descriptor in map(int, os.listdir("/dev/fd")):  # noqa: PTH208
-        with suppress(OSError):
-            status = os.fstat(descriptor)
-            if not stat.S_ISCHR(status.st_mode) and not stat.S_ISFIFO(status.st_mode):
-                found[descriptor] = (status.st_dev, status.st_ino)
-    return found
 
 
 def wait_until(condition):

@@ -10,8 +10,8 @@ import shoal
 from shoal import aio, blocking
 from shoal.node.events import bus
 from shoal.node.storage.key_file import write_key_file
-from tests.shoal.embedding.test_cluster import SOON_S, run, wait_until
-from tests.shoal.embedding.test_fork import child
+from tests.shoal.embedding.forking import child
+from tests.shoal.embedding.harness import SOON_S, run, wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")]
 

@@ -12,7 +12,7 @@ from shoal.node.events.bus import EventBus
 from shoal.protocol.wire.statement import Statement
 from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, changes, deliver_claim, started
 from tests.protocol.wire.sample import author
-from tests.work import count_lines
+from tests.support.work import count_lines
 
 
 class Viewed:

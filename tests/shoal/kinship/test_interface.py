@@ -3,7 +3,6 @@
 import asyncio
 import json
 import logging
-import os
 import runpy
 import socket
 import sys
@@ -16,19 +15,9 @@ from importlib import import_module
 
 import pytest
 
-PACKAGE = os.environ.get("KINSHIP_PACKAGE", "shoal.kinship")
-kinship = import_module(PACKAGE)
-Config, Cluster, Ring = kinship.Config, kinship.blocking.Cluster, import_module(f"{PACKAGE}.ring").Ring
+from tests.shoal.kinship.harness import KEY, NEW_KEY, PACKAGE, SOON_S, Cluster, Config, Ring, kinship, local
 
 pytestmark = pytest.mark.end_to_end
-
-KEY, NEW_KEY = b"k" * 32, b"n" * 32
-SOON_S = 20.0
-
-
-def local(name, **settings):
-    """Return the configuration of a node on a free loopback port."""
-    return Config.local(**{"name": name, "bind": "127.0.0.1:0", "keys": [KEY], **settings})
 
 
 @pytest.fixture

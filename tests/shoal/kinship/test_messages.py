@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from tests.shoal.kinship.test_interface import SOON_S, Cluster, kinship, local
+from tests.shoal.kinship.harness import SOON_S, Cluster, kinship, local
 
 pytestmark = pytest.mark.end_to_end
 

@@ -13,8 +13,8 @@ from shoal.simulations.run import Run
 from shoal.simulations.scenarios import SCENARIOS
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.effort import long_cases
 from tests.simulations.playbook import status
+from tests.support.effort import long_cases
 
 LONG_AGO_S = 10**9
 PLANS = Path(__file__).parent / "plans"

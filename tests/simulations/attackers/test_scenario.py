@@ -12,7 +12,7 @@ from shoal.simulations.scenarios import SCENARIOS
 from shoal.simulations.scenarios.insiders.forger import LOUD, PACES
 from shoal.simulations.scenarios.insiders.forger import SCENARIO as FORGER
 from shoal.simulations.scenarios.insiders.liar import SCENARIO as LIAR
-from tests.effort import long_cases
+from tests.support.effort import long_cases
 
 
 def carry_out(name: str, seed: int, nodes: int, **options: str) -> Result:

@@ -7,7 +7,7 @@ import pytest
 from shoal.protocol.swim.effects import Effect
 from shoal.simulations.behaviour import KINDS, BehaviourCase, cases, hash_run, read_kept
 from shoal.simulations.scenarios import SCENARIOS
-from tests.effort import long_cases
+from tests.support.effort import long_cases
 
 EXPENSIVE = ("crowd", "event_flood", "flip_flop", "forger", "liar", "user_events")
 

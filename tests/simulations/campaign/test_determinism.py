@@ -4,16 +4,14 @@ import os
 import subprocess
 import sys
 from hashlib import blake2b
-from pathlib import Path
 
 import pytest
 
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.effort import long_cases
-
-ROOT = Path(__file__).parents[3]
+from tests.support import ROOT
+from tests.support.effort import long_cases
 
 
 def trace(seed: int) -> str:

@@ -7,7 +7,7 @@ from shoal.simulations.faults import Crash, Cut, Lose, Pause, Retag
 from shoal.simulations.plan import Plan, Planned
 from shoal.simulations.result import Violation
 from shoal.simulations.shrink import SHORTEST_S, Shrinker, describe, kind_of, shrink
-from tests.effort import examples
+from tests.support.effort import examples
 
 PLAN = Plan(
     scenario="invented",

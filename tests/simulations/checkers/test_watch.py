@@ -8,9 +8,9 @@ from shoal.simulations.faults.attack import Attack
 from shoal.simulations.run import Run
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.effort import long_cases
 from tests.simulations.checkers.checker_harness import CheckerHarness
 from tests.simulations.checkers.trouble import TROUBLE
+from tests.support.effort import long_cases
 
 LAWS = {checker.name for checker in ALL_CHECKERS}
 

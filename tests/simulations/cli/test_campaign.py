@@ -19,8 +19,8 @@ from shoal.simulations.machine import this_machine
 from shoal.simulations.plan import decode_plan
 from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.cli.invocation import break_engine, invoke
+from tests.support import ROOT
 
-ROOT = Path(__file__).resolve().parents[3]
 COMMAND = re.compile(r"^    python -m shoal.simulations (run .*)$", re.MULTILINE)
 DEADLINE_S = 60.0
 

@@ -11,8 +11,7 @@ import pytest
 from shoal.simulations.plan import decode_plan, encode_plan
 from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.cli.invocation import break_engine, digest, invoke, replayed
-
-ROOT = Path(__file__).resolve().parents[3]
+from tests.support import ROOT
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from shoal.simulations.experiments.lifeguard_experiment import (
     run_cell,
     thin_ladder,
 )
-from tests.effort import long_cases
+from tests.support.effort import long_cases
 
 NODES = 16
 HARD = Cell(6, 8_192, 16)

@@ -3,7 +3,6 @@
 import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -13,9 +12,9 @@ from shoal.simulations.faults import Lose
 from shoal.simulations.plan import decode_plan, encode_plan
 from shoal.simulations.run import Run, profile_settings
 from shoal.simulations.scenarios import SCENARIOS
-from tests.effort import long_except
+from tests.support import ROOT
+from tests.support.effort import long_except
 
-ROOT = Path(__file__).resolve().parents[3]
 OWN = sorted(set(SCENARIOS) - {"liar", "forger"})
 EVERYTHING = """
 import msgspec

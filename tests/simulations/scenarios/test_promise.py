@@ -11,8 +11,8 @@ from shoal.simulations.campaign import Trial, run_trial
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.run import Run
 from shoal.simulations.scenarios import SCENARIOS
-from tests.effort import long_cases
 from tests.simulations.scenarios.finished import carry_out
+from tests.support.effort import long_cases
 
 EXPENSIVE = ("crowd", "event_flood", "forger", "liar")
 NODES_MAX = 12

@@ -4,14 +4,12 @@ import os
 import subprocess
 import sys
 from hashlib import blake2b
-from pathlib import Path
 
 import pytest
 
-from tests.effort import long_cases
 from tests.simulations.world.sealed_cluster import sealed_world
-
-ROOT = Path(__file__).parents[3]
+from tests.support import ROOT
+from tests.support.effort import long_cases
 
 
 def trace(seed: int) -> str:

@@ -8,11 +8,10 @@ import pytest
 
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
+from tests.api.consul.agent.paths import PATHS, REGISTER
 from tests.api.http_client import ADMIN, fetch_consul
 from tests.api.memory_node import ADMIN_ID, ADMIN_TOKEN, MemoryNode
 from tests.api.observe import definitions, snapshot
-
-REGISTER = "/v1/agent/service/register"
 
 PAGE_BODY = {
     "ID": "redis1",
@@ -252,19 +251,6 @@ async def test_register_keeps_the_id_of_its_token(acl: bool) -> None:
     for path in ("agent/services", "agent/checks", "agent/service/w", "catalog/node/n1", "health/node/n1"):
         answer = await fetch_consul(view, "GET", f"/v1/{path}", headers=ADMIN, acl=acl)
         assert ADMIN_ID not in answer.text
-
-
-PATHS = [
-    ("app%23127.0.0.1%233000", "app#127.0.0.1#3000"),
-    ("a%2Fb", "a/b"),
-    ("a/b", "a/b"),
-    ("%2Fa%2F%2F", "/a//"),
-    ("a%20b%3Fc%25", "a b?c%"),
-    ("%C3%A9%0A", "\u00e9\n"),
-    ("a%2520b", "a%20b"),
-    ("x+y", "x+y"),
-]
-"""Ids as clients write them into a path, and as they are."""
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.api.consul.agent.test_service import REGISTER
+from tests.api.consul.agent.paths import REGISTER
 from tests.api.http_client import fetch_consul
 from tests.api.memory_node import MemoryNode
 

@@ -18,8 +18,8 @@ from shoal.api.http.server.connection import CHUNKS_PER_ITERATION, _Exchange
 from shoal.protocol.address import Address
 from tests.api.http_client import RawClient, make_app, make_consul_app, serving
 from tests.api.memory_node import MemoryNode
-from tests.certificate import make_certificate
-from tests.rounds import RoundCounter, counting_rounds
+from tests.support.certificate import make_certificate
+from tests.support.rounds import RoundCounter, counting_rounds
 
 CLIENTS = 24
 WAIT_S = 60.0

@@ -17,10 +17,10 @@ from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, load_tls,
 from shoal.api.http.server.transport import SEND_S
 from shoal.api.http.validation import BODY_SIZE_MAX
 from shoal.protocol.address import Address
-from tests.api.http.test_pipeline import SlowWrites
+from tests.api.http.slow_writes import SlowWrites
 from tests.api.http_client import HttpResponse, make_app, make_consul_app, serving
 from tests.api.memory_node import ADMIN_TOKEN, MemoryNode
-from tests.certificate import Authority
+from tests.support.certificate import Authority
 
 pytestmark = pytest.mark.parametrize("http_server", ["hypercorn"], indirect=True)
 

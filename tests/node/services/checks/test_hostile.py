@@ -14,7 +14,7 @@ from shoal.node.services.checks.http import TARGET_SIZE_MAX, _clean_host, check_
 from shoal.node.services.checks.runner import perform
 from shoal.node.services.checks.url import Url
 from tests.node.services.checks.sample import answer_with, definition, serving
-from tests.rounds import counting_rounds
+from tests.support.rounds import counting_rounds
 
 LONG = 1 << 20
 CHECKS = 16

@@ -7,7 +7,7 @@ import trio
 from trio.testing import memory_stream_pair
 
 from shoal.node.services.checks.http_client import HttpClient, encode_request
-from tests.rounds import counting_rounds
+from tests.support.rounds import counting_rounds
 
 CHECKS, CHUNKS = 8, 50
 

@@ -10,7 +10,7 @@ from shoal.node.services.checks.grpc import check_grpc
 from shoal.node.services.checks.http import check_http
 from shoal.node.services.checks.proxy import find_proxy
 from shoal.protocol.catalog.check import CheckStatus
-from tests.node.services.checks import test_grpc
+from tests.node.services.checks import grpc_server
 from tests.node.services.checks.sample import Server, answer_with, definition, read_request, serving
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nup"
@@ -112,7 +112,7 @@ async def test_grpc_is_tunneled(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def tunnel(stream: trio.abc.Stream, head: bytes) -> None:
         await stream.send_all(ESTABLISHED)
-        await test_grpc.Server(test_grpc.HEAD, test_grpc.SERVING, test_grpc.OK).serve(stream)
+        await grpc_server.Server(grpc_server.HEAD, grpc_server.SERVING, grpc_server.OK).serve(stream)
 
     async with serving(tunnel) as proxy:
         monkeypatch.setenv("HTTPS_PROXY", proxy.url())
@@ -131,7 +131,7 @@ async def test_socks_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
         await read_request(stream, service)
         await stream.send_all(OK)
 
-    async with test_grpc.serving(socks) as port:
+    async with grpc_server.serving(socks) as port:
         monkeypatch.setenv("HTTP_PROXY", f"socks5://u:pw@127.0.0.1:{port}")
         assert (await check_http(definition(http="http://web.test/health"))).status is CheckStatus.PASSING
     assert received == [b"\5\2\0\2", b"\1\1u\2pw", b"\5\1\0\3\x08web.test\0\x50"]

@@ -11,11 +11,11 @@ from shoal.protocol.swim.detector.suspicion import Suspicion, suspicion_shortest
 from shoal.protocol.swim.effects import Dial, Effect, Send, StreamClose
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.wire.message import Ack, Nack, Ping, PingReq
+from shoal.protocol.wire.message import Ack, Nack, Ping
 from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, deliver_message, only, started, status
-from tests.protocol.wire.sample import Author, author
+from tests.protocol.swim.detector.effects import CROWD, pings, requests, verdict_at
+from tests.protocol.wire.sample import author
 
-CROWD = [author(number) for number in range(10, 18)]
 SHORTEST_S = suspicion_shortest_s(4, 10, 1.0)
 GONE_S = 2.2
 
@@ -29,16 +29,6 @@ def accused(*, accusers: int = 3, final_probe: bool = False, **settings) -> tupl
     for who in CROWD[:accusers]:
         effects += deliver_claim(engine, 0.0, who.accuse(SUBJECT.id, FIRST), sender=who)
     return engine, effects
-
-
-def pings(effects: list[Effect], to: Author = SUBJECT) -> list[Ping]:
-    """Return the pings to one member."""
-    return [m for s in only(Send, effects) if s.to == to.id for m in s.packet.messages if isinstance(m, Ping)]
-
-
-def requests(effects: list[Effect]) -> dict[bytes, PingReq]:
-    """Return the ping requests, by relay."""
-    return {s.to: m for s in only(Send, effects) for m in s.packet.messages if isinstance(m, PingReq)}
 
 
 def nack_all(engine: Engine, now: float, effects: list[Effect]) -> None:
@@ -67,15 +57,6 @@ def run_corroboration(engine: Engine, *, nacks: bool, refused: bool) -> None:
     assert requests(effects)
     if nacks:
         nack_all(engine, now, effects)
-
-
-def verdict_at(engine: Engine) -> float:
-    """Run the timers until the subject is declared failed, and return when that was."""
-    while status(engine) is not Status.FAILED:
-        now = engine.next_deadline()
-        assert now < 100
-        engine.handle_timer(now)
-    return now
 
 
 def test_corroboration_pings_the_suspect_with_the_accusation() -> None:

@@ -18,7 +18,7 @@ from shoal.protocol.ulid import MemberId, compose_ulid
 from shoal.protocol.wire.message import Ack, Nack
 from shoal.protocol.wire.statement import CAN_WATCH, CAPABILITIES
 from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, deliver_message, only, started, status
-from tests.protocol.swim.detector.test_corroboration import CROWD, pings, requests, verdict_at
+from tests.protocol.swim.detector.effects import CROWD, pings, requests, verdict_at
 from tests.protocol.wire.sample import Author, author
 
 SECOND, THIRD = CROWD[:2]

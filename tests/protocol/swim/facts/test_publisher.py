@@ -12,10 +12,10 @@ from shoal.protocol.swim.facts.store import FactOutcome, Facts
 from shoal.protocol.swim.members.view_hash import ViewHash
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX, FACT_SIZE_MAX, WATERMARK_KEY, Fact
 from shoal.protocol.wire.message import Claim, Packet
-from tests.effort import examples
 from tests.protocol.swim.bench import ME, PEER, advance, deliver_claim, only, started, statements_to
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import author
+from tests.support.effort import examples
 
 T = 1_700_000_000_000
 """Unix time, in ms, of the first facts."""

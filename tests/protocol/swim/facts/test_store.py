@@ -11,9 +11,9 @@ from shoal.protocol.swim.facts.store import FactOutcome, Facts
 from shoal.protocol.swim.members.view_hash import ViewHash
 from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, fact_id
 from shoal.protocol.wire.message import Summary, Topic
-from tests.effort import examples
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import Author, author
+from tests.support.effort import examples
 
 ONE, OTHER = author(1), author(2)
 ALL_BUCKETS = bytes(range(256))

@@ -10,7 +10,7 @@ from shoal.protocol.swim.members import address_book
 from shoal.protocol.swim.members.address_book import AddressBook
 from shoal.protocol.ulid import MemberId
 from tests.protocol.wire.sample import author
-from tests.work import count_lines
+from tests.support.work import count_lines
 
 
 def contact(id: MemberId) -> Contact:

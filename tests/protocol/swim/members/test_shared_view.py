@@ -18,7 +18,6 @@ from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Packet, Ping
 from shoal.protocol.wire.statement import Process, Record
-from tests.effort import examples
 from tests.protocol.swim.bench import (
     ACCUSER,
     FIRST,
@@ -37,8 +36,9 @@ from tests.protocol.swim.bench import (
     statements_to,
     status,
 )
-from tests.protocol.swim.test_engine_fuzz import PEOPLE, some_claims
+from tests.protocol.swim.strategies import PEOPLE, some_claims
 from tests.protocol.wire.sample import Author, author
+from tests.support.effort import examples
 
 LAN = Settings.lan(final_probe=False, corroborate=False)
 MANY = [author(index) for index in range(1, 41)]

@@ -2,7 +2,6 @@
 
 import tracemalloc
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 
 import pytest
 
@@ -18,7 +17,6 @@ from shoal.protocol.wire.message import (
     Claim,
     Join,
     KeyringOffer,
-    Packet,
     StreamMessage,
     StreamPing,
     Summary,
@@ -31,55 +29,12 @@ from shoal.protocol.wire.message import (
     Topic,
 )
 from shoal.protocol.wire.statement import Statement
-from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from shoal.protocol.wire.sync import CLAIMS_MAX, SUMMARIES_MAX
-from tests.protocol.swim.bench import ACCUSER, ME, PEER, SUBJECT, exchange_messages, only, started
-from tests.protocol.wire.sample import author, open_any
+from tests.protocol.swim.bench import ACCUSER, ME, PEER, SUBJECT, only
+from tests.protocol.swim.sync.conversation import exchange, packet, pair, sync
+from tests.protocol.wire.sample import author
 
 ALL = bytes(range(256))
-
-
-def packet(*statements: Statement, age_s: int = 0) -> Packet:
-    """Return a packet with the statements as claims."""
-    return Packet((), tuple(Claim(statement, age_s) for statement in statements))
-
-
-@dataclass
-class Conversation:
-    """The messages of both sides of a sync, and their size in bytes."""
-
-    messages: list[StreamMessage] = field(default_factory=list)
-    size: int = 0
-
-
-def exchange(engine: Engine, peer: Engine, stage: SyncStage) -> PushPullSync:
-    """Return one side of a sync."""
-    return PushPullSync(engine.context, peer.context.own_id, engine.updates, engine.keys, stage)
-
-
-def sync(one: Engine, other: Engine, *, now: float = 0.0) -> Conversation:
-    """Run a sync with every message encoded and decoded; both sides must end it."""
-    initiator, responder = exchange(one, other, SyncStage.ANSWER), exchange(other, one, SyncStage.ROOT)
-    conversation = Conversation()
-
-    def carry(message: StreamMessage) -> StreamMessage:
-        data = encode_stream_message(message)
-        conversation.size += len(data)
-        return decode_stream_message(data, open_any)
-
-    conversation.messages = exchange_messages(initiator, responder, now, carry)
-    assert initiator.is_done
-    assert responder.is_done
-    return conversation
-
-
-def pair(*known: Statement) -> tuple[Engine, Engine]:
-    """Return two engines that list each other, and merged some statements."""
-    one, other = started(ME, None, *known), started(PEER, None, *known)
-    one.handle_packet(0.0, PEER.id, packet(other.local.record))
-    other.handle_packet(0.0, ME.id, packet(one.local.record))
-    assert one.membership.hash.digest == other.membership.hash.digest
-    return one, other
 
 
 def number_id(number: int) -> MemberId:

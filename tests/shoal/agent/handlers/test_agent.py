@@ -9,7 +9,7 @@ import trio
 from shoal.agent.handler_loader import Handlers
 from shoal.api.facade import Facade
 from shoal.protocol.error import InvalidRequest
-from tests.shoal.agent.test_reload import reloading
+from tests.shoal.agent.reload_harness import reloading
 
 HANDLER = "[[handler]]\nname='a'\nevents=['user', 'member-join']\nscript='(echo {}; cat) >> out'\n"
 

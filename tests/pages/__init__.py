@@ -1,1 +1,0 @@
-"""What makes and checks the pages of docs/: generated pages, pictures, messages, and the site."""

@@ -1,0 +1,25 @@
+"""Helpers for tests of embedded nodes."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+
+SOON_S = 20.0
+
+
+def run(main: Callable[[], Awaitable[None]]) -> None:
+    """Run a test's program on asyncio, for so long at most."""
+
+    async def bounded() -> None:
+        async with asyncio.timeout(2 * SOON_S):
+            await main()
+
+    asyncio.run(bounded())
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    """Wait until a condition holds."""
+    deadline = time.monotonic() + SOON_S
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)

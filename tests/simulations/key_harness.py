@@ -1,0 +1,24 @@
+"""A settled cluster for attacks on the keyring."""
+
+from shoal.protocol.ulid import MemberId
+from shoal.simulations.world import Node, World
+from shoal.simulations.world.sealed_transport import SealedTransport
+from tests.simulations.world.sealed_cluster import sealed_cluster
+
+SETTLED_S = 70.0
+"""By then all know each other for a minute."""
+Cluster = tuple[World, SealedTransport, list[Node]]
+
+
+def settled(size: int, seed: int = 1) -> Cluster:
+    """Return a cluster in which all know each other."""
+    world, transport, nodes = sealed_cluster(size, seed)
+    world.run(SETTLED_S)
+    return world, transport, nodes
+
+
+def dial_sync(world: World, node: Node, target: MemberId) -> None:
+    """Begin a sync at once, though the node may have done so a moment ago."""
+    node.engine.streams.limiter._last_at = float("-inf")
+    node.engine.streams.dial_sync(node.now(world.now), target)
+    world.perform(node, "dial", node.engine.context.drain())

@@ -1,0 +1,1 @@
+"""Generators for the pages and pictures in docs/, and the hooks that build the site."""

@@ -1,0 +1,50 @@
+"""Generate the documentation tables that mirror tables in the code.
+
+Run `python -m tools.pages.drawings` to update the text between each `<!-- drawn: NAME -->` and `<!-- end -->` marker.
+"""
+
+import re
+from collections.abc import Callable
+
+from shoal.simulations.checkers import ALL_CHECKERS, Checker
+from shoal.simulations.checkers.false_positives import FalsePositives
+from tests.protocol.swim.bench import ME, started
+from tests.support import ROOT
+
+PAGES = (ROOT / "ARCHITECTURE.md", ROOT / "docs/simulations.md")
+BLOCK = re.compile(r"(?<=<!-- drawn: )(\w+)( -->\n).*?(?=<!-- end -->)", re.DOTALL)
+
+
+def draw_reactions() -> str:
+    """Return the table of member events and their handlers."""
+    rows = ["| Event | Published when | Handlers, in order |", "|---|---|---|"]
+    for event, chosen in started(ME).reactions.items():
+        names = ", ".join(f"`{reaction.__qualname__.lstrip('_')}`" for reaction in chosen)
+        rows.append(f"| {event.name} | {event.value} | {names} |")
+    return "\n".join(rows) + "\n"
+
+
+def draw_laws() -> str:
+    """Return the table of the invariants that the simulator checks in every run."""
+    checkers: list[type[Checker]] = [*ALL_CHECKERS, FalsePositives]
+    laws = [(checker.name, (checker.__doc__ or "").partition("\n")[0]) for checker in checkers]
+    laws.append(("convergence", "After the last fault ends, all running members agree before a deadline."))
+    return "".join(["| Name | Invariant |\n|---|---|\n", *(f"| {name} | {law} |\n" for name, law in laws)])
+
+
+DRAWINGS: dict[str, Callable[[], str]] = {"reactions": draw_reactions, "laws": draw_laws}
+
+
+def redraw(page: str) -> str:
+    """Return the page with its generated tables updated."""
+    return BLOCK.sub(lambda block: f"{block[1]}{block[2]}{DRAWINGS[block[1]]()}", page)
+
+
+def main() -> None:
+    """Update the pages in place."""
+    for page in PAGES:
+        page.write_text(redraw(page.read_text()))
+
+
+if __name__ == "__main__":
+    main()
