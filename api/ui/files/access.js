@@ -9,7 +9,7 @@ export class AccessView {
   #changes;
   #logIn;
 
-  /** `logIn` asks for a token, and returns once there is one. */
+  /** `logIn` prompts for a token and resolves when the prompt closes. */
   constructor(place, cluster, changes, logIn) {
     this.#place = place;
     this.#cluster = cluster;

@@ -1,13 +1,13 @@
-// Requests to this node. The token stays in this module's memory, and goes out as a header alone.
+// Requests to this node. The token is kept only in memory and is sent only in a header.
 
 let token = "";
 
-/** Use another token from now on. */
+/** Set the token for subsequent requests. */
 export function useToken(text) {
   token = text.trim();
 }
 
-/** Exchange the code in the page's address, which `shoal ui` made, for a token; the address keeps none of it. */
+/** Exchange the sign-in code that `shoal ui` put in the URL for a token, and remove the code from the URL. */
 export async function useCode() {
   const code = new URLSearchParams(location.hash.slice(1)).get("code");
   if (!code) return;
@@ -16,8 +16,8 @@ export async function useCode() {
 }
 
 export class Refused extends Error {
-  constructor(status, sentence) {
-    super(sentence);
+  constructor(status, message) {
+    super(message);
     this.status = status;
   }
   /** Whether another token could help. */
@@ -31,26 +31,26 @@ async function send(path, options = {}) {
   const answer = await fetch(path, { ...options, headers, cache: "no-store", credentials: "omit" });
   if (answer.ok) return answer;
   const text = await answer.text();
-  let sentence = text;
+  let message = text;
   try {
-    sentence = JSON.parse(text).error ?? text;
+    message = JSON.parse(text).error ?? text;
   } catch {
-    // it is a sentence already
+    // the body is plain text
   }
-  throw new Refused(answer.status, sentence || `the node responded with status ${answer.status}`);
+  throw new Refused(answer.status, message || `the node responded with status ${answer.status}`);
 }
 
-/** Fetch JSON; a Refused has the node's sentence. */
+/** Fetch JSON. Throws `Refused` with the node's error message. */
 export async function read(path) {
   return (await send(path)).json();
 }
 
-/** Change something; a Refused has the node's sentence. */
+/** Send a write request. Throws `Refused` with the node's error message. */
 export async function change(method, path, body) {
   return (await send(path, { method, body: JSON.stringify(body) })).json();
 }
 
-/** Follow the events of some kinds after an index for as long as the stream lasts; `seen` gets each kind and its data. */
+/** Stream events of the given kinds after `index`, calling `seen(kind, data)` for each, until the stream ends. */
 export async function follow(index, kinds, seen, signal) {
   const answer = await send(`/v1/cluster/events?index=${index}&kind=${kinds}`, { signal });
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();

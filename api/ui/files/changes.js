@@ -1,4 +1,4 @@
-// Changes from the page: each says what it does, and is made once its name was typed, with an administrator's token.
+// Confirmation dialogs for admin actions. Each explains its effect, and requires a typed name and an admin token.
 
 import { make } from "./dom.js";
 
@@ -6,13 +6,13 @@ export class Changes {
   #dialog;
   #logIn;
 
-  /** `logIn` asks for a token, and returns once there is one. */
+  /** `logIn` prompts for a token and resolves when the prompt closes. */
   constructor(dialog, logIn) {
     this.#dialog = dialog;
     this.#logIn = logIn;
   }
 
-  /** Make a button that offers a change: its title, its effect, the name to type, and `run`, which makes it. */
+  /** Create a button for an action, given its `title`, its `effect`, the `name` to type, and a `run` callback. */
   offer(change) {
     return make("button", { class: "offer", onclick: () => this.#ask(change) }, `${change.title}…`);
   }
@@ -26,7 +26,7 @@ export class Changes {
     const submit = async (event) => {
       event.preventDefault();
       if (typed.value.trim() !== name) return;
-      confirm.disabled = typed.disabled = true; // a second Enter would make the change again
+      confirm.disabled = typed.disabled = true; // prevent a double submit
       failure.textContent = "";
       try {
         await this.#run(() => run(why?.value ?? ""));

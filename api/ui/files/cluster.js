@@ -1,18 +1,18 @@
-// What the page knows of the cluster: the list of members, and the events since then.
+// The dashboard's model of the cluster: the member list, kept up to date by the event stream.
 
 import { follow, read } from "./api.js";
 import { readTime } from "./dom.js";
 
 const RETRY_MS = 2000;
 const LIST_PAUSE_MS = 1000;
-/** Round trips and agreement change without events; a list of ten thousand is four megabytes. */
+/** Round-trip times and the in-sync count change without events, so poll for them. 10,000 members take 4 MB. */
 const REFRESH_MS = 10000;
 const REFRESH_LARGE_MS = 60000;
 const LARGE = 500;
-/** At most so many paints a second, however many events come. */
+/** The maximum redraw rate, regardless of the event rate. */
 const PAINTS_PER_SECOND = 4;
 const HOUR_S = 3600;
-/** Events kept for the timeline: a large cluster that starts makes one for each member. */
+/** Events retained for the timeline. Starting a large cluster produces one per member. */
 const EVENTS_MAX = 20000;
 /** The latest user events, which the timeline marks and lists. */
 const USER_EVENTS_MAX = 200;
@@ -35,12 +35,12 @@ export class Cluster extends EventTarget {
   #refreshTimer = 0;
   #closing = new AbortController();
 
-  /** The end of the cluster's id, as people write it. */
+  /** The short form of the cluster ID: its last six characters. */
   get shortId() {
     return this.about.cluster_id?.slice(-6).toLowerCase();
   }
 
-  /** Read the list, and follow the events for ever. */
+  /** Fetch the member list, then follow the event stream, reconnecting as needed. */
   async run() {
     await this.list();
     addEventListener("pagehide", () => this.#closing.abort());
@@ -71,13 +71,13 @@ export class Cluster extends EventTarget {
     }
   }
 
-  /** Read the whole list again. */
+  /** Fetch the full member list. */
   async list() {
     const { members, ...about } = await read("/v1/cluster/members");
     this.about = about;
     for (const member of members) member.since = readTime(member.changed_at);
     this.members = new Map(members.map((member) => [member.id, member]));
-    for (const event of this.events) if (event.index > about.index) this.#apply(event); // it was on its way
+    for (const event of this.events) if (event.index > about.index) this.#apply(event); // newer than the list
     this.#changed();
     clearTimeout(this.#refreshTimer);
     const pause = this.members.size > LARGE ? REFRESH_LARGE_MS : REFRESH_MS;
@@ -114,7 +114,7 @@ export class Cluster extends EventTarget {
     this.#changed();
   }
 
-  /** Change the member that an event is about, and return it. */
+  /** Apply an event to its member, and return the member. */
   #apply(event) {
     const member = this.members.get(event.id);
     if (event.status === null) this.members.delete(event.id);

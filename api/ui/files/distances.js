@@ -12,7 +12,7 @@ const GRID_MAX_PX = 140;
 /** The smallest extent that the map zooms in to. */
 const EXTENT_MIN_S = 1e-5;
 const COLORS = ["#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#8a7a00", "#7a7a7a"];
-/** More points hide each other. */
+/** Beyond this many, points hide each other. */
 const POINTS_MAX = 1000;
 const LABELS_MAX = 60;
 const CHARACTER_PX = 7;
@@ -142,10 +142,10 @@ function plane(members, width, height) {
   return { points, scale };
 }
 
-/** Project coordinates on their two widest directions: classical scaling, as the distances are those of a plane space. */
+/** Project coordinates onto their two principal axes. For Euclidean distances, this is classical multidimensional scaling. */
 function project(members) {
   const origin = members.find((member) => member.coordinate).coordinate.vec.map(() => 0);
-  const vectors = members.map((member) => member.coordinate?.vec ?? origin); // who never published stands at the origin
+  const vectors = members.map((member) => member.coordinate?.vec ?? origin); // the origin if none was published
   const mean = vectors[0].map((_, axis) => vectors.reduce((sum, vector) => sum + vector[axis], 0) / vectors.length);
   const centered = vectors.map((vector) => vector.map((value, axis) => value - mean[axis]));
   const first = widest(centered);
@@ -155,7 +155,7 @@ function project(members) {
   return centered.map((vector) => [dot(vector, first), dot(vector, second)]);
 }
 
-/** Return the direction in which vectors differ most (power iteration, from the same start each time, so it is stable). */
+/** Return the direction of greatest variance. Power iteration starts from a fixed vector, so the result is stable. */
 function widest(vectors) {
   let direction = vectors[0].map((_, axis) => 1 / (axis + 1));
   for (let turn = 0; turn < 60; turn += 1) {

@@ -1,11 +1,11 @@
-// Elements from data. Text is always set as text: names and tags are other people's.
+// DOM helpers. Strings are always inserted as text nodes, because names and tags are untrusted.
 
-/** Make an element: attributes and listeners (`onclick`), then children, which are elements or text. */
+/** Create an element with attributes, listeners (such as `onclick`) and children, which are elements or text. */
 export function make(name, attributes = {}, ...children) {
   return fill(document.createElement(name), attributes, children);
 }
 
-/** Make an element of an SVG. */
+/** Create an SVG element. */
 export function draw(name, attributes = {}, ...children) {
   return fill(document.createElementNS("http://www.w3.org/2000/svg", name), attributes, children);
 }
@@ -51,7 +51,7 @@ export function chips(texts) {
   return make("div", { class: "chips" }, texts.map((text) => make("span", { class: "chip", title: text }, text)));
 }
 
-/** Make a table that is as large as its rows. */
+/** Create a table that is sized to its content. */
 export function table(headings, rows) {
   return make(
     "table", { class: "plain" },
@@ -75,7 +75,7 @@ export function terms(pairs) {
     .map(([term, value]) => make("div", {}, make("dt", {}, term), make("dd", {}, value)));
 }
 
-/** Return the unix seconds of a time in an answer. */
+/** Parse a timestamp from the API into Unix seconds. */
 export function readTime(moment) {
   return Date.parse(moment) / 1000;
 }
@@ -90,7 +90,7 @@ export function ago(unixSeconds) {
   return `${Math.floor(seconds)} s`;
 }
 
-/** Return a round trip for people. */
+/** Format a round-trip time in milliseconds. */
 export function roundTrip(seconds) {
   if (seconds === null || seconds === undefined) return "-";
   return seconds < 0.01 ? `${(seconds * 1000).toFixed(2)} ms` : `${(seconds * 1000).toFixed(0)} ms`;

@@ -25,7 +25,7 @@ const SERVICE_EVENTS = {
 /** The node check that mirrors a member's status. It gets no lane or row, since the member has its own. */
 const MEMBER_CHECK = "serfHealth";
 
-/** Describe events for people, oldest first. */
+/** Describe events for display, oldest first. */
 export function describeAll(events) {
   const names = new Map();
   return events.toSorted((one, other) => one.index - other.index).map((event) => {

@@ -137,7 +137,7 @@ cluster.addEventListener("live", ({ detail }) => {
   place("live").className = detail === "live" ? "is-live" : "is-broken";
 });
 
-/** Ask for a token, and use it from now on. */
+/** Prompt for a token, and use it for subsequent requests. */
 async function logIn(why) {
   place("login-why").textContent = why;
   place("login").returnValue = "";

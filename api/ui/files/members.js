@@ -1,13 +1,13 @@
-// The table of members. Only the rows in sight are in the page, so ten thousand scroll as smoothly as ten.
+// The member table. Only visible rows are in the DOM, so ten thousand members scroll as smoothly as ten.
 
 import { HEALTH } from "./checks.js";
 import { ago, badge, byName, counted, make, roundTrip, statusMark } from "./dom.js";
 import { param, setParams } from "./location.js";
 
 const ROW_HEIGHT = 38;
-/** Rows made above and below those in sight, so that a quick scroll shows no gap. */
+/** Extra rows rendered above and below the viewport, so that fast scrolling shows no gap. */
 const SPARE = 8;
-/** Trouble first. */
+/** Unhealthy members sort first. */
 const RANK = { failed: 0, suspect: 1, alive: 2, left: 3 };
 const DEFAULT_SORT = "status";
 
@@ -39,7 +39,7 @@ function tagText(member) {
   return Object.entries({ dc: member.datacenter, ...member.tags }).map(([key, value]) => `${key}=${value}`).join(" ");
 }
 
-/** Return whether a member fits all words of the filter: `text`, `key=text` or `key!=text`. */
+/** Return whether a member matches every term of the filter: `text`, `key=text` or `key!=text`. */
 export function fits(member, words) {
   return words.every((word) => {
     const [, key, not, wanted] = word.match(/^([\w.-]+)(!?)=(.*)$/) ?? [];

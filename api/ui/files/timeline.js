@@ -15,7 +15,7 @@ const LANES_MAX = 200;
 const ROWS_MAX = 200;
 const LANE_PX = 26;
 const TICK_SPACING_PX = 76;
-/** The share of the chart's width that the tracks get at least; the names take the rest. */
+/** The minimum share of the chart's width for the tracks; the names take the rest. */
 const TRACK_SHARE = 0.68;
 /** Keeps a suspicion of half a second visible in a range of an hour. */
 const BAR_PERCENT_MIN = 0.4;
