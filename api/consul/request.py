@@ -128,7 +128,7 @@ def _read_fields(body: bytes) -> Fields:
     if value is None:
         value = {}
     if not isinstance(value, dict):
-        raise Undecoded(f"the body is {kind_of(value)}, and this route reads an object")
+        raise Undecoded(f"the body must be an object, not {kind_of(value)}")
     return Fields(value)
 
 

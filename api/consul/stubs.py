@@ -32,30 +32,29 @@ from shoal.protocol.escape import escape
 
 CONNECT_OFF: Final = "Connect must be enabled in order to use this endpoint"
 NO_KV: Final = (
-    "there is no key-value store here: what belongs to a service goes into its Meta, with "
-    "PUT /v1/agent/service/register, and what belongs to a node into its tags, with PUT /v1/cluster/tags"
+    "Shoal has no key-value store: put service data in the service's Meta (PUT /v1/agent/service/register), "
+    "and node data in the node's tags (PUT /v1/cluster/tags)"
 )
 NO_TRANSACTIONS: Final = (
-    "there are no transactions here: each service and check is registered at its own node's agent, "
+    "Shoal has no transactions: register each service and check on its own node's agent, with PUT "
     "with PUT /v1/agent/service/register and /v1/agent/check/register"
 )
 NO_SESSIONS: Final = (
-    "there are no sessions or locks here: a check with a TTL, registered with PUT /v1/agent/check/register, "
-    "shows whether its owner lives"
+    "Shoal has no sessions or locks: "
+    "to track whether a process is alive, register a TTL check with PUT /v1/agent/check/register"
 )
 NO_QUERIES: Final = (
-    "there are no prepared queries here: GET /v1/health/service/<name>?passing&near=_agent lists what is well, "
-    "the nearest first"
+    "Shoal has no prepared queries: "
+    "GET /v1/health/service/<name>?passing&near=_agent lists the healthy instances, nearest first"
 )
 NO_CONFIG: Final = (
-    "there is no central configuration here, nor a service mesh: a service carries its own Meta and Weights, "
-    "with PUT /v1/agent/service/register"
+    "Shoal has no central configuration or service mesh: "
+    "set each service's Meta and Weights with PUT /v1/agent/service/register"
 )
-NO_CONFIG_ENTRY: Final = "there is no central configuration here, so there is nothing to delete"
-NO_INTENTIONS: Final = "there is no service mesh here, and so no intentions: nothing would heed them"
+NO_CONFIG_ENTRY: Final = "Shoal has no central configuration, so there is nothing to delete"
+NO_INTENTIONS: Final = "Shoal has no service mesh, so it cannot enforce intentions"
 NO_POLICIES: Final = (
-    "there are no policies and roles here: "
-    "tokens are made, listed and revoked at /v1/cluster/tokens, by an admin's token"
+    "Shoal has no ACL policies or roles: use an admin token to create, list and revoke tokens at /v1/cluster/tokens"
 )
 
 CONFIG_KINDS: Final = (

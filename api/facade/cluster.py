@@ -63,7 +63,7 @@ class ClusterOperations:
         if scope.cancelled_caught:
             raise TimeoutError(node.unjoined_reason or f"no other member is alive after {timeout_s:g} s")
 
-    async def leave(self, stay: bool, by: str = "its program asked for it") -> None:
+    async def leave(self, stay: bool, by: str = "requested by the application") -> None:
         """Announce a leave and wait for it to spread; unless `stay`, the node then stops. `by` goes to the log."""
         await self._node.leave(stay=stay, why=by)
 

@@ -11,23 +11,23 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid
 
 _TEXTS = {
-    "member-join": "joined, by its own signed record",
-    "member-alive": "refuted the accusation with a higher incarnation",
-    "member-restart": "restarted: a new start of the process, before anybody held it failed",
-    "member-update": "changed its record",
-    "member-suspect": "was accused of not answering",
-    "member-failed": "did not refute in time: this node's own suspicion ran out",
+    "member-join": "joined with a signed record",
+    "member-alive": "refuted the suspicion with a higher incarnation",
+    "member-restart": "restarted before it was declared failed",
+    "member-update": "updated its record",
+    "member-suspect": "was suspected of having failed",
+    "member-failed": "did not refute in time: this node's suspicion timeout expired",
     "member-leave": "left",
-    "member-reap": "was taken off the list",
-    "member-conflict": "bears a name that another live member has",
-    "watch-closed": "was probed because this node's watch connection to it ended",
-    "probe-failed": "did not answer a probe of this node's",
-    "hearsay": "was alive only by the word of a relay: it neither answered this node nor signed a new record",
-    "corroborated": "did not answer this node, which asked it when it received the accusation",
-    "confirmed": "was accused by another member independently",
-    "evicted": "was evicted: once failed it counts as left",
-    "superseded": "lost its name to a newcomer",
-    "refuted": "refuted what was said of it",
+    "member-reap": "was removed from the member list",
+    "member-conflict": "has the same name as another live member",
+    "watch-closed": "was probed because this node's watch connection to it closed",
+    "probe-failed": "did not respond to a probe from this node",
+    "hearsay": "was reported alive only by a relay: it neither responded to this node nor signed a new record",
+    "corroborated": "did not respond when this node probed it to verify the suspicion",
+    "confirmed": "was independently suspected by another member",
+    "evicted": "was evicted: it will be marked as left instead of failed",
+    "superseded": "was replaced by a new member with the same name",
+    "refuted": "refuted a report about its status",
 }
 
 
@@ -106,7 +106,7 @@ def _describe(node: Node, member: Member, evidence: Evidence) -> str:
         return f"did not refute in time: its port refuses connections, so the restart grace period of {grace} applied"
     text = _TEXTS.get(evidence.event, evidence.event)
     if evidence.event == "member-leave":
-        text = "left" if evidence.by == member.id else "failed, and was evicted: it counts as left"
+        text = "left" if evidence.by == member.id else "was marked as left because it failed and was evicted"
     if evidence.event == "member-failed":
         text += f", after {evidence.confirmations} confirmation{'' if evidence.confirmations == 1 else 's'}"
     if evidence.note:
@@ -134,11 +134,11 @@ def _path(node: Node, path: PathTried) -> str:
         case PathKind.RELAY:
             way = f"through {_name_of(node, path.relay)}" if path.relay is not None else "through a relay"
     result = {
-        PathResult.ACK: "answered",
-        PathResult.NACK: "the relay is well, but had no answer either",
-        PathResult.SILENCE: "no answer",
+        PathResult.ACK: "responded",
+        PathResult.NACK: "the relay responded, but could not reach the member",
+        PathResult.SILENCE: "no response",
         PathResult.REFUSED: "refused",
     }[path.result]
     if path.kind is PathKind.RELAY and path.result is PathResult.SILENCE:
-        result = "the relay itself did not answer"
+        result = "the relay did not respond"
     return f"{way}: {path.detail or result}"

@@ -117,7 +117,7 @@ class Facade:
         """Check liveness: the engine's timers are being served."""
         if self._node.is_live():
             return Health(True)
-        return Health(False, "the engine's timers have not run for some seconds")
+        return Health(False, "the gossip engine's timers have not run for several seconds")
 
     @property
     def config(self) -> Config:
@@ -144,5 +144,5 @@ class Facade:
     async def reload(self) -> ReloadReport:
         """Read the configuration again, and apply the settings that can change at run time."""
         if self._reload is None:
-            raise InvalidRequest("this node was started without a configuration that it could read again")
+            raise InvalidRequest("this node was started without a reloadable configuration")
         return await self._reload()

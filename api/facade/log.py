@@ -36,7 +36,7 @@ FIELDS: Final = "fields"
 """The record attribute that holds an event's fields, as in `node.process.log`."""
 TEMPLATE: Final = "template"
 """The attribute of a retained record that holds its message with `***` in place of each argument."""
-LOST: Final = "lines were lost: they came faster than they were read"
+LOST: Final = "log lines were dropped because the client read them too slowly"
 
 _LEVEL_NAMES: Final = {level: name for name, level in LOG_LEVELS.items()} | {logging.CRITICAL: "error"}
 _PLACEHOLDER: Final = re.compile(r"%[-#0-9.]*[a-z]")

@@ -293,7 +293,7 @@ def _engine(node: Node) -> tuple[Metric, ...]:
         _counter("shoal_probe_failures_total", "Probes that ended without an acknowledgment.", counters.probe_failures),
         _counter_by(
             "shoal_probes_answered_otherwise_total",
-            "Probes first acknowledged through another member (relay) or over TCP (stream), by way.",
+            "Probes first acknowledged through another member (way=relay) or over TCP (way=stream).",
             "way",
             {"relay": counters.answered_by_relay, "stream": counters.answered_by_stream},
         ),
@@ -382,14 +382,12 @@ def _unicast(node: Node) -> tuple[Metric, ...]:
     return (
         _counter_by(
             "shoal_queries_total",
-            "Queries that this node asked, that ended before every member had finished, that it received, and that "
-            "did not fit in a responder's queue.",
+            "Queries that this node sent, that ended before every member had finished, that it received, and that did "
+            "not fit in a responder's queue.",
             "outcome",
             queries,
         ),
-        _gauge(
-            "shoal_queries_open", "Queries that this node has asked and that have not ended.", len(messaging.asker.open)
-        ),
+        _gauge("shoal_queries_open", "Queries sent by this node that are still open.", len(messaging.asker.open)),
         _counter_by(
             "shoal_direct_messages_total",
             "Direct messages that this node sent, failed to send, received, or rejected because its inbox was full.",

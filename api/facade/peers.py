@@ -84,12 +84,12 @@ class Peers:
         if invitation.peer is None:
             raise _failure(address, invitation)
         if invitation.was_member:
-            raise AlreadyMember(f"the peer at {address} is in the cluster already")
+            raise AlreadyMember(f"the peer at {address} is already in the cluster")
         peer = self.get(format_ulid(invitation.peer))
         if peer is not None:
             return peer
         if invitation.record is None:
-            raise _failure(address, self._node.inviter.unseated("it joined, and left again at once"))
+            raise _failure(address, self._node.inviter.unseated("it joined and then left immediately"))
         record = invitation.record  # another request has revoked the peer in the meantime
         name = record.display_name or record.name
         return PeerView(format_ulid(record.id), name, record.public_key, False, record.address, ulid_time_ms(record.id))
@@ -109,7 +109,7 @@ class Peers:
         ):  # after a leave the list is empty
             return False
         if member_id == self._node.local.id:
-            raise CannotDeleteLocal("this is the local peer")
+            raise CannotDeleteLocal("cannot delete the local peer")
         return await self._node.revoker.delete(member_id)
 
     def revocations(self) -> Sequence[Revocation]:
@@ -120,14 +120,14 @@ class Peers:
         """Revoke or reinstate an ID, which need not be a member's."""
         member_id = _parse(id)
         if member_id is None:
-            raise InvalidRequest("this is no id: 26 letters, as `shoal peers list` shows them")
+            raise InvalidRequest("invalid ID: expected 26 characters, as shown by `shoal peers list`")
         return await self._node.revoker.revoke(member_id, revoked=revoked)
 
     async def apply_statement(self, raw: bytes) -> Revocation:
         """Apply a revocation that was signed with the operator key."""
         held = await self._node.revoker.apply_statement(raw)
         if held.raw != raw:
-            raise InvalidRequest(f"the revocation is older than what is held about {format_ulid(held.subject)}")
+            raise InvalidRequest(f"the revocation is older than the stored record for {format_ulid(held.subject)}")
         return held
 
 

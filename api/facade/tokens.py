@@ -63,7 +63,7 @@ class Tokens:
         for scope in scopes:
             if scope not in SCOPE_NAMES:
                 known = ", ".join(SCOPE_NAMES)
-                raise InvalidRequest(f"{describe_unknown('scope', scope, SCOPE_NAMES)} (there are {known})")
+                raise InvalidRequest(f"{describe_unknown('scope', scope, SCOPE_NAMES)} (valid scopes: {known})")
         return await self._store.create(name, scopes, expires_in_s)
 
     async def revoke(self, id: str) -> bool:

@@ -70,7 +70,7 @@ def read_expression(text: str) -> Expression:
         BadFilter: if it is too long or malformed.
     """
     if len(text) > FILTER_LENGTH_MAX:
-        raise BadFilter(f"it has {len(text)} characters, at most {FILTER_LENGTH_MAX}")
+        raise BadFilter(f"the filter is too long: {len(text)} characters (the limit is {FILTER_LENGTH_MAX})")
     return parse_filter(text)
 
 

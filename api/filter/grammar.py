@@ -149,7 +149,7 @@ class _Parser:
         """Parse what follows an opening bracket, and the closing one."""
         self._depth += 1
         if self._depth > DEPTH_MAX:
-            raise BadFilter(f"it has brackets more than {DEPTH_MAX} deep")
+            raise BadFilter(f"parentheses are nested more than {DEPTH_MAX} deep")
         self._blanks()
         found = self._or()
         self._depth -= 1

@@ -121,8 +121,8 @@ class ClusterRoutes(Handlers):
     def _find(self, node: str) -> Explanation:
         log = self._facade.members.explain(node) if len(node) <= NODE_TEXT_MAX else None
         if log is None:
-            sentence = f"no member {quote_input(node)} is known here: GET /v1/cluster/members lists them"
-            raise Problem(404, "NOT_FOUND", sentence)
+            message = f"unknown member {quote_input(node)}: GET /v1/cluster/members lists the members"
+            raise Problem(404, "NOT_FOUND", message)
         return log
 
     @operation(Scope.ADMIN, PRETTY, body=EvictionRequest, answer=EvictionAnswer)
@@ -132,10 +132,8 @@ class ClusterRoutes(Handlers):
         body = read_body(request, EvictionRequest)
         found = self._find(body.node)
         if found.status is Status.ALIVE:
-            sentence = (
-                f"{self._facade.members.describe(found.member_id)} is alive and would stay: stop it, or revoke it"
-            )
-            raise Problem(409, "NOT_FAILED", sentence)
+            message = f"{self._facade.members.describe(found.member_id)} is alive and would rejoin: stop or revoke it"
+            raise Problem(409, "NOT_FAILED", message)
         with trio.CancelScope(shield=True):
             await self._facade.cluster.force_leave(found.member_id, body.prune)
         return json_response(request, {"evicted": found.name})
@@ -188,7 +186,7 @@ class ClusterRoutes(Handlers):
         self._access.require(Scope.ADMIN, request)
         change = read_body(request, TagChange)
         if both := sorted(change.set.keys() & set(change.delete)):
-            raise InvalidRequest(f"the tag {quote_input(both[0])} is both to be set and to be deleted")
+            raise InvalidRequest(f"cannot both set and delete the tag {quote_input(both[0])}")
         with trio.CancelScope(shield=True):
             tags = await self._facade.cluster.set_tags(change.set, change.delete)
         return json_response(request, {"tags": dict(tags)})

@@ -73,7 +73,7 @@ SCOPES: Final = {
     EventKind.USER: Scope.EVENT_READ,
 }
 
-END_TEXT: Final = b'event: end\ndata: {"reason": "the right to follow has ended"}\n\n'
+END_TEXT: Final = b'event: end\ndata: {"reason": "the token no longer grants access to this stream"}\n\n'
 
 
 class EventRoutes(Handlers):
@@ -96,7 +96,7 @@ class EventRoutes(Handlers):
             self._access.require(scope, request)
         name, replay = query.first("name") or None, query.flag("replay")
         if replay and kinds != USER:
-            raise InvalidRequest("replay needs kind=user alone: use index=0 to replay other kinds")
+            raise InvalidRequest("replay requires kind=user and no other kind: use index=0 to replay other kinds")
         given = filter(None, (query.first("index"), request.headers().get("Last-Event-ID")))
         try:
             index = max(map(parse_index, given), default=None)
@@ -140,7 +140,9 @@ def read_moment(text: str) -> float:
             return moment.timestamp()
     except (ValueError, OverflowError):
         pass
-    raise InvalidRequest(f"since: {quote_input(text)} is no time: write 2026-11-21T02:28:23Z, or 15m for how long ago")
+    raise InvalidRequest(
+        f"since: invalid time {quote_input(text)}: use a timestamp (2026-11-21T02:28:23Z) or an age (15m)"
+    )
 
 
 async def follow(

@@ -51,7 +51,7 @@ class KeyRoutes(Handlers):
             return await self._apply_statement(request, body)
         secret = None if body.key is None else _read_base64(body.key, "key")
         if secret == b"":  # the node would treat it as missing and generate a key
-            raise InvalidRequest("key is empty: give base64 of 32 bytes, or leave it out")
+            raise InvalidRequest("key is empty: pass 32 bytes in base64, or omit it")
         with trio.CancelScope(shield=True):
             key = await self._facade.keys.add(secret)
         return json_response(request, key_answer(key), 201)
@@ -59,7 +59,7 @@ class KeyRoutes(Handlers):
     async def _apply_statement(self, request: Request, body: NewKey) -> Response:
         """Apply a signed change of keys."""
         if body.key is not None or body.statement is None:
-            raise InvalidRequest("give either key or statement")
+            raise InvalidRequest("pass either key or statement")
         statement, force = _read_base64(body.statement, "statement"), request.query().flag("force")
         with trio.CancelScope(shield=True):
             key = await self._facade.keys.apply_statement(statement, force)
@@ -106,4 +106,6 @@ def key_answer(key: KeyView) -> KeyAnswer:
 
 
 def _no_such_key(key_id: str) -> Problem:
-    return Problem(404, "NOT_FOUND", f"no key {quote_input(key_id)} is held here: GET /v1/cluster/keys lists them")
+    return Problem(
+        404, "NOT_FOUND", f"unknown key {quote_input(key_id)}: GET /v1/cluster/keys lists the installed keys"
+    )

@@ -31,7 +31,7 @@ class LicenseRoutes(Handlers):
         self._access.require(Scope.ADMIN, request)
         text = read_text_body(request)
         if not text.strip():
-            raise InvalidRequest("the body is empty, and this route takes a license file as it is")
+            raise InvalidRequest("the body is empty: send the contents of a license file")
         with trio.CancelScope(shield=True):
             license = await self._facade.licensing.apply(text)
         return self._answer(license, request)

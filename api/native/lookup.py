@@ -51,7 +51,7 @@ class LookupRoutes(Handlers):
         members = self._facade.members
         member = members.find(text)
         if member is None:
-            message = f"no member {quote_input(text)} is known here: GET /v1/cluster/members lists them"
+            message = f"unknown member {quote_input(text)}: GET /v1/cluster/members lists the members"
             raise Problem(404, "NOT_FOUND", message)
         if member.status not in LIVE:
             message = f"{members.describe(member.id)} is listed as {member.status.value}, so it has no round-trip time"
@@ -90,8 +90,8 @@ def reference_answer(member: MemberView) -> MemberRefAnswer:
 
 def _read_tags(texts: list[str]) -> set[tuple[str, str]]:
     if len(texts) > FILTERS_MAX:
-        raise InvalidRequest(f"{len(texts)} tags to filter by, at most {FILTERS_MAX}")
+        raise InvalidRequest(f"too many tag filters: {len(texts)} (the limit is {FILTERS_MAX})")
     for text in texts:
         if "=" not in text:
-            raise InvalidRequest(f"the tag {quote_input(text)} has no value: write key=value")
+            raise InvalidRequest(f"the tag {quote_input(text)} has no value: use key=value")
     return {text.partition("=")[::2] for text in texts}

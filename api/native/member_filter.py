@@ -31,14 +31,14 @@ def read_filter(query: Query) -> Callable[[MemberView], bool] | None:
     """
     for parameter in query.names:
         if parameter not in PARAMETERS:
-            raise InvalidRequest(f"{quote_input(parameter)} is no filter: there are status, name and tag")
+            raise InvalidRequest(f"unknown filter {quote_input(parameter)}: use status, name or tag")
     statuses = {_read_status(text) for text in query.every("status")}
     names = query.every("name")
     tags = [tag.partition("=") for tag in query.every("tag")]
     if not (statuses or names or tags):
         return None
     if len(names) + len(tags) > FILTERS_MAX:
-        raise InvalidRequest(f"{len(names) + len(tags)} names and tags to filter by, at most {FILTERS_MAX}")
+        raise InvalidRequest(f"too many name and tag filters: {len(names) + len(tags)} (the limit is {FILTERS_MAX})")
     patterns = [_read_name(name) for name in names]
 
     def is_wanted(member: MemberView) -> bool:
@@ -54,11 +54,11 @@ def read_filter(query: Query) -> Callable[[MemberView], bool] | None:
 def _read_name(text: str) -> re.Pattern[str]:
     """Compile a name pattern. Brackets are literal, because some character classes take seconds to compile."""
     if len(text) > NAME_LENGTH_MAX:
-        raise InvalidRequest(f"a name of {len(text)} characters to filter by, at most {NAME_LENGTH_MAX}")
+        raise InvalidRequest(f"the name filter is too long: {len(text)} characters (the limit is {NAME_LENGTH_MAX})")
     return re.compile(translate(text.replace("[", "[[]")))
 
 
 def _read_status(text: str) -> Status:
     if text not in _STATUSES:
-        raise InvalidRequest(f"{quote_input(text)} is no status: there are {', '.join(_STATUSES)}")
+        raise InvalidRequest(f"unknown status {quote_input(text)}: use one of {', '.join(_STATUSES)}")
     return _STATUSES[text]

@@ -58,7 +58,7 @@ class PayloadRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw
         if self.text is None:
             return self.payload or b""
         if self.payload is not None:
-            raise InvalidRequest("give either payload or text, not both")
+            raise InvalidRequest("pass either payload or text, not both")
         return self.text.encode()
 
 
@@ -109,7 +109,7 @@ class MessagingRoutes(Handlers):
     async def fire(self, request: Request) -> Response:
         """Fire a user event.
 
-        If this node is firing faster than the cluster can take, the request waits for a few seconds and then fails with
+        If this node exceeds the rate limit for user events, the request waits for a few seconds and then fails with
         429 and `Retry-After`. The event has not been fired in that case.
         """
         self._access.require(Scope.EVENT_WRITE, request)

@@ -67,7 +67,7 @@ class RevocationRoutes(Handlers):
             elif body.statement is None and body.id is not None and body.revoked is not None:
                 held = await peers.revoke(body.id, revoked=body.revoked)
             else:
-                raise InvalidRequest("give either id and revoked, or statement")
+                raise InvalidRequest("pass either id and revoked, or statement")
         return json_response(request, revocation_answer(held))
 
     @operation(Scope.ADMIN, PRETTY, body=RotationRequest, is_body_optional=True, answer=RotationAnswer)
@@ -76,7 +76,7 @@ class RevocationRoutes(Handlers):
         self._access.require(Scope.ADMIN, request)
         body = read_body(request, RotationRequest, RotationRequest())
         if len(body.statements) > STATEMENTS_MAX:
-            raise InvalidRequest(f"{len(body.statements)} statements, at most {STATEMENTS_MAX}")
+            raise InvalidRequest(f"too many statements: {len(body.statements)} (the limit is {STATEMENTS_MAX})")
         statements = [_read_statement(text) for text in body.statements]
         with request.waiting_for_nodes():
             done = await self._facade.keys.rotate(statements)
@@ -108,4 +108,4 @@ def _read_statement(text: str) -> bytes:
             return b64decode(text, validate=True)
     except (binascii.Error, ValueError):
         pass
-    raise InvalidRequest("the statement is not base64 of a signed one")
+    raise InvalidRequest("expected a signed statement in base64")

@@ -102,7 +102,7 @@ class ServiceListRoutes(Handlers):
         require_sync(request, catalog)
         found = catalog.node(node)
         if found is None:
-            raise Problem(404, "NOT_FOUND", f"no node {quote_input(node)} is in the catalog")
+            raise Problem(404, "NOT_FOUND", f"the node {quote_input(node)} is not in the catalog")
         watches = (TopicWatch("node", found.name),)
         return self._build(request, watches, self._index_when_due(request, watches), show_node(catalog, found))
 

@@ -59,8 +59,8 @@ class SignInRoutes(Handlers):
         """Exchange a single-use sign-in code for a read-only token."""
         body = read_body(request, CodeExchange)
         if self._codes.pop(_hash(body.code), 0.0) <= time.monotonic():
-            sentence = "this code was used already, or is older than a minute: `shoal ui` makes another"
-            raise Problem(401, "UNAUTHORIZED", sentence, {"WWW-Authenticate": "Bearer"})
+            message = "this code has already been used or is more than a minute old: run `shoal ui` to get a new one"
+            raise Problem(401, "UNAUTHORIZED", message, {"WWW-Authenticate": "Bearer"})
         with trio.CancelScope(shield=True):
             secret, _ = await self._facade.tokens.create(TOKEN_NAME, TOKEN_SCOPES, TOKEN_LASTS_S)
         return secret_response(request, {"token": secret, "expires_in_s": TOKEN_LASTS_S})

@@ -68,7 +68,7 @@ class TokenRoutes(Handlers):
             is_revoked = await self._facade.tokens.revoke(token_id)
         if not is_revoked:
             # the id is not quoted: by mistake it may be a secret
-            raise Problem(404, "NOT_FOUND", "there is no token of this id: GET /v1/cluster/tokens lists them")
+            raise Problem(404, "NOT_FOUND", "unknown token ID: GET /v1/cluster/tokens lists the tokens")
         return json_response(request, {"revoked": token_id})
 
 

@@ -119,7 +119,7 @@ class AgentRoutes:
         if report.own:
             answer["num_self"] = len(report.own)
             if not report.joined:
-                itself = f"{', '.join(report.own)} is this node itself, and nobody else was joined"
+                itself = f"{', '.join(report.own)} is this node itself, and no other node was joined"
                 answer["warning"] = "; ".join((itself, *report.errors))
         return Response(encode_json(answer, request.query().is_pretty))
 
@@ -205,11 +205,11 @@ def _addresses(request: Request, missing: str) -> Sequence[str]:
     if not addresses:
         raise InvalidRequest(missing)
     if len(addresses) > ADDRESS_COUNT_MAX:
-        raise InvalidRequest(f"{len(addresses)} addresses, at most {ADDRESS_COUNT_MAX}")
+        raise InvalidRequest(f"too many addresses: {len(addresses)} (the limit is {ADDRESS_COUNT_MAX})")
     return addresses
 
 
 def _format_errors(errors: tuple[str, ...]) -> str:
     if len(errors) <= 1:
-        return errors[0] if errors else "no address answered"
+        return errors[0] if errors else "no address responded"
     return f"{len(errors)} errors occurred: " + "; ".join(f"* {error}" for error in errors)

@@ -186,5 +186,5 @@ def peer_answer(peer: PeerView) -> PeerAnswer:
 
 def _not_found(peer_id: str) -> Problem:
     if peer_id.endswith("/"):
-        return Problem(404, "NOT_FOUND", "there is no such path here: leave out the slash at the end of the id")
-    return Problem(404, "NOT_FOUND", "there is no peer of this id: GET /v1/peers lists them")
+        return Problem(404, "NOT_FOUND", "unknown path: remove the trailing slash after the ID")
+    return Problem(404, "NOT_FOUND", "unknown peer ID: GET /v1/peers lists the peers")

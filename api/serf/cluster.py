@@ -94,7 +94,7 @@ async def join(facade: Facade, request: Fields) -> Record:
 async def leave(facade: Facade, _request: Fields) -> None:
     """Leave the cluster and stop the agent, even if the client disconnects in the meantime."""
     with trio.CancelScope(shield=True):
-        await facade.cluster.leave(stay=False, by="an RPC client asked for it")
+        await facade.cluster.leave(stay=False, by="requested by an RPC client")
 
 
 async def force_leave(facade: Facade, request: Fields) -> None:

@@ -52,7 +52,7 @@ def _start(facade: Facade, request: Fields) -> RunningQuery | None:
         for pattern in tags.values():
             compile_pattern("tag", pattern, TimeSpent())
     except InvalidRequest as error:
-        _log.warning("a query was sent to nobody: %s", error)
+        _log.warning("a query was not sent to any member: %s", error)
         return None
     return facade.messaging.query(name, payload, nodes=nodes, tags=tags, timeout=timeout_s or None)
 

@@ -22,7 +22,7 @@ async def serve(shared: Shared, listening: socket, task_status: trio.TaskStatus[
         nonlocal count, has_warned
         if count >= CONNECTIONS_MAX:
             if not has_warned:
-                _log.warning("the RPC has %d connections, which is the limit: closing new ones", count)
+                _log.warning("the RPC server has reached its limit of %d connections: closing new ones", count)
             has_warned = True
             return
         count, has_warned = count + 1, False

@@ -181,7 +181,7 @@ class _Session:
         if seq in self._streams:
             raise Rejected("Stream with given sequence exists")
         if len(self._streams) >= STREAMS_MAX:
-            raise Rejected(f"this connection has {STREAMS_MAX} streams, which is the limit: stop one first")
+            raise Rejected(f"this connection has reached its limit of {STREAMS_MAX} streams: stop one first")
         self._streams[seq] = await self._start(partial(stream.run, self._queries, self._shared.replays))
 
     async def _monitor(self, seq: int, request: Fields) -> None:

@@ -47,14 +47,14 @@ SELF_CACHE_MAX: Final = 64
 ROOT: Final = Response(b"Consul Agent", 200, TEXT_TYPE)
 
 LEAVE_DENIED: Final = (
-    "Permission denied: what ends the agent takes a token with admin, without access control lists too; "
-    "that of admin.token in its data directory is one, and consul sends what is in CONSUL_HTTP_TOKEN"
+    "Permission denied: stopping the agent requires an admin token, even without ACLs; "
+    "set CONSUL_HTTP_TOKEN to the contents of admin.token in the agent's data directory"
 )
 PROMETHEUS_TYPES: Final = ("application/openmetrics-text", "text/plain;version=0.4.0")
 """Media types that select Prometheus' format in Consul, which spells the version this way."""
 SEGMENT_ALL: Final = "_all"
 NO_OWN_TOKEN: Final = (
-    ": an agent here asks nobody, so it has no tokens of its own, and /v1/cluster/tokens lists the users'"
+    ": Shoal agents do not call servers, so they have no tokens of their own; GET /v1/cluster/tokens lists user tokens"
 )
 
 
@@ -114,7 +114,7 @@ class AgentRoutes(Handlers):
         """List the members, including those that have left. The result is empty if the token lacks the scope."""
         query = request.query()
         if query.first("segment") not in (None, "", SEGMENT_ALL):
-            raise failed("there are no network segments here: leave segment out, or give _all")
+            raise failed("Shoal has no network segments: omit segment, or set it to _all")
         keep = read_filter(query.first("filter") or "", MEMBER)
         is_wan = bool(query.first("wan"))
         if not self._access.shows(Scope.NODE_READ, request):
@@ -132,7 +132,7 @@ class AgentRoutes(Handlers):
         report = await join(request, self._facade, [address])
         if report.answered:
             return empty_response()
-        reasons = escape("; ".join(report.errors) or "no answer")[:REASON_LENGTH_MAX]
+        reasons = escape("; ".join(report.errors) or "no response")[:REASON_LENGTH_MAX]
         raise failed(f"1 error occurred: * Failed to join {escape(address[:80])}: {reasons}")
 
     @operation(Scope.AGENT_WRITE, PRUNE, WAN)

@@ -44,18 +44,20 @@ from shoal.protocol.status import Status
 NODE_MISSING: Final = "Must provide node"
 ADDRESS_MISSING: Final = "Must provide address if SkipNodeUpdate is not set"
 NAME_WITH_ID_MISSING: Final = "Must provide service name with ID"
-NAME_MISSING: Final = 'Must provide service name: the catalog reads it from "Service", the agent from "Name"'
+NAME_MISSING: Final = (
+    'Must provide service name: catalog registrations use the field "Service", not "Name" as agent registrations do'
+)
 NAME_TAKEN: Final = (
     "the node {} is in another datacenter, and node names are unique across datacenters: "
     "choose another name, or deregister that node first"
 )
 REGISTER_ELSEWHERE: Final = (
-    "a member signs what the catalog says of it, so nobody registers in its place: "
-    "use PUT /v1/agent/service/register or /v1/agent/check/register at that node's own agent"
+    "cannot register on behalf of a member, because each member signs its own catalog entries: "
+    "use PUT /v1/agent/service/register or /v1/agent/check/register on that node's own agent"
 )
 DEREGISTER_ELSEWHERE: Final = (
-    "a member signs what the catalog says of it, so nobody deregisters in its place: use "
-    "PUT /v1/agent/service/deregister/<id> at that node's own agent, or /v1/agent/force-leave/<node> if it has failed"
+    "cannot deregister on behalf of a member, because each member signs its own catalog entries: use PUT "
+    "/v1/agent/service/deregister/<id> on that node's own agent, or /v1/agent/force-leave/<node> if it has failed"
 )
 
 
@@ -111,7 +113,7 @@ class ExternalRoutes(Handlers):
     async def set_coordinate(self, request: Request) -> Response:
         """Set the coordinate of an external node.
 
-        A member measures its own and would overwrite it at once, so nothing happens then, as for an unknown node.
+        The request has no effect on an unknown node, or on a member, which computes its own coordinate.
         """
         self._access.require(Scope.SERVICE_WRITE, request)
         with body_fields(request) as fields:
@@ -159,7 +161,7 @@ def _read_external_node(fields: Fields, datacenter: str) -> tuple[ExternalNode, 
         try:
             UUID(uuid)
         except ValueError:
-            raise failed(f"Bad node ID: {quote(uuid)} is no UUID") from None
+            raise failed(f"Bad node ID: {quote(uuid)} is not a UUID") from None
     skips_update, address = fields.flag("skipnodeupdate"), fields.text("address")
     if not (address or skips_update):
         raise failed(ADDRESS_MISSING)
