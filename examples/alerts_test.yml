@@ -29,7 +29,7 @@ tests:
       - {eval_time: 10m, alertname: ShoalPartition, exp_alerts: []}
       - {eval_time: 10m, alertname: ShoalViewsDiffer, exp_alerts: []}
 
-  # Four nodes are parted in two halves, which Prometheus both reaches
+  # Four nodes are partitioned into two halves, and Prometheus reaches both
   - interval: 15s
     input_series:
       - {series: 'shoal_members{job="shoal", cluster="east", instance="a", status="alive"}', values: '4x4 2x40'}
@@ -53,7 +53,7 @@ tests:
                 routes between them: the gossip port needs UDP and TCP in both directions. A partition heals by itself
                 once traffic flows. Groups that never met need `shoal join ADDRESS`.
 
-  # Three nodes are upgraded one after the other, each away for half a minute
+  # Three nodes are upgraded one at a time, and each is down for 30 seconds
   - interval: 15s
     input_series:
       - {series: 'shoal_members{job="shoal", instance="a", status="alive"}', values: '3x3 _ _ 3x3 2x1 3x3 2x1 3x20'}
