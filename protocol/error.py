@@ -5,7 +5,7 @@ class MalformedMessage(Exception):
     """Received bytes are not a valid message.
 
     This is the only exception that a decoder of network input raises, and it leaves all state unchanged. The text says
-    what was found and what is allowed ("63 tags, at most 32").
+    what was found and what is allowed ("frame must be 1 to 65536 bytes, not 0").
     """
 
 

@@ -48,7 +48,7 @@ class IgnoredKey:
 
 
 def is_unicode(text: str) -> bool:
-    """Return whether UTF-8 can encode a text."""
+    """Return whether UTF-8 can encode a string."""
     return text.isascii() or _SURROGATE.search(text) is None
 
 
@@ -121,7 +121,7 @@ class Fields:
     def _raw_text(self, name: str) -> str:
         value = self._get(name, "")
         if not isinstance(value, str):
-            raise _wrong(name, "text", value)
+            raise _wrong(name, "a string", value)
         return value
 
     def flag(self, name: str) -> bool:
@@ -273,7 +273,7 @@ def kind_of(value: object) -> str:
         case int() | float():
             return "this number"
         case str():
-            return "text"
+            return "a string"
         case list():
             return "this list"
         case _:

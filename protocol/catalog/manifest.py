@@ -37,7 +37,7 @@ class Manifest:
     status: CheckStatus
     """The worst status among these checks and the node checks."""
     node_stamp: int = 0
-    """In the node's manifest, a number that grows with each one. In a service's, the least that the node's must have;
+    """In the node's manifest, a number that grows with each one. In a service's, the lowest node stamp it accepts;
     0 if the node had no checks."""
 
     def encode(self) -> bytes:
@@ -49,7 +49,7 @@ class Manifest:
         """Decode a manifest.
 
         Raises:
-            MalformedMessage: a field has another type or is out of range.
+            MalformedMessage: a field has the wrong type or is out of range.
         """
         digest, status, node_stamp = expect_fields(unpack(data, FIELDS_MAX), "manifest", 3)
         return cls(
@@ -176,7 +176,7 @@ class Completeness:
         return NODE_SCOPE in self._manifests
 
     def pending_status(self, scope: str) -> CheckStatus:
-        """Return the status of what a scope lacks; passing if it is complete."""
+        """Return the status of a scope's missing checks; passing if it is complete."""
         return self._pending.get(scope, CheckStatus.PASSING)
 
     def put_check(self, id: str, check: Check | None, token: int, *, is_lost: bool) -> list[str]:

@@ -65,7 +65,7 @@ class Unsupported(NamedTuple):
 
     key: str
     feature: str
-    """In the plural."""
+    """The feature's name, in the plural."""
     default: str = ""
     """A value that is accepted, in lower case, because it names the only choice that exists here."""
 
@@ -101,7 +101,7 @@ def reject_unsupported(fields: Fields, table: Iterable[Unsupported]) -> None:
     """Check that an object asks for none of the features in a table.
 
     Raises:
-        Undecoded: it does.
+        Undecoded: it asks for an unsupported feature.
     """
     for row in table:
         name = row.key.lower()
@@ -116,7 +116,7 @@ def reject_connect(fields: Fields) -> None:
     an error would keep the agent from starting.
 
     Raises:
-        Undecoded: it does.
+        Undecoded: the service asks to join the mesh.
     """
     connect = fields.part("connect")
     if connect is not None and (connect.part("sidecarservice") is not None or fields.is_set("connect")):
@@ -132,7 +132,7 @@ def reject_dot_segments(*names: str) -> None:
     """Check that names and ids can be the last segment of a URL: browsers resolve "." and "..", even when escaped.
 
     Raises:
-        InvalidRequest: one cannot.
+        InvalidRequest: a name or ID is "." or "..".
     """
     for name in names:
         if name in (".", ".."):

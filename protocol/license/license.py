@@ -52,15 +52,15 @@ class License:
     text: str = field(compare=False, repr=False)
     """The exact content of the file."""
     license_id: str
-    """1 to 40 of letters, digits, '.', '_' and '-'."""
+    """1 to 40 letters, digits, '.', '_' and '-'."""
     issuer: bytes
     """Ed25519 public key, 32 bytes."""
     max_nodes: int
     """1 to 16,384."""
     issued_at_ms: int
-    """Unix ms, as `expires_at_ms`."""
+    """Unix time in ms, like `expires_at_ms`."""
     expires_at_ms: int | None
-    """None: never."""
+    """None if the license never expires."""
 
     @property
     def identity(self) -> str:

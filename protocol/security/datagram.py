@@ -122,7 +122,7 @@ class Muted:
             del self._until[min(self._until, key=self._until.__getitem__)]
 
     def covers(self, now: float, id: MemberId) -> bool:
-        """Return whether a sender is muted, and forget a mute that is over."""
+        """Return whether a sender is muted, and drop its entry if it has expired."""
         until = self._until.get(id)
         if until is None:
             return False
@@ -414,7 +414,7 @@ class DatagramCipher:
         return session
 
     def _introduction_key(self, key_id: bytes, peer_id: MemberId) -> bytes | None:
-        """Return the key that seals introductions under a cluster key; None where the peer may not use that one."""
+        """Return the key that seals introductions under a cluster key, or None if the peer may not use it."""
         cluster_key = self._keyring.key_for(key_id, peer_id)
         if cluster_key is None:
             return None

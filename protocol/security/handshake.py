@@ -291,7 +291,7 @@ class Initiator(_Side):
         """Return the first bytes to send.
 
         Raises:
-            InvalidRequest: it was started before.
+            InvalidRequest: the handshake has already started.
         """
         self._step(HandshakeEvent.START)
         self._keys = self._keyring.keys_for(self._expected_id)

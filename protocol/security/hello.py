@@ -66,7 +66,7 @@ class OwnHello:
     """The advertised gossip address."""
     process: Process
     purpose: Purpose | None = None
-    """What an initiator opens the stream for; None for a responder."""
+    """The stream's purpose, or None for a responder."""
     versions: tuple[int, int] = (PROTOCOL.lowest, PROTOCOL.current)
     """Lowest and highest protocol version that this node offers."""
 
@@ -85,7 +85,7 @@ class PeerHello:
     purpose: Purpose | None
     """Given by initiators only."""
     version: int
-    """The highest protocol version that both have."""
+    """The highest protocol version that both sides support."""
     key_id: bytes
     """The cluster key this stream is bound to."""
 
@@ -101,7 +101,7 @@ class SealedHello:
     key_ids: tuple[bytes, ...]
     clear: bytes
     sealed: bytes
-    """Wraps and content."""
+    """The wrapped keys and the encrypted content."""
 
 
 def encode_hello(

@@ -38,7 +38,7 @@ _COMMITMENT_SIZE = ULID_SIZE - TIME_SIZE
 
 
 def derive_member_id(public_key: bytes, time_ms: int) -> MemberId:
-    """Make the id of a key created at `time_ms` (unix ms, 0 to 2**48 - 1).
+    """Derive the ID of a key created at `time_ms` (unix ms, 0 to 2**48 - 1).
 
     48 bits of time, then the first 80 bits of BLAKE2b (person "shoal-member-id") over the public key
     and those 6 bytes of time. To find another key for a given id takes about 2**80 tries.

@@ -38,7 +38,7 @@ at which a revocation could never be superseded. A tighter one would make a node
 revocations."""
 
 LookupKey = Callable[[MemberId], bytes | None]
-"""Returns the public key held for an id (this node's own included), or None."""
+"""Returns the known public key for an ID, including this node's own, or None."""
 
 
 def is_signed(signature: bytes, text: bytes, public_key: bytes) -> bool:

@@ -231,7 +231,7 @@ class OwnRecord:
         """Sign a revocation or reinstatement of an ID without applying it.
 
         Raises:
-            InvalidRequest: the id is this node's own, or the version is beyond the largest.
+            InvalidRequest: the ID is this node's own, or the version exceeds the maximum.
         """
         if subject == self.profile.id:
             raise InvalidRequest("a node cannot revoke itself: leave the cluster instead")

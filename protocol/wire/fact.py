@@ -48,7 +48,7 @@ def fact_id(owner: MemberId, key: bytes) -> FactId:
 
 
 def encode_fact(owner: MemberId, key: bytes, version: int, value: bytes, metadata: bytes = b"") -> bytes:
-    """Return kind and body of a fact."""
+    """Return the kind and body of a fact."""
     fields = (owner, key, version, value)
     return bytes((KIND_FACT,)) + pack((*fields, metadata) if metadata else fields)
 

@@ -169,7 +169,7 @@ class StreamPing:
 
 @dataclass(frozen=True, slots=True)
 class StreamPong:
-    """The answer to a StreamPing."""
+    """The response to a StreamPing."""
 
     number: int
     view_hash: int
@@ -237,7 +237,7 @@ class Summary:
     id: MemberId
     version: int
     mark: bytes
-    """16 bytes: equal marks, equal content."""
+    """A 16-byte fingerprint of the entry's content."""
 
 
 @dataclass(frozen=True, slots=True)

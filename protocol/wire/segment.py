@@ -127,7 +127,7 @@ def decode_segment(raw: bytes) -> Segment:
     """Read a segment's bytes without checking its signature or decoding its events.
 
     Raises:
-        MalformedMessage: it is no segment, or a field is invalid.
+        MalformedMessage: the data is not a segment, or a field is invalid.
     """
     if not SIGNATURE_SIZE < len(raw) <= SEGMENT_SIZE_MAX or raw[SIGNATURE_SIZE] != KIND_SEGMENT:
         raise MalformedMessage(f"expected a segment of at most {SEGMENT_SIZE_MAX} bytes")

@@ -238,7 +238,7 @@ def encode_record(
     capabilities: int = 0,
     later_fields: tuple[object, ...] = (),
 ) -> bytes:
-    """Return kind and body of a record, ready to be signed; tags are written in order of their keys."""
+    """Return the kind and body of a record, ready to be signed. Tags are sorted by key."""
     flat_tags = [part for key in sorted(tags) for part in (key, tags[key])]
     added = (capabilities, *later_fields) if capabilities else later_fields
     body = (
@@ -255,12 +255,12 @@ def encode_accusation(accuser: MemberId, subject: MemberId, incarnation: int) ->
 
 
 def encode_eviction(issuer: MemberId, subject: MemberId, incarnation: int, prune: bool) -> bytes:
-    """Return kind and body of an eviction."""
+    """Return the kind and body of an eviction."""
     return bytes((KIND_EVICTION,)) + pack((issuer, subject, incarnation, prune))
 
 
 def encode_revocation(issuer: MemberId, issuer_key: bytes, subject: MemberId, version: int, revoked: bool) -> bytes:
-    """Return kind and body of a revocation."""
+    """Return the kind and body of a revocation."""
     return bytes((KIND_REVOCATION,)) + pack((issuer, issuer_key, subject, version, revoked))
 
 
@@ -299,8 +299,7 @@ def check_name(name: str) -> str:
     """Accept a member name.
 
     Raises:
-        MalformedMessage: not 1 to 64 of letters, digits, dot, underscore, hyphen, the first one a letter
-            or digit.
+        MalformedMessage: the name is not 1 to 64 letters, digits, ".", "_" or "-" starting with a letter or digit.
     """
     if not NAME_PATTERN.match(name):
         raise MalformedMessage(
@@ -314,7 +313,7 @@ def check_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]
     """Accept tags within their bounds, sorted by key and each key once.
 
     Raises:
-        MalformedMessage: too many, too long, empty key, or out of order.
+        MalformedMessage: the tags exceed a limit, or a key is empty, repeated or out of order.
     """
     if len(tags) > TAG_COUNT_MAX:
         raise MalformedMessage(f"too many tags: {len(tags)} (the limit is {TAG_COUNT_MAX})")
@@ -332,7 +331,7 @@ def check_display_name(name: str, what: str = "display name") -> str:
     """Accept free text of at most 128 characters and 256 bytes. `what` names the field in the error.
 
     Raises:
-        MalformedMessage: longer, or with control characters.
+        MalformedMessage: the text is too long or contains a forbidden character.
     """
     expect_text(name, what, DISPLAY_NAME_LENGTH_MAX)
     if len(name.encode()) > DISPLAY_NAME_SIZE_MAX:

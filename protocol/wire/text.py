@@ -59,7 +59,7 @@ _LOWER = {code: code | 0x20 for code in range(ord("A"), ord("Z") + 1)}
 
 
 def find_refused(text: str) -> str | None:
-    """Describe the first forbidden character, as in "U+202E (mark of direction)". Return None if there is none."""
+    """Describe the first forbidden character, as in "U+00AD (soft hyphen)". Return None if there is none."""
     if text.isascii() and text.isprintable():  # the common case, and the same in every Python
         return None
     found = _REFUSED.search(text)

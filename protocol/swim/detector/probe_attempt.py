@@ -67,7 +67,7 @@ class ProbeAttempt:
             self.stream_result = PathResult.REFUSED
 
     def paths(self) -> tuple[PathTried, ...]:
-        """Return the ways tried, as evidence."""
+        """Return the paths tried, as evidence."""
         tried = [PathTried(PathKind.DIRECT, PathResult.SILENCE)]
         tried += [PathTried(PathKind.RELAY, result, relay) for relay, result in self.relays.items()]
         if self.stream is not None:

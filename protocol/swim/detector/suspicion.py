@@ -49,13 +49,13 @@ def suspicion_shortest_s(alpha: int, live_count: int, probe_interval_s: float) -
 
 
 def confirmations_expected(alpha: int, live_count: int) -> int:
-    """Return K: how many further accusers there will be if the member is dead; 0 in tiny clusters."""
+    """Return K, the number of further accusers expected if the member is dead. It is 0 in tiny clusters."""
     expected = alpha - 2
     return expected if live_count - 2 >= expected else 0
 
 
 def suspicion_timeout_s(shortest_s: float, longest_s: float, expected: int, confirmations: int) -> float:
-    """Return the wait after `confirmations` of `expected` independent ones."""
+    """Return the timeout once `confirmations` of the `expected` independent confirmations have arrived."""
     if expected < 1:
         return shortest_s
     share = log(confirmations + 1) / log(expected + 1)

@@ -33,7 +33,7 @@ from shoal.protocol.swim.detector.peer_times import PeerTimes
 from shoal.protocol.wire.field import expect_tuple, pack, unpack
 
 DIMENSIONS = 8
-"""Serf's; Ledlie et al. saw no gain beyond seven."""
+"""Serf's value. Ledlie et al. saw no gain beyond seven."""
 FIELDS = DIMENSIONS + 3
 COORDINATE_SIZE = 1 + 9 * FIELDS
 """The encoded size in bytes: an array header, and nine bytes per double."""
@@ -79,7 +79,7 @@ class Coordinate:
 
     @classmethod
     def decode(cls, raw: bytes) -> "Coordinate":
-        """Read what `encode` wrote.
+        """Parse the output of `encode`.
 
         Raises:
             MalformedMessage: any other bytes, or a number that is not finite or beyond its bound.

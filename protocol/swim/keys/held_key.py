@@ -80,7 +80,7 @@ def held_row(one: HeldKey) -> tuple[bytes, int, int, bytes]:
 
 
 def read_held(row: object) -> HeldKey:
-    """Read what `held_row` returned."""
+    """Parse the output of `held_row`."""
     key, added, used, sponsor = expect_tuple(row, "stored key", 4)
     return HeldKey(
         expect_bytes(key, "key", CLUSTER_KEY_SIZE),
@@ -97,7 +97,7 @@ def former_row(former: FormerKey) -> tuple[object, ...]:
 
 
 def read_former(row: object) -> FormerKey:
-    """Read what `former_row` returned; a row of an earlier version lacks the last field."""
+    """Parse the output of `former_row`. Rows from earlier versions lack the last field."""
     whole = (*row, False) if type(row) is tuple and len(row) == 3 else row
     one, changes, members, is_ended = expect_tuple(whole, "former key", 4)
     ids = expect_blob(members, "member ids", FORMER_SIZE_MAX)

@@ -29,7 +29,7 @@ _STAMP_LENGTH_MAX = 19
 
 
 def encode_key_file(keyring: Keyring) -> str:
-    """Write a cluster's id and held keys as a key file."""
+    """Write a cluster's ID and installed keys as a key file."""
     lines = [_FIRST_LINE, f"cluster: {format_ulid(keyring.cluster_id)}"]
     for held in keyring.listing():
         key = keyring.key_for(held.key_id) or b""
@@ -56,7 +56,7 @@ def parse_key_file(text: str) -> Keyring:
 
 
 def _read(lines: list[str]) -> Keyring:
-    """Read the lines between the first and the check."""
+    """Parse the lines between the header and the checksum."""
     cluster_id: ClusterId | None = None
     keys: list[tuple[int, bytes]] = []
     primary: tuple[bytes, int] | None = None

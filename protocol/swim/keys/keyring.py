@@ -318,10 +318,10 @@ class Keyring:
 
     @classmethod
     def decode(cls, blob: bytes) -> Self:
-        """Read what `encode` returned.
+        """Parse the output of `encode`.
 
         Raises:
-            MalformedMessage: another version, a field of another type or size, or no key in use.
+            MalformedMessage: the version is unknown, a field is invalid, or there is no primary key.
         """
         fields = unpack(blob)
         if type(fields) is tuple and fields and type(fields[0]) is int and fields[0] in _LACKING:

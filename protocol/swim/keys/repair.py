@@ -32,7 +32,7 @@ class _Check:
     """The progress of checking one member."""
 
     newest_key_id: bytes
-    """What its datagrams named when the check began."""
+    """The newest key ID in the member's datagrams when the check began."""
     due_at: float = -inf
     """When to ask again; infinite once it lacks nothing."""
     asked_at: float = -inf

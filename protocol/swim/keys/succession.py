@@ -69,7 +69,7 @@ class Succession:
         return ended
 
     def forget(self, rotation: bytes) -> None:
-        """Forget a rotation, if there is one of this key."""
+        """Forget the rotation to this key, if there is one."""
         self._earlier.pop(rotation, None)
 
     def keep_only(self, key_ids: Collection[bytes]) -> None:
@@ -83,10 +83,10 @@ class Succession:
 
     @classmethod
     def read(cls, rows: object) -> Self:
-        """Read what `rows` returned.
+        """Parse the output of `rows`.
 
         Raises:
-            MalformedMessage: a field of another type or size.
+            MalformedMessage: a field has the wrong type or size.
         """
         succession = cls()
         for row in read_rows(rows):

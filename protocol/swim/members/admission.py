@@ -136,7 +136,7 @@ class Admission:
 
     @property
     def excess(self) -> int:
-        """How many members there are beyond the seats."""
+        """The number of members in excess of the seat limit."""
         return 0 if self.terms.seats is None else max(0, self._seats_taken() - self.terms.seats)
 
     @property

@@ -70,7 +70,7 @@ class LiveSet:
         self._absent.clear()
 
     def sample(self, rng: Random, count: int, without: frozenset[MemberId]) -> list[MemberId]:
-        """Choose up to `count` different ids at random, none of `without`."""
+        """Sample up to `count` distinct IDs, excluding those in `without`."""
         if self.count <= 4 * (count + len(without)):
             candidates = [id for id in self if id not in without]
             return rng.sample(candidates, min(count, len(candidates)))

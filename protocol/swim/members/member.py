@@ -28,7 +28,7 @@ class EvidenceLog:
         """Number of older entries that were discarded."""
 
     def add(self, evidence: Evidence) -> None:
-        """Append, dropping the oldest beyond the bound."""
+        """Append an entry, dropping the oldest if the log is full."""
         if len(self._entries) == EVIDENCE_MAX:
             self.dropped += 1
             del self._entries[0]
@@ -151,7 +151,7 @@ class Member:
         return (Claim(self.record, age_s), *self.accusations_against(now))
 
     def age_s(self, now: float) -> int:
-        """Return how long the member has been accused or gone, whole seconds."""
+        """Return how long the member has been accused or gone, in whole seconds."""
         return bounded_age_s(now - self.gone_at)
 
 

@@ -114,7 +114,7 @@ class Membership:
 
     @property
     def live_count(self) -> int:
-        """How many are alive or suspect, self included."""
+        """The number of alive and suspect members, including this node."""
         return self._live.count
 
     @property
@@ -126,11 +126,11 @@ class Membership:
         return self.is_live(id) or id in self._failed
 
     def live_ids(self) -> tuple[MemberId, ...]:
-        """Return all members alive or suspect, self included."""
+        """Return the IDs of all alive and suspect members, including this node."""
         return tuple(self._live)
 
     def sample_live(self, rng: Random, count: int, without: frozenset[MemberId]) -> list[MemberId]:
-        """Choose up to `count` different live members at random, none of `without`."""
+        """Sample up to `count` distinct live members, excluding those in `without`."""
         return self._live.sample(rng, count, without)
 
     def surplus(self) -> Member | None:
@@ -140,7 +140,7 @@ class Membership:
         return self._members[next(iter(self._gone))]
 
     def forgotten(self, id: MemberId) -> tuple[int, float] | None:
-        """Return the incarnation at which an id was reaped or pruned, and since when it was gone."""
+        """Return the incarnation at which an id was reaped or pruned, and when it failed or left."""
         return self._forgotten.get(id)
 
     def changed_since(self, generation: int) -> list[MemberId] | None:
@@ -151,7 +151,7 @@ class Membership:
         return list(dict.fromkeys(islice(reversed(self._changed), count)))
 
     def in_buckets(self, buckets: bytes) -> list[Member]:
-        """Return the members whose id ends in one of the bytes, in order of id."""
+        """Return the members whose ID ends in one of the given bytes, sorted by ID."""
         wanted = frozenset(buckets)
         return sorted((m for m in self._members.values() if m.id[-1] in wanted), key=lambda m: m.id)
 

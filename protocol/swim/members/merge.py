@@ -50,7 +50,7 @@ def merge(one: MemberState, other: MemberState) -> MemberState:
 
 
 def add_statement(entry: MemberState, statement: MemberStatement) -> MemberState:
-    """Merge one statement about the same subject; the very same entry comes back if nothing changed.
+    """Merge one statement about the same subject. Return the same object if nothing changed.
 
     An accusation or eviction of another incarnation than the record's changes nothing: below, it is
     refuted already; above, there is no such record.

@@ -186,7 +186,7 @@ class Revocations:
         self._revoked.discard(subject)
 
     def _forget(self, subject: MemberId) -> None:
-        """Drop what the shared store dropped, unless its subject was a member here."""
+        """Drop a revocation that the shared store evicted, unless its subject was a member here."""
         if subject not in self._former:
             self._discard(subject)
             self._dropped.append(subject)

@@ -78,7 +78,7 @@ class EventLog:
         self._is_returning = False
 
     def handle_removed(self, now: float, id: MemberId) -> None:
-        """Drop what is stored of a member that was reaped, pruned or revoked."""
+        """Drop the stored events of a member that was reaped, pruned or revoked."""
         self.writer.acked.pop(id, None)
         self.window.drop_sender(now, id)
 

@@ -39,7 +39,7 @@ def run_of(start: int) -> int:
 
 @dataclass(slots=True)
 class Usage:
-    """What is stored of one sender, or of all."""
+    """The storage used by one sender, or by all senders."""
 
     count: int = 0
     size: int = 0
@@ -170,7 +170,7 @@ class EventWindow:
             self._evict(now, log)
 
     def handle_timer(self, now: float) -> None:
-        """Evict expired segments, and stop advertising the runs that have been quiet for long."""
+        """Evict expired segments, and stop advertising the runs that have been idle too long."""
         for log in list(self.active.values()):
             self.expire(now, log)
             if now - log.newest_at > HEADS_KEPT_S:

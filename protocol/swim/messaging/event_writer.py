@@ -77,7 +77,7 @@ class EventWriter:
         """How many segments of this run each peer is known to have read."""
 
     def fire(self, now: float, name: str, payload: bytes, filter: EventFilter, *, coalesce: bool) -> UserEvent:
-        """Queue an event, and send it if the pace allows. See `Engine.fire_event`."""
+        """Queue an event, and send it if the rate limit allows. See `Engine.fire_event`."""
         context = self._context
         if self._local.has_left:
             raise InvalidRequest("this node has left the cluster: join before firing an event")
@@ -120,7 +120,7 @@ class EventWriter:
         self.acked[peer] = max(head.end, self.acked.get(peer, 0))
 
     def handle_timer(self, now: float) -> None:
-        """Send as many segments as the pace and the window allow."""
+        """Send as many segments as the rate limit and the window allow."""
         while self._queue:
             if self._paid_until > now + BURST_S:
                 pause_s = self._paid_until - now - BURST_S + SEGMENT_PAUSE_S

@@ -1,4 +1,4 @@
-"""What a member stores of one run of one sender.
+"""The stored event log for one run of one sender.
 
     0 ........... floor ============ end ..x..xx.... known_end
        evicted          read, and         received out of order,

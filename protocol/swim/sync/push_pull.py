@@ -49,7 +49,7 @@ from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX
 from shoal.protocol.wire.sync import CLAIMS_MAX, CLAIMS_SIZE_MAX, SUMMARIES_MAX
 
 Gone = tuple[MemberId, int, int]
-"""Id, incarnation and age (s) of one that was reaped or pruned."""
+"""The ID, incarnation and age in seconds of a reaped or pruned member."""
 GONE_SIZE_MAX = 34
 """Encoded size of a `Gone`. A wanted key is smaller (20 bytes)."""
 LINES_MAX = 2_048
@@ -68,7 +68,7 @@ class SyncStage(Enum):
     CLAIMS = auto()
     """Initiator: the response to a page."""
     KEYS = auto()
-    """Initiator: the other's keyring."""
+    """Initiator: the responder's keyring."""
     END = auto()
     """Initiator: the end."""
     DONE = auto()
@@ -89,7 +89,7 @@ class SyncListener(Protocol):
     """Merges what a sync receives."""
 
     def accept_all(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> list[Claim]:
-        """Merge claims that came together; return those whose subjects were forgotten here at their incarnations."""
+        """Merge a batch of claims. Return those whose subjects this node has reaped at that incarnation."""
 
     def handle_forgotten(self, now: float, id: MemberId, incarnation: int, age_s: int) -> None:
         """Handle the sender's tombstone for a reaped or pruned member."""
@@ -134,7 +134,7 @@ class PushPullSync:
 
     @property
     def is_done(self) -> bool:
-        """Whether nothing more is to come, from either side."""
+        """Whether both sides have finished sending."""
         return self.stage is SyncStage.DONE and self._next is None
 
     @property

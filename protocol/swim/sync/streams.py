@@ -211,7 +211,7 @@ class Streams:
         return any(is_own_join(state) for state in self._streams.values())
 
     def handle_opened(self, now: float, stream: int, peer: MemberId, purpose: Purpose | None = None) -> None:
-        """Send the first message on a stream that we dialled, or wait for it on one that was accepted."""
+        """Send the first message on a stream that we dialed, or wait for it on one that was accepted."""
         context = self._context
         if context.membership.revocations.is_revoked(peer):  # revoked since the handshake
             self.handle_closed(now, stream, Refusal.REVOKED, "", own_echo=False)
@@ -396,7 +396,7 @@ class Streams:
             self._send_next(now, stream, state, exchange)
 
     def handle_sent(self, now: float, stream: int) -> None:
-        """Send the next message of a stream whose last one is on its way."""
+        """Send a stream's next message, now that the previous one has been written."""
         state = self._streams.get(stream)
         if state is not None and state.exchange is not None:
             self._send_next(now, stream, state, state.exchange)
