@@ -1,27 +1,39 @@
-"""A data directory and a backup that 9033d749 wrote open whole. `write_data` describes the archive."""
+"""The data directories and backups of releases open whole. `write_data` describes the archives."""
 
 import json
 import tarfile
+import threading
+from contextlib import closing
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
 
 from shoal.client import Client
+from shoal.node.storage.store import Store
 from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
-from tests.compatibility.write_data import stored_state
+from tests.compatibility.write_data import HANDLERS, cursor_rows, stored_state
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
-ARCHIVE = Path(__file__).with_name("released") / "9033d749.tar.xz"
+RELEASED = Path(__file__).with_name("released")
 
 
-def unpack(directory):
-    """Unpack the archive, with files that only their owner can read."""
+def unpack(release, source, agent, directory):
+    """Give the agent a release's data, with files that only their owner can read. Return `expected.json`."""
     (directory / "n1").mkdir(0o700)
-    with tarfile.open(ARCHIVE) as archive:
+    with tarfile.open(RELEASED / f"{release}.tar.xz") as archive:
         for entry in filter(tarfile.TarInfo.isfile, archive):
+            (directory / entry.name).parent.mkdir(0o700, exist_ok=True)
             (directory / entry.name).write_bytes(archive.extractfile(entry).read())
             (directory / entry.name).chmod(0o600)
+    if source == "backup":
+        restored = run_shoal("restore", str(directory / "n1.backup"), "--data-dir", str(agent.data_dir))
+        assert restored.returncode == 0, restored.stderr
+    else:
+        (directory / "n1").rename(agent.data_dir)
+    return json.loads((directory / "expected.json").read_text())
 
 
 def without_new_fields(now, before, depth=0):
@@ -34,17 +46,12 @@ def without_new_fields(now, before, depth=0):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-def test_agent_serves_what_the_release_stored(tmp_path, source):
+@pytest.mark.parametrize("release", ["9033d749", "cb140179"])
+def test_agent_serves_what_the_release_stored(tmp_path, release, source):
     """Identity, tags, keys, tokens, revocations, license, services and checks survive this start and the next."""
-    unpack(tmp_path)
-    expected = json.loads((tmp_path / "expected.json").read_text())
     flags = ("--license", str(tmp_path / "first.license"), "--acl", "--consul-http", "127.0.0.1:0")
     agent = AgentProcess("n1", tmp_path, ("--profile", "local", *flags))
-    if source == "backup":
-        restored = run_shoal("restore", str(tmp_path / "n1.backup"), "--data-dir", str(agent.data_dir))
-        assert restored.returncode == 0, restored.stderr
-    else:
-        (tmp_path / "n1").rename(agent.data_dir)
+    expected = unpack(release, source, agent, tmp_path)
     for _ in range(2):
         try:
             agent.start()
@@ -57,3 +64,41 @@ def test_agent_serves_what_the_release_stored(tmp_path, source):
             assert statuses == {"valid": 200, "revoked": 401}
         finally:
             agent.kill()
+
+
+@pytest.mark.parametrize("source", ["data directory", "backup"])
+def test_event_cursors_are_restored(tmp_path, source):
+    agent = AgentProcess("n1", tmp_path, ())
+    expected = unpack("cb140179", source, agent, tmp_path)
+    with closing(Store.open(agent.data_dir)) as store:
+        assert cursor_rows(store) == expected["cursors"] != []
+
+
+def test_queued_webhooks_are_delivered(tmp_path):
+    """Only the data directory has them: a backup omits the queues, so that a restored node repeats no delivery."""
+    deploys, alerts = [], []
+
+    class Receiver(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            self.send_response(204)
+            self.end_headers()
+            if self.path == "/alerts":
+                alerts.extend(body)
+            else:
+                deploys.append([self.headers["webhook-id"], body])
+
+    config = tmp_path / "handlers.toml"
+    agent = AgentProcess("n1", tmp_path, ("--license", str(tmp_path / "first.license"), "--config", str(config)))
+    expected = unpack("cb140179", "data directory", agent, tmp_path)
+    with HTTPServer(("127.0.0.1", 0), Receiver) as server:
+        config.write_text(HANDLERS.format(address=f"127.0.0.1:{server.server_port}"))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            agent.start()
+            wait_until("the queues are delivered", lambda: alerts and len(deploys) >= 3)
+        finally:
+            agent.kill()
+            server.shutdown()
+    assert deploys == expected["deploys"]
+    assert [alert["labels"] for alert in alerts] == [alert["labels"] for _, alert in expected["alerts"]]
