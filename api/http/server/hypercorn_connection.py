@@ -21,10 +21,11 @@ from hypercorn.config import Sockets
 
 from shoal.api.http.server.connection import HEAD_SIZE_MAX, LINGER_S, OVERLOADED, SUPERVISED, Listener
 from shoal.api.http.server.connection_limit import allowed_connections
+from shoal.api.http.server.hypercorn_http2 import isolate_streams
 from shoal.api.http.server.listener import ListenFailed
 from shoal.api.http.server.transport import SEND_S, Disconnected, PlainTransport, Transport
 from shoal.node.runtime.http_parser import use_linear_patterns
-from shoal.node.runtime.scheduler import Trigger, cancel_when, yield_if_busy
+from shoal.node.runtime.scheduler import cancel_when, yield_if_busy
 
 FILES_PER_CONNECTION: Final = 4
 """The client's socket, both ends of the relay, and Hypercorn's listener."""
@@ -49,6 +50,7 @@ class HypercornConnections:
         except OSError as error:
             raise ListenFailed(f"Hypercorn needs a writable temporary directory (TMPDIR): {error}") from None
         use_linear_patterns(h11)  # Hypercorn uses the installed h11, and only `shoal agent` runs it
+        isolate_streams()
         self.connections_max = allowed_connections(connections_max * FILES_PER_CONNECTION) // FILES_PER_CONNECTION
         self._requests = trio.Semaphore(connections_max)
 
@@ -143,23 +145,23 @@ class HypercornConnection:
                 await send({"type": f"{(await receive())['type']}.complete"})
             return
         scope |= self._scope
-        inbox = _Inbox(receive)
-        abandon = inbox.wait_for_disconnect if scope["http_version"] == "2" else trio.sleep_forever
-        receive, send = inbox.receive, partial(self._send, send, abandon)
+        request = trio.CancelScope()
+        send = partial(self._send, receive, send, request)
         if not self._active_count:
             self._has_request, self._handlers_done = True, trio.Event()
         self._active_count += 1
         self._limit.mark_busy(self)
         try:
             await yield_if_busy()  # one read can hold many HTTP/2 requests
-            if scope["type"] != "http" or scope["raw_path"] in SUPERVISED:
-                await self._app(scope, receive, send)
-            elif self._is_reserved or not self._requests.value:
-                await send({"type": "http.response.start", "status": 503, "headers": OVERLOADED.header_list()})
-                await send({"type": "http.response.body", "body": OVERLOADED.body})
-            else:
-                async with self._requests:
+            with request:
+                if scope["type"] != "http" or scope["raw_path"] in SUPERVISED:
                     await self._app(scope, receive, send)
+                elif self._is_reserved or not self._requests.value:
+                    await send({"type": "http.response.start", "status": 503, "headers": OVERLOADED.header_list()})
+                    await send({"type": "http.response.body", "body": OVERLOADED.body})
+                else:
+                    async with self._requests:
+                        await self._app(scope, receive, send)
         finally:
             self._active_count -= 1
             if not self._active_count:
@@ -168,46 +170,41 @@ class HypercornConnection:
             if self._is_reserved:
                 self._ending.set()
 
-    async def _send(self, send: Any, abandon: Trigger, message: dict[str, Any]) -> None:
-        if self._is_reserved and "headers" in message:  # h2 removes this header from an HTTP/2 response
+    async def _send(self, receive: Any, send: Any, request: trio.CancelScope, message: dict[str, Any]) -> None:
+        """Pass on a part of the response. Cancels `request` if the client stops reading it."""
+        if "headers" in message and self._is_reserved:  # h2 removes this header from an HTTP/2 response
             message = {**message, "headers": [*message["headers"], (b"connection", b"close")]}
-        body = message.get("body", b"")
-        if len(body) <= CHUNK_SIZE:
+        try:
+            if message["type"] != "http.response.body" or message.get("more_body"):
+                await self._send_in_chunks(send, message)
+            else:
+                async with cancel_when(partial(_discard_input, receive)):
+                    await self._send_in_chunks(send, message)
+        except* trio.TooSlowError:
+            request.cancel()
+        await trio.lowlevel.checkpoint_if_cancelled()
+
+    async def _send_in_chunks(self, send: Any, message: dict[str, Any]) -> None:
+        if len(body := message.get("body", b"")) > CHUNK_SIZE:
+            async with self._large_body:
+                self._limit.begin_sending(self, body)
+                try:
+                    for start in range(0, len(body), CHUNK_SIZE):
+                        await yield_if_busy()
+                        self._limit.record_progress(self)
+                        with trio.fail_after(SEND_S):
+                            await send({**message, "body": body[start : start + CHUNK_SIZE], "more_body": True})
+                finally:
+                    self._limit.end_sending(self)
+            message = {**message, "body": b""}
+        with trio.fail_after(SEND_S):
             await send(message)
-            return
-        # Hypercorn would keep waiting for flow control credit on a stream that the client has reset. For a streaming
-        # response, the app itself watches for that.
-        async with cancel_when(trio.sleep_forever if message.get("more_body") else abandon), self._large_body:
-            self._limit.begin_sending(self, body)
-            try:
-                for start in range(0, len(body), CHUNK_SIZE):
-                    await yield_if_busy()
-                    self._limit.record_progress(self)
-                    with trio.move_on_after(SEND_S) as sending:
-                        await send({**message, "body": body[start : start + CHUNK_SIZE], "more_body": True})
-                    if sending.cancelled_caught:  # an HTTP/2 client can withhold flow control credit
-                        self.abort()
-                        return
-                await send({**message, "body": b""})
-            finally:
-                self._limit.end_sending(self)
 
 
-class _Inbox:
-    """The ASGI events of one request. Hypercorn reports a disconnect only once, so this remembers it."""
-
-    def __init__(self, receive: Any) -> None:
-        self._receive = receive
-        self._is_disconnected = False
-
-    async def receive(self) -> Any:
-        message = await self._receive()
-        self._is_disconnected |= message["type"] == "http.disconnect"
-        return message
-
-    async def wait_for_disconnect(self) -> None:
-        while not self._is_disconnected:
-            await self.receive()
+async def _discard_input(receive: Any) -> None:
+    """Keep a request's queue empty, because Hypercorn stops reading the whole connection while it is full."""
+    while True:
+        await receive()
 
 
 class _Config(hypercorn.Config):

@@ -33,12 +33,13 @@ class Http2Client:
         self._h2.initiate_connection()
         self._h2.increment_flow_control_window(1 << 30)  # as Go does, so that only the window of a stream runs out
         self._headers, self._bodies, self._ended = {}, {}, set()
+        self.stalled, self.reset = set(), set()
 
     async def send(self, method, path, body=b"", host="localhost", headers=()):
         number = self._h2.get_next_available_stream_id()
         head = [(":method", method), (":path", path), (":scheme", "http"), (":authority", host), *headers]
         self._h2.send_headers(number, head, end_stream=not body)
-        while body and number not in self._ended:
+        while body:
             if size := min(self._h2.local_flow_control_window(number), 16_384):
                 self._h2.send_data(number, body[:size], end_stream=len(body) <= size)
                 body = body[size:]
@@ -70,7 +71,10 @@ class Http2Client:
                 self._headers[event.stream_id] = {name.decode(): value.decode() for name, value in event.headers}
             elif isinstance(event, h2.events.DataReceived):
                 self._bodies[event.stream_id] = self._bodies.get(event.stream_id, b"") + event.data
-                self._h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
+                if event.stream_id not in self.stalled:
+                    self._h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
+            elif isinstance(event, h2.events.StreamReset):
+                self.reset.add(event.stream_id)
             elif isinstance(event, h2.events.StreamEnded):
                 self._ended.add(event.stream_id)
 
@@ -98,6 +102,43 @@ async def test_tokens_hosts_and_body_sizes_are_checked():
         assert (await client.fetch("GET", "/v1/agent/self", host="other.example", headers=token)).status == 403
         oversized = bytes(BODY_SIZE_MAX + 1)
         assert (await client.fetch("PUT", "/v1/agent/service/register", oversized, headers=token)).status == 413
+
+
+async def test_early_response_to_an_upload_leaves_other_streams_open():
+    async with serving(make_consul_app(MemoryNode())) as address, connect(address) as client:
+        index = (await client.fetch("GET", "/v1/catalog/services")).headers["x-consul-index"]
+        waiting = await client.send("GET", f"/v1/catalog/services?index={index}")
+        assert (await client.fetch("PUT", "/v1/agent/service/register", bytes(3 * BODY_SIZE_MAX))).status == 413
+        assert (await client.fetch("PUT", "/v1/agent/service/register", b'{"Name": "web"}')).status == 200
+        with trio.fail_after(20):
+            assert "web" in (await client.response(waiting)).json
+
+
+async def test_stalled_reader_gets_backpressure_and_then_a_reset(monkeypatch):
+    monkeypatch.setattr("shoal.api.http.server.hypercorn_connection.SEND_S", 1.0)
+    app, sizes, ended = make_app(MemoryNode()), [], trio.Event()
+
+    async def with_feed(scope, receive, send):
+        if scope["path"] != "/feed":
+            await asgi_app(scope, receive, send)
+            return
+        await send({"type": "http.response.start", "status": 200, "headers": []})
+        try:
+            for _ in range(1_000):
+                await send({"type": "http.response.body", "body": bytes(4096), "more_body": True})
+                sizes.append(4096)
+        finally:
+            ended.set()
+
+    asgi_app, app.asgi_app = app.asgi_app, with_feed
+    async with serving(app) as address, connect(address) as client:
+        client.stalled.add(await client.send("GET", "/feed"))
+        with trio.fail_after(20):
+            await ended.wait()
+            assert 0 < sum(sizes) <= 65_535  # the stream's flow control window
+            while client.reset != client.stalled:
+                assert (await client.fetch("GET", "/livez")).status == 200
+        assert (await client.fetch("GET", "/livez")).status == 200
 
 
 async def test_streams_count_against_the_limit_but_health_probes_do_not():

@@ -1,0 +1,64 @@
+"""Keeps the streams of an HTTP/2 connection bounded and independent of each other under Hypercorn 0.18.
+
+Hypercorn keeps accepting a response's data while the client grants no flow control credit, closes the connection if
+data arrives for a request that already has its response, and never resets a stream that the app abandons. ASGI exposes
+neither flow control nor resets, so these are corrected in a subclass of its protocol. pyproject.toml therefore allows
+only the Hypercorn versions that are tested.
+"""
+
+from contextlib import suppress
+from typing import Any
+
+import hypercorn.protocol
+from h2.errors import ErrorCodes
+from h2.exceptions import ProtocolError
+from hypercorn.events import Event, RawData
+from hypercorn.protocol.events import Body, StreamClosed
+from hypercorn.protocol.events import Event as StreamEvent
+from hypercorn.protocol.h2 import H2Protocol
+
+
+def isolate_streams() -> None:
+    """Apply the corrections to every Hypercorn server in this process."""
+    hypercorn.protocol.H2Protocol = _Protocol  # type: ignore[attr-defined]
+
+
+class _FinishedStream:
+    async def handle(self, event: StreamEvent) -> None:
+        """Discard the rest of the request's body."""
+
+
+class _Streams(dict[int, Any]):
+    def __missing__(self, stream_id: int) -> _FinishedStream:
+        return _FinishedStream()
+
+
+class _Protocol(H2Protocol):
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.streams = _Streams()
+
+    async def handle(self, event: Event) -> None:
+        """Handle the client's input, then release the senders of streams that it has closed."""
+        await super().handle(event)
+        for stream_id in self.stream_buffers.keys() - self.streams.keys():
+            await self._discard_output(stream_id)
+
+    async def stream_send(self, event: StreamEvent) -> None:
+        """Handle the app's output. Sending data blocks until flow control has let it through."""
+        buffer = self.stream_buffers.get(event.stream_id)
+        if isinstance(event, StreamClosed) and buffer is not None and not buffer.complete:
+            with suppress(ProtocolError):  # the stream or the connection is closed already
+                self.connection.reset_stream(event.stream_id, ErrorCodes.CANCEL)
+                await self.send(RawData(self.connection.data_to_send()))
+            await self._discard_output(event.stream_id)
+        await super().stream_send(event)
+        if isinstance(event, Body) and buffer is not None:
+            await buffer.drain()
+
+    async def _discard_output(self, stream_id: int) -> None:
+        """Empty a stream's buffer, and wake Hypercorn's sending task to remove it."""
+        if (buffer := self.stream_buffers.get(stream_id)) is not None:
+            self.priority.unblock(stream_id)
+            await buffer.close()
+            await self.has_data.set()
