@@ -109,6 +109,16 @@ def test_other_programs_import_nothing_of_shoal(packages, tmp_path):
     assert with_hook == python(tmp_path, "-c", code) != ""
 
 
+@pytest.mark.parametrize("own", ["shoal.py", "shoal/__init__.py", None])
+def test_hook_declines_if_shoal_is_shadowed_or_missing(packages, tmp_path, own):
+    if own is None:
+        (packages / "shoal").unlink()
+    else:
+        (tmp_path / own).parent.mkdir(exist_ok=True)
+        (tmp_path / own).write_text("print('imported')")
+    assert python(tmp_path, "-c", "from importlib.util import find_spec; print(find_spec('node'))") == "None\n"
+
+
 @pytest.mark.long
 def test_old_program_runs_with_the_wheel(tmp_path):
     """The built wheel installs the hook, and no package other than `shoal`."""
