@@ -7,7 +7,6 @@ import subprocess
 import sys
 from types import SimpleNamespace
 
-import nacl
 import pytest
 import trio
 from quart.routing import QuartRule
@@ -19,7 +18,6 @@ from shoal.api.http.server.transport import Disconnected, TlsTransport
 from shoal.embedding import process_exit
 from shoal.node.process import inherited_loop
 from shoal.node.transport import idle_loop
-from shoal.protocol.security import aead
 from tests.api.http_client import fetch_app, make_app
 from tests.api.memory_node import MemoryNode
 from tests.support.certificate import make_certificate
@@ -68,12 +66,6 @@ def test_nodes_join_without_the_internals_of_trio(tmp_path, monkeypatch):
                 return len(b.members())
 
     assert trio.run(join) == 2
-
-
-def test_encryption_works_without_the_internals_of_pynacl(monkeypatch):
-    monkeypatch.setattr(nacl, "_sodium", SimpleNamespace())
-    seal, _ = aead._fastest_calls()
-    assert aead.open_sealed(seal(b"text", b"data", bytes(24), bytes(32)), b"data", bytes(24), bytes(32)) == b"text"
 
 
 @pytest.mark.parametrize("has_decoder", [True, False])

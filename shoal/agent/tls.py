@@ -7,11 +7,10 @@ from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_key, read_certificates
 
-VERSIONS = {"1.2": "TLSv1_2", "1.3": "TLSv1_3"}
-"""Names in `ssl.TLSVersion`. Its members would load OpenSSL even if TLS is off."""
+VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 
 
-def open_tls(config: Config) -> "ssl.SSLContext | None":
+def open_tls(config: Config) -> ssl.SSLContext | None:
     """Load the certificate chain, its key and the client CAs. Return None if TLS is off.
 
     Raises:
@@ -36,7 +35,7 @@ def open_tls(config: Config) -> "ssl.SSLContext | None":
             str(certificate),
             str(key),
             client_ca,
-            ssl.TLSVersion[VERSIONS[config.http_tls_min_version]],
+            VERSIONS[config.http_tls_min_version],
             offers_http2=config.http_server == "hypercorn",
         )
     except ListenFailed as error:

@@ -12,11 +12,9 @@ from typing import NoReturn
 def main() -> NoReturn:
     """Run the command line and exit: 0 done, 1 failed, 2 usage, 130 interrupted."""
     try:
-        from shoal.node.process.lazy_ssl import load_ssl_lazily
         from shoal.node.process.startup_gc import pause_gc
 
         pause_gc()
-        load_ssl_lazily()
         from shoal.cli.root import run
     except KeyboardInterrupt:  # the imports take long enough for a Ctrl-C
         sys.exit(130)

@@ -93,13 +93,13 @@ class Node(BaseNode):
         send, messages: Send and receive direct messages.
     """
 
-    services: "Services"
+    services: "Services"  # type: ignore[assignment]  # it delegates to the registry that it replaces
 
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
         super().__init__(*arguments, **keywords)
         self.facade = Facade(self)
         self.facade.cluster = _StayingCluster(self)
-        self.services = Services(self.services, self.facade)
+        self.services = Services(self.facade.services, self.facade)
         self.send = self._send
         self.http_url: str | None = None
         self._nursery: trio.Nursery | None = None
@@ -215,14 +215,25 @@ class Node(BaseNode):
         await self.messaging.send(id, payload, timeout=timeout)
 
 
-class Services(ServiceRegistry):
-    """The node's registry, made callable. It shares all of its state with the registry that it is created from."""
-
-    __slots__ = ("_facade",)
+class Services:
+    """Lists instances when called, and delegates everything else to the node's `ServiceRegistry`."""
 
     def __init__(self, registry: ServiceRegistry, facade: Facade) -> None:
-        self.__dict__ = registry.__dict__
+        self._registry = registry
         self._facade = facade
+        self.services = registry.services
+        self.service = registry.service
+        self.checks = registry.checks
+        self.check = registry.check
+        self.register_service = registry.register_service
+        self.register_check = registry.register_check
+        self.deregister_service = registry.deregister_service
+        self.deregister_check = registry.deregister_check
+        self.set_maintenance = registry.set_maintenance
+        self.update_ttl = registry.update_ttl
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._registry, name)
 
     async def __call__(self, name: str, *, passing: bool = False) -> list[Instance]:
         """Return the instances of a service at live members; with `passing`, only those whose checks all pass."""

@@ -11,7 +11,6 @@ server writes two lines to that pipe: the child's PID and, later, its exit code 
 the socket closes, which also ends the children that are tied to it.
 """
 
-import ctypes
 import gc
 import json
 import os
@@ -61,11 +60,10 @@ class StartRequest:
 
 
 def show_command_line(words: Iterable[str]) -> None:
-    """Overwrite the command line that `ps` shows, truncating it to the original's length."""
-    fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
-    start, end = int(fields[45]), int(fields[46])  # arg_start and arg_end of proc(5), the 48th and 49th field
-    text = b"\0".join(map(os.fsencode, words))[: end - start - 1]
-    ctypes.memmove(start, text.ljust(end - start, b"\0"), end - start)
+    """Set the command line that `ps` shows. It has to fit into the space of the original one, hence the padding."""
+    from setproctitle import setproctitle
+
+    setproctitle(" ".join(words).encode(errors="replace").decode())
 
 
 def serve(control: socket.socket) -> StartRequest | None:

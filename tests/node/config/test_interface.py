@@ -1,12 +1,12 @@
 """--bind and --advertise with an interface name."""
 
 import socket
-from ipaddress import ip_address
+from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from shoal import Config
-from shoal.node.config import interface
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 
@@ -21,9 +21,15 @@ def test_loopback_interface():
     ("name", "host"), [("dual", "10.0.0.1"), ("six", "fd00::2"), ("local", None), ("down", None), ("unknown", None)]
 )
 def test_choice_of_address(monkeypatch, name, host):
-    hosts = {"dual": "fd00::1 169.254.0.1 10.0.0.1 10.0.0.2", "six": "fe80::1 fd00::2", "local": "fe80::2"}
-    entries = [(one, ip_address(text)) for one, texts in hosts.items() for text in texts.split()]
-    monkeypatch.setattr(interface, "_list_addresses", lambda: [*entries, ("down", None)])
+    hosts = {"dual": "fd00::1 169.254.0.1 10.0.0.1 10.0.0.2", "six": "fe80::1%six fd00::2", "local": "fe80::2"}
+    entries = {
+        one: [
+            SimpleNamespace(family=socket.AF_INET6 if ":" in ip else socket.AF_INET, address=ip) for ip in ips.split()
+        ]
+        for one, ips in hosts.items()
+    }
+    entries["down"] = [SimpleNamespace(family=psutil.AF_LINK, address="02:00:00:00:00:01")]
+    monkeypatch.setattr(psutil, "net_if_addrs", lambda: entries)
     if host is None:
         with pytest.raises(InvalidRequest, match=name):
             Config.local(bind=name)

@@ -132,7 +132,7 @@ def test_interrupt_amid_the_imports_is_no_traceback(monkeypatch: pytest.MonkeyPa
     def interrupt() -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("shoal.node.process.lazy_ssl.load_ssl_lazily", interrupt)
+    monkeypatch.setattr("shoal.node.process.startup_gc.pause_gc", interrupt)
     with pytest.raises(SystemExit) as ended:
         main()
     assert ended.value.code == 130

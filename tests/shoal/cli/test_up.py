@@ -166,7 +166,7 @@ def test_up_forks_agents_that_show_their_command_line_and_end_with_it(start: Sta
     """Forked agents are listed with the command line of a program, and a kill -9 of `shoal up` ends them, too."""
     up = start("2", "-", "real")
     pids = [up.pid_of("n1"), up.pid_of("n2")]
-    shown = [Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0").split(b"\0") for pid in pids]
+    shown = [Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0").split() for pid in pids]
     assert [words[1:6] for words in shown] == [[b"-m", b"shoal", b"agent", b"--name", name] for name in (b"n1", b"n2")]
     up.process.kill()
     up.end()

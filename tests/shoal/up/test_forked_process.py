@@ -81,7 +81,7 @@ def test_forked_agent_shows_its_own_command_line_and_limits(tmp_path: Path) -> N
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
     try:
-        shown = Path(f"/proc/{process.pid}/cmdline").read_text().rstrip("\0").split("\0")
+        shown = Path(f"/proc/{process.pid}/cmdline").read_text().rstrip("\0").split()
         assert shown[:6] == [sys.executable, "-m", "shoal", "agent", "--http", "off"]
         assert shown[-1] == "--log-json"
         assert resource.prlimit(process.pid, resource.RLIMIT_NOFILE) == (limits[0] - 1, limits[1])
