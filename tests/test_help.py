@@ -26,7 +26,6 @@ PROGRAMS = {"shoal": shoal, "simulations": simulations, "benchmarks": benchmarks
 
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_every_command_has_help(program):
-    """`--help` and `-h` succeed and print the same page."""
     for words in _commands(PROGRAMS[program]):
         long, short = (CliRunner().invoke(PROGRAMS[program], [*words, flag]) for flag in ("--help", "-h"))
         assert (long.exit_code, short.exit_code) == (0, 0), words

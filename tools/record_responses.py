@@ -5,13 +5,13 @@ differs from one start to the next (ids, keys, times, ports, measurements) has a
 compared with `diff`.
 """
 
-import http.client
 import json
 import re
 import socket
 import sys
 import tempfile
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +20,7 @@ from shoal.simulations.processes.cluster import Cluster
 from tests.api.read_routes import GIVEN
 from tests.api.route_table import ARGUMENTS, CONSUL_ROUTES, ROUTES, concrete
 from tests.support.consul_cluster import CONSUL, consul_port
+from tests.support.http import connect
 from tests.support.polling import wait_until
 
 TIMEOUT_S = 15.0
@@ -117,17 +118,13 @@ def fill(agent: AgentProcess) -> None:
 
 def ask(agent: AgentProcess, app: str, method: str, target: str, body: Any, *, has_token: bool) -> dict[str, Any]:
     """Make a request; return status, headers and body of the answer."""
-    port = consul_port(agent) if app == "consul" else int(agent.http_bind.rsplit(":", 1)[1])
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)
-    try:
+    with closing(connect(consul_port(agent) if app == "consul" else agent.http_bind, TIMEOUT_S)) as connection:
         headers = {"Authorization": f"Bearer {agent.token}"} if has_token else {}
         connection.request(method, target, None if body is None else json.dumps(body), headers)
         response = connection.getresponse()
         is_stream = target.startswith(STREAMS) and response.status == 200
         text = "" if is_stream else response.read().decode()
         return {"status": response.status, "headers": sorted(response.getheaders()), "body": text}
-    finally:
-        connection.close()
 
 
 class Names:

@@ -13,13 +13,14 @@ To add a row, write its route and its filter into the table, and run this.
 
 import json
 import sys
-import time
-from http.client import HTTPConnection, RemoteDisconnected
+from http.client import RemoteDisconnected
 from typing import Any, Final
 from urllib.parse import quote
 
 from tests.api.consul.filter_catalog import CHECKS, OUTPUT, SERVICES, entries
 from tests.api.consul.filter_table import TABLE, write_table
+from tests.support.http import connect
+from tests.support.polling import wait_until
 
 SPREAD_S: Final = 30.0
 """How long the services of the second agent take at most to reach the catalog."""
@@ -32,7 +33,7 @@ class Agent:
     """The HTTP API of one agent."""
 
     def __init__(self, address: str) -> None:
-        self._connection = HTTPConnection(address, timeout=60)
+        self._connection = connect(address, 60)
 
     def ask(self, method: str, target: str, body: Any = None) -> tuple[int, str]:
         """Make a request; return the status and the body."""
@@ -56,14 +57,12 @@ def register(first: Agent, second: Agent) -> None:
         first.put("/v1/agent/check/register", check)
     check_id, output = OUTPUT
     first.put(f"/v1/agent/check/update/{check_id}", {"Status": "passing", "Output": output})
-    deadline = time.monotonic() + SPREAD_S
-    while True:
+
+    def has_spread() -> bool:
         checks = json.loads(first.ask("GET", "/v1/health/state/any")[1])
-        if len(checks) == CHECK_COUNT and output in {check["Output"] for check in checks}:
-            break
-        if time.monotonic() > deadline:
-            sys.exit("the services do not come into the catalog")
-        time.sleep(0.2)
+        return len(checks) == CHECK_COUNT and output in {check["Output"] for check in checks}
+
+    wait_until("the services are in the catalog", has_spread, SPREAD_S)
 
 
 def main() -> None:

@@ -90,7 +90,6 @@ def test_conflicting_names_in_one_source_are_rejected(tmp_path, old, new):
 
 @renamed
 def test_old_flag_is_hidden(old, new):
-    """The help offers only the current flag."""
     help = CliRunner().invoke(shoal, ["agent", "--help"]).stdout
     assert new.replace("_", "-") in help
     assert old.replace("_", "-") not in help
@@ -123,7 +122,7 @@ def local(directory, name, **settings):
     return Config.local(name=name, bind="127.0.0.1:0", **paths, **settings)
 
 
-async def test_invited_node_joins_and_hears_what_is_said(tmp_path):
+async def test_invite_address_and_say_still_work(tmp_path):
     """`invite_address` returns the attempt, and `say` publishes and deletes a value."""
     with trio.fail_after(60):
         async with open_node(local(tmp_path, "a")) as a, open_node(local(tmp_path, "b")) as b:
@@ -136,7 +135,7 @@ async def test_invited_node_joins_and_hears_what_is_said(tmp_path):
                     await trio.sleep(0.01)
 
 
-async def test_configured_tags_are_replaced_below_those_set_at_runtime(tmp_path):
+async def test_runtime_tags_override_replaced_configured_tags(tmp_path):
     """Tags that are out of bounds change nothing."""
     async with open_node(local(tmp_path, "a", tags={"gone": "1", "role": "web"})) as node:
         await node.set_tags({"role": "db"})

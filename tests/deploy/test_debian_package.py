@@ -78,7 +78,6 @@ def _main_pid(machine: Machine) -> str:
 
 
 def test_lintian_finds_no_error(package: Path) -> None:
-    """Debian's checker of packages reports no error."""
     if shutil.which("lintian") is None:
         pytest.skip("lintian is not installed")
     checked = subprocess.run(["lintian", "--allow-root", package], capture_output=True, text=True, check=False)
@@ -86,8 +85,7 @@ def test_lintian_finds_no_error(package: Path) -> None:
     assert checked.returncode == 0, checked.stderr
 
 
-def test_package_has_what_the_project_needs_and_no_more(package: Path, tmp_path: Path) -> None:
-    """The package's environment is complete, and has no package of developers."""
+def test_package_has_exactly_the_runtime_dependencies(package: Path, tmp_path: Path) -> None:
     subprocess.run(["dpkg-deb", "-x", package, tmp_path], check=True)
     (packages,) = tmp_path.glob("usr/lib/shoal/lib/python*/site-packages")
     names = {found.name.partition("-")[0].lower() for found in packages.glob("*.dist-info")}
@@ -101,11 +99,8 @@ def test_package_has_what_the_project_needs_and_no_more(package: Path, tmp_path:
     assert loaded.returncode == 0, loaded.stderr
 
 
-def test_package_lives_a_life_of_a_service(machine: Machine) -> None:
-    """A node is installed, waits for its key, starts, reloads, survives an upgrade as the same member, and is purged.
-
-    After the purge nothing is left on the machine but the notes of dpkg and of the list of users.
-    """
+def test_install_start_reload_upgrade_and_purge(machine: Machine) -> None:
+    """The node keeps its identity across the upgrade. Only dpkg's records and the user account survive the purge."""
     before = machine.written()
     machine.output("dpkg", "-i", "/mnt/shoal.deb")
     assert machine.output("systemctl", "show", "--property=ActiveState,ConditionResult", "shoal").split() == [
@@ -138,8 +133,7 @@ def test_package_lives_a_life_of_a_service(machine: Machine) -> None:
     assert {path for path in left if not path.startswith(OWN_OF_DPKG) and path not in OWN_OF_USERS} == set()
 
 
-def test_commands_of_the_page_work(machine: Machine, package: Path) -> None:
-    """Each command that deploy/README.md has for Debian and for backups works, and the restored node is the same."""
+def test_documented_debian_and_backup_commands_work(machine: Machine, package: Path) -> None:
     page = (DEPLOY / "README.md").read_text()
     commands = re.findall(r"^    \$ (.+)$", page[page.index("## Debian") : page.index("## Containers")], re.MULTILINE)
     assert len(commands) > 10

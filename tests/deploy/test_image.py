@@ -89,7 +89,6 @@ def config(builder: Builder) -> dict[str, Any]:
 
 
 def test_image_runs_without_root_and_names_its_volume(builder: Builder, config: dict[str, Any]) -> None:
-    """The image has a user, a volume, the ports and a health check, and its last stage has neither pip nor source."""
     assert config["User"] == "10001:10001"
     assert list(config["Volumes"]) == ["/data"]
     assert set(config["ExposedPorts"]) == {"7946/tcp", "7946/udp", "4646/tcp"}

@@ -1,14 +1,11 @@
 """A real agent with the settings of deploy/kubernetes, in the conditions that Kubernetes gives a pod."""
 
-import http.client
 import os
 import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import pytest
 
@@ -18,6 +15,7 @@ from shoal.node.config.parse import ConfigError
 from shoal.node.storage.key_file import write_key_file
 from shoal.simulations.processes.agent_process import AgentProcess
 from tests.deploy.manifest import pod_environ
+from tests.support.http import request
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
@@ -62,9 +60,7 @@ def pod(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
 
 
 def status(url: object, method: str, path: str, headers: dict[str, str]) -> int:
-    with closing(http.client.HTTPConnection(urlsplit(str(url)).netloc, timeout=10)) as connection:
-        connection.request(method, path, headers=headers)
-        return connection.getresponse().status
+    return request(str(url), method, path, headers=headers, timeout_s=10).status
 
 
 @pytest.mark.parametrize("address", ["10.96.0.7", "fd00::7"])

@@ -32,7 +32,6 @@ def _blocks(text: str) -> dict[str, str]:
 
 
 def test_selectors_find_the_pods() -> None:
-    """The service, the set, its spread and the disruption budget select the pods by labels that the pods have."""
     template = read_kind("StatefulSet")["spec"]["template"]
     pod = template["metadata"]["labels"]
     (spread,) = template["spec"]["topologySpreadConstraints"]
@@ -42,8 +41,7 @@ def test_selectors_find_the_pods() -> None:
         assert _labels(kind).items() <= pod.items()
 
 
-def test_service_leads_to_the_ports_of_the_pods() -> None:
-    """Each port of the service is one of the container with the same protocol, and the set names that service."""
+def test_service_ports_match_container_ports() -> None:
     service, held = read_kind("Service"), {port["name"]: port for port in pod_container()["ports"]}
     for port in service["spec"]["ports"]:
         assert held[port["targetPort"]]["protocol"] == port["protocol"]
@@ -54,8 +52,7 @@ def test_service_leads_to_the_ports_of_the_pods() -> None:
 
 
 @pytest.mark.parametrize("name", ["startupProbe", "livenessProbe", "readinessProbe"])
-def test_probes_ask_routes_that_exist(name: str) -> None:
-    """Each probe asks a route that is answered even to an overrun node, at the port where HTTP listens."""
+def test_probes_use_routes_that_respond_under_overload(name: str) -> None:
     container = pod_container()
     asked = container[name]["httpGet"]
     assert asked["path"] == ("/readyz" if name == "readinessProbe" else "/livez")
@@ -68,8 +65,7 @@ def _mounts(container: dict[str, Any]) -> dict[str, str]:
     return {mount["mountPath"]: mount["name"] for mount in container["volumeMounts"]}
 
 
-def test_pods_have_their_key_and_their_data() -> None:
-    """The key file's folder is a secret, the data directory a claim of each pod, and each mount a volume."""
+def test_pods_mount_a_key_secret_and_a_data_volume() -> None:
     spec = read_kind("StatefulSet")["spec"]
     volumes = {volume["name"]: volume for volume in spec["template"]["spec"]["volumes"]}
     claims = {claim["metadata"]["name"] for claim in spec["volumeClaimTemplates"]}
@@ -81,7 +77,6 @@ def test_pods_have_their_key_and_their_data() -> None:
 
 
 def test_pods_run_as_the_user_of_the_image() -> None:
-    """The pods' user and group are those to whom the image gives its folders."""
     context = read_kind("StatefulSet")["spec"]["template"]["spec"]["securityContext"]
     assert re.findall(r"^USER (\S+)$", DOCKERFILE, re.MULTILINE) == [f"{context['runAsUser']}:{context['runAsGroup']}"]
     assert context["fsGroup"] == context["runAsGroup"]
@@ -89,7 +84,6 @@ def test_pods_run_as_the_user_of_the_image() -> None:
 
 @pytest.mark.parametrize("name", ["n1", "n2", "n3"])
 def test_compose_nodes_have_separate_data_and_one_key(name: str) -> None:
-    """Each node in compose.yaml has its own data volume, the shared key, and settings that the program takes."""
     document = read_yaml(DEPLOY / "compose.yaml")
     node = document["services"][name]
     assert node["volumes"] == [f"{name}:/data", "keys:/keys:ro"]
@@ -101,8 +95,7 @@ def test_compose_nodes_have_separate_data_and_one_key(name: str) -> None:
     assert str(config.key_file) in " ".join(document["services"]["key"]["entrypoint"])
 
 
-def test_settings_of_the_pods_are_taken() -> None:
-    """The program takes the variables of a pod, and those that Kubernetes adds for a service of this name."""
+def test_pod_environment_is_a_valid_configuration() -> None:
     config = load_config({}, {"HOME": "/data", "SHOAL_PORT": "tcp://10.0.0.1:4646", **pod_environ("shoal-2")})
     assert config.name == "shoal-2"
     assert config.join == (read_kind("Service")["metadata"]["name"],)
@@ -120,7 +113,6 @@ def test_compose_builds_the_image_once() -> None:
 
 
 def test_every_deployment_protects_join() -> None:
-    """The pods, the Compose nodes, the image and the unit all turn on `join_requires_token`."""
     lines = (*re.findall(r"^ENV (.*)", DOCKERFILE, re.MULTILINE), *re.findall(r"^Environment=(.*)", UNIT, re.MULTILINE))
     environs = [dict(word.split("=") for word in line.split()) for line in lines]
     environs += [pod_environ("shoal-0"), read_yaml(DEPLOY / "compose.yaml")["services"]["n1"]["environment"]]
@@ -137,7 +129,6 @@ def test_unit_reloads_with_the_shell_alone() -> None:
 
 
 def test_kustomize_builds_the_base() -> None:
-    """Kustomize reads the base, and finds each object in it."""
     if shutil.which("kubectl") is None:
         pytest.skip("kubectl is not installed")
     built = subprocess.run(["kubectl", "kustomize", KUBERNETES], capture_output=True, text=True, check=False)
@@ -147,8 +138,7 @@ def test_kustomize_builds_the_base() -> None:
     }  # fmt: skip
 
 
-def test_servers_run_the_locked_packages() -> None:
-    """Servers have each package that the project needs, with the version and the hashes of requirements.lock."""
+def test_runtime_lock_is_complete_and_matches_the_development_lock() -> None:
     servers = _blocks((DEPLOY / "requirements.lock").read_text())
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     needed = [*project["dependencies"], *project["optional-dependencies"]["matches"]]

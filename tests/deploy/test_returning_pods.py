@@ -73,8 +73,8 @@ def _wait_agreed(cluster: Cluster) -> None:
     wait_until("all pods are ready", are_ready, RETURNED_WITHIN_S)
 
 
-def test_pods_that_move_one_after_the_other_stay_members(network: NamespaceNetwork, pods: Cluster) -> None:
-    """Each pod is killed and comes back at another address, found from its data: the name leads to the old ones."""
+def test_pods_that_change_address_one_by_one_stay_members(network: NamespaceNetwork, pods: Cluster) -> None:
+    """DNS still returns the old addresses, so each pod must rejoin from its data directory."""
     ids = [pod.id for pod in pods.agents]
     for number, pod in zip(PODS, pods.agents, strict=True):
         pod.kill()

@@ -12,13 +12,11 @@ from tests.deploy.manifest import DEPLOY, SCHEMAS, find_errors, read_kind, read_
 LISTED = dict(re.findall(r"^\| (\S+\.json) \| ([0-9a-f]{64}) \|", (SCHEMAS / "README.md").read_text(), re.MULTILINE))
 
 
-def test_schemas_are_those_that_the_page_lists() -> None:
-    """Each schema is the file whose source and digest are written beside it."""
+def test_schemas_match_their_documented_digests() -> None:
     assert {file.name: hashlib.sha256(file.read_bytes()).hexdigest() for file in SCHEMAS.glob("*.json")} == LISTED
 
 
 def test_compose_file_follows_the_specification() -> None:
-    """compose.yaml is valid, and a misspelt key in it would not be."""
     document = read_yaml(DEPLOY / "compose.yaml")
     assert find_errors("compose-spec.json", document) == []
     document["services"]["n1"]["volume"] = []
@@ -34,14 +32,14 @@ BREAKS: dict[str, tuple[str, Callable[[dict[str, Any]], object]]] = {
 
 
 @pytest.mark.parametrize("kind", ["StatefulSet", "Service", "PodDisruptionBudget"])
-def test_objects_follow_the_api_of_kubernetes(kind: str) -> None:
-    """Each object in deploy/kubernetes is valid."""
+def test_objects_match_the_kubernetes_schema(kind: str) -> None:
     assert find_errors("kubernetes.json", read_kind(kind)) == []
 
 
 @pytest.mark.parametrize(("kind", "change"), BREAKS.values(), ids=BREAKS)
-def test_schema_finds_errors(kind: str, change: Callable[[dict[str, Any]], object]) -> None:
-    """The schema refuses a misspelt, a misplaced and a wrong field, so that an empty list of errors means something."""
+def test_schema_rejects_misspelled_misplaced_and_invalid_fields(
+    kind: str, change: Callable[[dict[str, Any]], object]
+) -> None:
     document = read_kind(kind)
     change(document["spec"])
     assert find_errors("kubernetes.json", document)

@@ -1,11 +1,9 @@
 """A cluster of real agents with a Consul listener, and a minimal client of it that reads status, index and JSON."""
 
-import http.client
 import json
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -13,6 +11,7 @@ from urllib.parse import quote, urlencode
 from shoal.protocol.catalog.check import is_pending_id
 from shoal.simulations.processes.agent_process import SEEN_TIMEOUT_S, AgentProcess
 from shoal.simulations.processes.cluster import Cluster
+from tests.support.http import Reply, request
 from tests.support.polling import wait_until
 
 CONSUL = ("--consul-http", "127.0.0.1:0")
@@ -21,20 +20,6 @@ SEEN_WITHIN_S = 1.0
 profile."""
 
 Params = dict[str, str] | list[tuple[str, str]]
-
-
-@dataclass(frozen=True, slots=True)
-class Reply:
-    """An answer of any status."""
-
-    status: int
-    index: int
-    """X-Consul-Index; 0 where there is none."""
-    body: bytes
-
-    def json(self) -> Any:
-        """Decode the body."""
-        return json.loads(self.body)
 
 
 def print_figure(text: str) -> None:
@@ -56,14 +41,8 @@ def consul(
     timeout_s: float = 15.0,
 ) -> Reply:
     """Make a request under /v1; return its answer, whatever the status."""
-    connection = http.client.HTTPConnection("127.0.0.1", consul_port(agent), timeout=timeout_s)
-    try:
-        target = f"/v1/{quote(path, safe='/:%')}" + (f"?{urlencode(params)}" if params else "")
-        connection.request(method, target, None if body is None else json.dumps(body))
-        response = connection.getresponse()
-        return Reply(response.status, int(response.getheader("X-Consul-Index") or 0), response.read())
-    finally:
-        connection.close()
+    target = f"/v1/{quote(path, safe='/:%')}" + (f"?{urlencode(params)}" if params else "")
+    return request(consul_port(agent), method, target, None if body is None else json.dumps(body), timeout_s=timeout_s)
 
 
 def put(agent: AgentProcess, path: str, body: Any = None, **params: str) -> None:

@@ -29,11 +29,8 @@ def cluster(tmp_path: Path) -> Cluster:
 
 
 @pytest.mark.parametrize("reason", [Refusal.UNKNOWN_KEY, Refusal.VERSION])
-def test_refusal_in_clear_ends_no_service(cluster: Cluster, reason: Refusal) -> None:
-    """A node that runs as a service does not end at a forged refusal.
-
-    It is not ready, names the reason, and joins when the real seed is back.
-    """
+def test_forged_plaintext_refusal_does_not_stop_a_service(cluster: Cluster, reason: Refusal) -> None:
+    """The node reports why it is not ready, and joins when the real seed returns."""
     node, seed = cluster.make("n2"), cluster.make("n1")
     try:
         with strange_server(refuse(reason)) as address:
@@ -50,8 +47,7 @@ def test_refusal_in_clear_ends_no_service(cluster: Cluster, reason: Refusal) -> 
         cluster.take_down()
 
 
-def test_refusal_in_clear_ends_an_interactive_start(cluster: Cluster) -> None:
-    """An agent on a terminal ends at the third refusal and names both causes: a wrong key file, or a wrong seed."""
+def test_third_plaintext_refusal_stops_an_interactive_agent(cluster: Cluster) -> None:
     node = cluster.make("n2")
     controller, terminal = os.openpty()
     try:
@@ -64,8 +60,7 @@ def test_refusal_in_clear_ends_an_interactive_start(cluster: Cluster) -> None:
         cluster.take_down()
 
 
-def test_refusal_in_clear_fails_an_invitation_at_once(cluster: Cluster) -> None:
-    """An invitation and `shoal join` fail at once with the reason of the refusal, and the node runs on."""
+def test_plaintext_refusal_fails_an_invitation_immediately(cluster: Cluster) -> None:
     node = cluster.make("n1")
     try:
         node.start()

@@ -1,6 +1,5 @@
 """Floods: noise, half-open handshakes, oversize frames, other protocols, and a node's own datagrams sent back to it."""
 
-import http.client
 import os
 import socket
 import struct
@@ -19,6 +18,7 @@ from shoal.protocol.wire.stream import encode_stream_message
 from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.cluster import Cluster
 from tests.end_to_end.attack.insider import Insider, read_to_end
+from tests.support.http import request
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
@@ -42,7 +42,6 @@ def _connect(agent: AgentProcess) -> socket.socket:
 
 
 def test_garbage_datagrams_are_dropped_and_counted(three: Cluster) -> None:
-    """Tens of thousands of random datagrams are dropped and counted by reason, and memory does not grow."""
     seed = three.seed
     before, memory = {reason: seed.drops(reason) for reason in ("too_short", "too_long", "version")}, seed.rss_kib()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as noise:
@@ -55,7 +54,6 @@ def test_garbage_datagrams_are_dropped_and_counted(three: Cluster) -> None:
 
 
 def test_sealed_datagrams_of_unknown_senders_are_dropped(three: Cluster) -> None:
-    """Sealed datagrams of unknown senders are dropped before any key is derived for them."""
     seed = three.seed
     before = seed.drops("unknown_sender")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as noise:
@@ -66,8 +64,7 @@ def test_sealed_datagrams_of_unknown_senders_are_dropped(three: Cluster) -> None
                 wait_until("they are counted", lambda n=sent: seed.drops("unknown_sender") >= before + n)  # type: ignore[misc]
 
 
-def test_own_echo_is_dropped(three: Cluster) -> None:
-    """A node drops its own datagrams when a reflector sends them back, and counts them as its own."""
+def test_reflected_datagrams_are_dropped_and_counted(three: Cluster) -> None:
     seed = three.seed
     mallory = Insider(seed, three.key_file, "mirror")
     before = seed.drops("own_echo")
@@ -102,15 +99,11 @@ def test_http_at_the_gossip_port_is_refused(three: Cluster) -> None:
 
 
 def test_gossip_at_the_http_port_is_refused(three: Cluster) -> None:
-    """The HTTP port answers a gossip hello with an HTTP error, and continues to serve HTTP."""
     host, port = three.seed.url.removeprefix("http://").rsplit(":", 1)
     with socket.create_connection((host, int(port)), 5) as connection:
         connection.sendall(b"\x00\x00\x01\x00SHOAL\x01" + os.urandom(200) + b"\r\n\r\n")
         assert read_to_end(connection)[:12] in (b"", b"HTTP/1.1 400")
-    connection_ = http.client.HTTPConnection(host, int(port), timeout=5)
-    connection_.request("GET", "/livez")
-    assert connection_.getresponse().status == 200
-    connection_.close()
+    assert request(three.seed.url, "GET", "/livez", timeout_s=5).status == 200
 
 
 @pytest.mark.parametrize("size", [0, 1_025, FRAME_SIZE_MAX, 2**31, 2**32 - 1])
@@ -124,10 +117,6 @@ def test_oversize_first_frame_is_refused(three: Cluster, size: int) -> None:
 
 
 def test_oversize_frame_after_the_handshake_is_refused(three: Cluster, insider: Insider) -> None:
-    """A frame of a member that announces more than the limit ends the stream at once.
-
-    The node does not wait for its bytes.
-    """
     connection, channel = insider.shake_hands()
     with connection:
         connection.sendall(struct.pack(">I", FRAME_SIZE_MAX + 1))
@@ -139,8 +128,7 @@ def test_oversize_frame_after_the_handshake_is_refused(three: Cluster, insider: 
 
 
 @pytest.mark.parametrize("kind", ["truncated", "garbage", "out of turn", "changed", "silent"])
-def test_broken_streams_after_the_handshake_end_alone(three: Cluster, insider: Insider, kind: str) -> None:
-    """A stream that breaks the protocol after the handshake ends, and the other streams are served."""
+def test_protocol_error_closes_only_the_offending_stream(three: Cluster, insider: Insider, kind: str) -> None:
     connection, channel = insider.shake_hands()
     with connection:
         good = channel.seal(encode_stream_message(SyncRoot(bytes(16), bytes(16))))
@@ -164,7 +152,6 @@ def test_broken_streams_after_the_handshake_end_alone(three: Cluster, insider: I
 
 
 def test_slow_handshakes_do_not_stop_joins(three: Cluster) -> None:
-    """A newcomer joins although more silent connections are open than a node serves."""
     seed = three.seed
     stop = threading.Event()
     open_ones: list[socket.socket] = []
@@ -198,7 +185,6 @@ def test_slow_handshakes_do_not_stop_joins(three: Cluster) -> None:
 
 
 def test_introductions_beyond_the_budget_are_dropped(three: Cluster) -> None:
-    """Introductions of thousands of new identities a second are dropped beyond the budget; members stay alive."""
     seed = three.seed
     before = seed.drops("introduction_budget")
     mallory = Insider(seed, three.key_file, "crowd")
@@ -225,8 +211,7 @@ def test_introductions_beyond_the_budget_are_dropped(three: Cluster) -> None:
     mallory.close()
 
 
-def test_join_with_anothers_record_is_refused(three: Cluster, insider: Insider) -> None:
-    """A join request that carries the record of another member breaks the protocol and is refused."""
+def test_join_with_another_members_record_is_refused(three: Cluster, insider: Insider) -> None:
     other = Insider(three.seed, three.key_file, "other")
     connection, channel = insider.shake_hands(Purpose.JOIN)
     with connection:

@@ -33,10 +33,6 @@ def _facts(agent: AgentProcess, name: str) -> tuple[MemberId, int]:
 
 
 def test_node_with_another_cluster_key_is_refused(three: Cluster, tmp_path: Path) -> None:
-    """Datagrams under another cluster key are dropped as such.
-
-    A stream under it ends with that reason and reveals nothing else.
-    """
     other_key = tmp_path / "other.key"
     write_key_file(other_key)
     stranger = Insider(three.seed, other_key, "stranger")
@@ -51,7 +47,6 @@ def test_node_with_another_cluster_key_is_refused(three: Cluster, tmp_path: Path
 
 
 def test_node_of_another_cluster_id_is_refused(three: Cluster, tmp_path: Path) -> None:
-    """A node with the same key and another cluster id exchanges neither datagrams nor streams with a member."""
     held = Insider(three.seed, three.key_file).keyring
     keys = [(key.stamp, held.key_for(key.key_id) or b"") for key in held.listing()]
     other_key = tmp_path / "other.key"
@@ -69,7 +64,6 @@ def test_node_of_another_cluster_id_is_refused(three: Cluster, tmp_path: Path) -
 
 
 def test_replayed_datagram_is_dropped(three: Cluster, insider: Insider) -> None:
-    """A replayed datagram is dropped and counted, also when it comes from another address."""
     datagram = insider.seal(Ping(7))
     insider.send(datagram)
     before = three.seed.drops("replayed")
@@ -80,8 +74,7 @@ def test_replayed_datagram_is_dropped(three: Cluster, insider: Insider) -> None:
     wait_until("all are counted", lambda: three.seed.drops("replayed") >= before + 40)
 
 
-def test_forged_leave_of_another_mutes_its_sender(three: Cluster, insider: Insider) -> None:
-    """A leave of n2 that n2 did not sign changes nothing, and its sender is muted for a minute."""
+def test_forged_leave_mutes_its_sender(three: Cluster, insider: Insider) -> None:
     victim, incarnation = _facts(three.seed, "n2")
     row = three.seed.rows()["n2"]
     forged = insider.compose(
@@ -91,8 +84,7 @@ def test_forged_leave_of_another_mutes_its_sender(three: Cluster, insider: Insid
     assert _facts(three.seed, "n2") == (victim, incarnation)
 
 
-def test_forged_higher_incarnation_of_another_mutes_its_sender(three: Cluster, insider: Insider) -> None:
-    """A record of n2 at a higher incarnation with another address and a wrong signature mutes its sender."""
+def test_forged_higher_incarnation_mutes_its_sender(three: Cluster, insider: Insider) -> None:
     victim, incarnation = _facts(three.seed, "n2")
     forged = insider.compose(
         id=victim,
@@ -104,15 +96,13 @@ def test_forged_higher_incarnation_of_another_mutes_its_sender(three: Cluster, i
     assert _facts(three.seed, "n2") == (victim, incarnation)
 
 
-def test_record_with_anothers_id_and_its_own_key_is_refused(three: Cluster, insider: Insider) -> None:
-    """A record with the id of n2 and another key is refused though its signature is valid: an id commits to its key."""
+def test_record_whose_id_does_not_match_its_key_is_refused(three: Cluster, insider: Insider) -> None:
     victim, incarnation = _facts(three.seed, "n2")
     _assert_muted_for(three, insider, Claim(insider.compose(id=victim, name="n2", incarnation=incarnation + 1)))
     assert _facts(three.seed, "n2") == (victim, incarnation)
 
 
-def test_accusation_in_anothers_name_mutes_its_sender(three: Cluster, insider: Insider) -> None:
-    """An accusation in the name of n3 that n3 did not sign mutes its sender, and does not count as an accuser."""
+def test_forged_accusation_mutes_its_sender(three: Cluster, insider: Insider) -> None:
     victim, incarnation = _facts(three.seed, "n2")
     n3, _ = _facts(three.seed, "n3")
     own = insider.accuse(victim, incarnation)
@@ -134,7 +124,6 @@ def _assert_muted_for(three: Cluster, insider: Insider, claim: Claim) -> None:
 
 
 def test_eviction_of_an_alive_member_is_refuted(three: Cluster, insider: Insider) -> None:
-    """An eviction of an alive member is refuted by the member, and no API shows the member as left."""
     victim, incarnation = _facts(three.seed, "n2")
     insider.ping(claims=(Claim(insider.evict(victim, incarnation, prune=True)),))
     wait_until("n2 refutes it", lambda: _facts(three.seed, "n2")[1] > incarnation)
@@ -144,7 +133,6 @@ def test_eviction_of_an_alive_member_is_refuted(three: Cluster, insider: Insider
 
 @pytest.mark.parametrize("lasts_s", [2, *long_cases(8)])
 def test_single_accuser_never_fails_an_alive_member(lasts_s: int, three: Cluster, insider: Insider) -> None:
-    """A single accuser never makes an alive member failed or left, however often it repeats itself."""
     first = _facts(three.seed, "n2")[1]
     insider.socket.settimeout(0.05)
     until = time.monotonic() + lasts_s
@@ -173,8 +161,7 @@ def test_accusations_at_a_later_incarnation_are_not_merged(three: Cluster, insid
     hold_for(2, "nobody accuses n2", lambda: three.seed.sees("n2", "alive"))
 
 
-def test_many_identities_of_one_attacker_fail_no_member(three: Cluster) -> None:
-    """Eight accusers that one attacker created do not make n2 failed, left or removed at any member: n2 refutes."""
+def test_sybil_accusers_cannot_fail_a_member(three: Cluster) -> None:
     gang = [Insider(three.seed, three.key_file) for _ in range(8)]
     for member in gang:
         member.ping()
@@ -190,8 +177,7 @@ def test_many_identities_of_one_attacker_fail_no_member(three: Cluster) -> None:
         assert not any(agent.logged(event, name="n2") for agent in three.agents)
 
 
-def test_identity_that_claims_another_members_place_in_a_stream_is_refused(three: Cluster) -> None:
-    """A handshake with the id of n2 and the key of another member is refused at the proof."""
+def test_handshake_with_another_members_id_is_refused(three: Cluster) -> None:
     mallory = Insider(three.seed, three.key_file)
     victim, _ = _facts(three.seed, "n2")
     mallory.identity = replace(mallory.identity, id=victim)
@@ -201,7 +187,7 @@ def test_identity_that_claims_another_members_place_in_a_stream_is_refused(three
     mallory.close()
 
 
-def test_introduction_names_no_foreign_address(three: Cluster) -> None:
+def test_introduction_cannot_be_used_for_reflection(three: Cluster) -> None:
     """An introduction is answered only at the address in its signed record, with no more bytes than it had."""
     mallory = Insider(three.seed, three.key_file, "elsewhere")
     datagram = mallory.seal(Ping(1))
@@ -217,7 +203,6 @@ def test_introduction_names_no_foreign_address(three: Cluster) -> None:
 
 
 def test_noise_in_a_sealed_payload_is_malformed(three: Cluster, insider: Insider) -> None:
-    """A sealed payload that is no message is dropped and counted, without an exception."""
     before = three.seed.drops("malformed")
     for payload in (b"", b"\xc1", b"\x91\x92\x01", b"\xdd\xff\xff\xff\xff", os.urandom(300), b"\x91" * 900):
         insider.send(insider.seal_payload(payload))

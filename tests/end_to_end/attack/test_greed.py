@@ -53,11 +53,7 @@ def _rotate(cluster: Cluster, members: list[Insider], *, all_out: bool) -> subpr
     return cluster.seed.shoal("peers", "delete", ids[-1], "--rotate", *without, "--json")
 
 
-def test_keys_of_many_identities_do_not_stop_a_rotation(tmp_path: Path) -> None:
-    """The cluster key can be rotated although each of several members filled the keyring.
-
-    No other key is left afterwards.
-    """
+def test_keyring_flood_does_not_block_rotation(tmp_path: Path) -> None:
     with running_cluster(tmp_path, 3) as cluster, gang(cluster.seed, cluster.key_file, GANG) as members:
         deleted = _rotate(cluster, members, all_out=True)
         assert deleted.returncode == 0, deleted.stderr
@@ -67,8 +63,7 @@ def test_keys_of_many_identities_do_not_stop_a_rotation(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_keys_stop_a_rotation_without_the_protection(tmp_path: Path) -> None:
-    """With the protection removed, a full keyring has no room for the new key, and the rotation fails."""
+def test_keyring_flood_blocks_rotation_without_the_protection(tmp_path: Path) -> None:
     with unprotected_cluster(tmp_path, "keys") as cluster, gang(cluster.seed, cluster.key_file, GANG) as members:
         assert _rotate(cluster, members, all_out=False).returncode != 0
 
@@ -91,14 +86,12 @@ def _join_while_held(cluster: Cluster, count: int, each: int) -> float:
 
 
 @pytest.mark.parametrize(("count", "each"), [(GANG, PEER_STREAMS_MAX), (70, 1)])
-def test_held_streams_do_not_stop_a_join(three: Cluster, count: int, each: int) -> None:
-    """A node joins although syncs that do not finish hold all places for streams, under few identities or many."""
+def test_stalled_streams_do_not_block_a_join(three: Cluster, count: int, each: int) -> None:
     assert _join_while_held(three, count, each) < IN_WITHIN_S
 
 
 @pytest.mark.long
-def test_held_streams_stop_a_join_without_the_protection(tmp_path: Path) -> None:
-    """With the protection removed, streams that do not finish keep a node from joining."""
+def test_stalled_streams_block_a_join_without_the_protection(tmp_path: Path) -> None:
     with (
         unprotected_cluster(tmp_path, "places") as cluster,
         pytest.raises(ExpectationFailed, match="the newcomer is in"),
@@ -109,8 +102,7 @@ def test_held_streams_stop_a_join_without_the_protection(tmp_path: Path) -> None
 # --- all that a node knows ----------------------------------------------------------------------------
 
 
-def test_syncs_of_all_facts_neither_slow_nor_fill_a_node(three: Cluster) -> None:
-    """Members that request all facts many times and read nothing neither slow a node down nor fill its memory."""
+def test_unread_full_syncs_cost_little_time_and_memory(three: Cluster) -> None:
     seed = three.seed
     with ExitStack() as held, gang(seed, three.key_file, 3) as members:
         publish_much(members)
@@ -125,8 +117,7 @@ def test_syncs_of_all_facts_neither_slow_nor_fill_a_node(three: Cluster) -> None
 
 
 @pytest.mark.long
-def test_syncs_of_all_facts_fill_a_node_without_the_protection(tmp_path: Path) -> None:
-    """With the protection removed, each frame of a sync is composed at once and kept, and memory grows."""
+def test_unread_full_syncs_grow_memory_without_the_protection(tmp_path: Path) -> None:
     with unprotected_cluster(tmp_path, "frames") as cluster, gang(cluster.seed, cluster.key_file, 3) as members:
         publish_much(members)
         memory_kib = cluster.seed.rss_kib()

@@ -1,0 +1,199 @@
+"""The dashboard's services, member panel and URLs, in a real browser."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from shoal.simulations.processes.cluster import Cluster, running_cluster
+from tests.end_to_end.dashboard.page_checks import AXE, HOSTILE, violations
+from tests.support.browser import CHROMIUM, Page, open_browser
+from tests.support.sample_services import REASON, REFUSED, cluster_with_services, consul, register, report
+
+pytestmark = [
+    pytest.mark.end_to_end,
+    pytest.mark.long,
+    pytest.mark.skipif(CHROMIUM is None, reason="there is no Chromium: apt-get install chromium"),
+]
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Page]:
+    """Run one browser for all tests of this file."""
+    with open_browser() as opened:
+        yield opened
+
+
+@pytest.fixture
+def page(browser: Page) -> Iterator[Page]:
+    """Start from a blank page, and fail on any uncaught exception."""
+    browser.open("about:blank")
+    browser.errors.clear()
+    yield browser
+    assert [error for error in browser.errors if not error.startswith("Failed to load")] == []
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Run a cluster that the tests only read."""
+    with cluster_with_services(tmp_path_factory.mktemp("cluster")) as running:
+        yield running
+
+
+def expect(page: Page, selector: str, texts: list[str]) -> None:
+    """Wait until the visible elements that match a selector have these texts."""
+    visible = f"[...document.querySelectorAll({selector!r})].filter((one) => one.checkVisibility())"
+    page.wait(f"JSON.stringify({visible}.map((one) => one.textContent)) === JSON.stringify({texts!r})")
+
+
+def click(page: Page, selector: str) -> None:
+    """Click an element once it exists."""
+    page.wait(f"!!document.querySelector({selector!r})")
+    page.evaluate(f"document.querySelector({selector!r}).click()")
+
+
+def enter(page: Page, id: str, text: str) -> None:
+    """Type into a field."""
+    page.evaluate(f"document.getElementById({id!r}).focus()")
+    page.call("Input.insertText", text=text)
+
+
+def reload(page: Page) -> None:
+    """Reload, and wait for the new document."""
+    page.evaluate("window.isOld = true")
+    page.call("Page.reload")
+    page.wait("!window.isOld && document.readyState === 'complete'")
+
+
+SERVICES = "[data-service] th"
+INSTANCES = ".instance h3"
+MEMBERS = "tr[data-id] td:first-child"
+
+
+def test_failing_services_instances_and_checks_come_first(page: Page, cluster: Cluster) -> None:
+    """The list leads to a service's instances, with their tags, metadata and check output."""
+    page.open(f"{cluster.seed.url}/ui/#services")
+    expect(page, SERVICES, ["web", "search", "cache", "api", "postgres"])
+    assert REASON in page.evaluate("document.querySelector('[data-service=cache]').innerText")
+    click(page, "[data-service=web]")
+    expect(page, INSTANCES, ["web-n2", "web-n1", "web-n3"])
+    expect(page, ".instance:first-child .check strong", ["Readiness", "Certificate", "Serf Health Status"])
+    expect(page, ".instance:first-child .check:first-child pre", [REFUSED])
+    expect(page, ".instance:first-child .chip", ["http", "canary", "team=shop", "version=2.4.1"])
+
+
+def test_member_shows_its_services_checks_and_maintenance(page: Page, cluster: Cluster) -> None:
+    """Members with failing checks are marked and listed first, and the panel links to their services."""
+    page.open(f"{cluster.seed.url}/ui/#members/n2?q=health!%3Dpassing")
+    expect(page, MEMBERS, ["n2", "n3"])
+    expect(page, "tr[data-id]:has(.critical) td:first-child", ["n2"])
+    expect(page, "tr[data-id]:has(.warning) td:first-child", ["n3"])
+    expect(page, "#details .offered a", ["web-n2", "cache-n2", "api-n2"])
+    expect(page, "#details .check:first-child pre", [REFUSED])
+    assert REASON in page.evaluate("document.querySelector('#details .notice').innerText")
+    click(page, "#details .offered li:nth-child(2) a")
+    expect(page, INSTANCES, ["cache-n2"])
+    assert REASON in page.evaluate("document.querySelector('.instance').innerText")
+
+
+def test_reload_and_back_restore_the_view(page: Page, cluster: Cluster) -> None:
+    """The tab, service, member, filters and sort order are all in the URL."""
+    page.open(f"{cluster.seed.url}/ui/")
+    click(page, "#members th:first-child button")
+    click(page, "#members th:first-child button")
+    expect(page, MEMBERS, ["n3", "n2", "n1 (this node)"])
+    click(page, "#tab-services")
+    enter(page, "service-search", "http")
+    expect(page, SERVICES, ["web", "search"])
+    click(page, "[data-service=web] a")
+    expect(page, INSTANCES, ["web-n2", "web-n1", "web-n3"])
+    enter(page, "service-search", "stable")
+    expect(page, INSTANCES, ["web-n1", "web-n3"])
+    click(page, ".instance dd a")
+    reload(page)
+    expect(page, INSTANCES, ["web-n1", "web-n3"])
+    expect(page, "#details h2", ["n1"])
+    page.evaluate("history.back()")
+    expect(page, "#details h2", [])
+    page.evaluate("history.back()")
+    expect(page, SERVICES, ["web", "search"])
+    assert page.evaluate("document.getElementById('service-search').value") == "http"
+    page.evaluate("history.back()")
+    expect(page, MEMBERS, ["n3", "n2", "n1 (this node)"])
+
+
+def test_deep_links(page: Page, cluster: Cluster) -> None:
+    """Each tab has a URL, and one that names nothing or is malformed leaves the dashboard usable."""
+    for fragment, selector, texts in [
+        *((name.lower(), "[aria-selected=true]", [name]) for name in ("Timeline", "Latency", "Security")),
+        ("services?status=maintenance", SERVICES, ["cache"]),
+        ("services/nothing%", "#services h2", ["nothing%"]),
+        ("services/web?status=critical", INSTANCES, ["web-n2"]),
+        ("members/nobody", "#details h2", ["nobody"]),
+        (f"members/{cluster.seed.rows()['n3']['id']}", "#details h2", ["n3"]),
+        ("nonsense?sort=nonsense", MEMBERS, ["n2", "n3", "n1 (this node)"]),
+    ]:
+        page.open(f"{cluster.seed.url}/ui/#{fragment}")
+        expect(page, selector, texts)
+
+
+def test_service_in_a_long_list_opens_in_view_and_stays_current(page: Page, tmp_path: Path) -> None:
+    """A service far down the list opens on screen and follows its checks. Back returns to the same position."""
+    with running_cluster(tmp_path, 1, "--consul-http", "127.0.0.1:0") as cluster:
+        for number in range(60):
+            register(cluster.seed, f"s{number}", 80)
+        page.open(f"{cluster.seed.url}/ui/#services", width=390)
+        page.wait("document.querySelectorAll('[data-service]').length === 60")
+        top = page.evaluate("document.querySelector('#services .scroll').scrollTop = 900")
+        click(page, "[data-service=s25]")
+        expect(page, INSTANCES, ["s25-n1"])
+        assert page.evaluate("document.querySelector('.instance').getBoundingClientRect().top < innerHeight")
+        report(cluster.seed, "s25", "Ready", "critical", HOSTILE)
+        expect(page, ".check[data-status=critical] pre", [HOSTILE])
+        page.evaluate("history.back()")
+        expect(page, "[data-service]:first-child th", ["s25"])
+        assert page.evaluate("document.querySelector('#services .scroll').scrollTop") == top
+
+        name = "a/b c?d#e%"
+        consul(cluster.seed).send("PUT", "/v1/agent/service/register", body={"Name": name})
+        click(page, f'[data-service="{name}"]')
+        reload(page)
+        expect(page, INSTANCES, [name])
+
+
+def test_deep_link_survives_signing_in(page: Page, tmp_path: Path) -> None:
+    """With --acl, a sign-in link works in a tab that already shows the dashboard, and a token keeps the URL."""
+    with running_cluster(tmp_path, 1, "--acl", "--consul-http", "127.0.0.1:0") as cluster:
+        register(cluster.seed, "web", 80)
+        page.open(f"{cluster.seed.url}/ui/#services/web")
+        page.wait("document.getElementById('login').open")
+        enter(page, "token", cluster.seed.token)
+        click(page, "#login button")
+        expect(page, INSTANCES, ["web-n1"])
+        reload(page)
+        page.wait("document.getElementById('login').open")
+        page.open(cluster.seed.shoal("ui").stdout.strip())
+        expect(page, MEMBERS, ["n1 (this node)"])
+        assert page.evaluate("location.hash") == ""
+
+
+@pytest.mark.skipif(not AXE.exists(), reason="axe-core is not here: `make clients` brings it")
+@pytest.mark.parametrize(("width", "is_dark"), [(1280, False), (390, True)])
+def test_services_are_accessible(page: Page, cluster: Cluster, width: int, is_dark: bool) -> None:
+    """axe-core finds nothing in the list, a service or a member's panel, and nothing overflows the window."""
+    for fragment, ready in [("services", SERVICES), ("services/web", INSTANCES), ("members/n2", "#details .check")]:
+        page.open(f"{cluster.seed.url}/ui/#{fragment}", width=width, is_dark=is_dark)
+        page.wait(f"!!document.querySelector({ready!r})")
+        assert violations(page) == [], fragment
+        assert page.evaluate("document.documentElement.scrollWidth") <= width
+
+
+def test_maintenance_does_not_make_a_member_critical(page: Page, tmp_path: Path) -> None:
+    """A service in maintenance is a critical check in the API, but the member's mark follows its other checks."""
+    with running_cluster(tmp_path, 1, "--consul-http", "127.0.0.1:0") as cluster:
+        register(cluster.seed, "web", 80)
+        consul(cluster.seed).send("PUT", "/v1/agent/service/maintenance/web-n1", {"enable": "true"})
+        page.open(f"{cluster.seed.url}/ui/")
+        page.wait("!!document.querySelector('tr[data-id] .maintenance')")
+        report(cluster.seed, "", "Disk", "warning", "87% full")
+        page.wait("!!document.querySelector('tr[data-id] .warning')")

@@ -1,0 +1,72 @@
+"""The pages match the code: commands, settings, pictures, links and the site."""
+
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import click
+import pytest
+
+from shoal.cli.root import COMMANDS, shoal
+from tests.support import ROOT
+from tools.pages import drawings
+from tools.pages.diagram import DIAGRAMS
+from tools.pages.reference import PAGES
+from tools.pages.svg import PICTURES
+
+WRITTEN = [
+    file
+    for file in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md")))
+    if file.name not in ("commands.md", "protocol.md")  # the protocol's signing contexts begin with "shoal"
+]
+
+
+def _commands(text: str) -> list[str]:
+    """Return the commands behind a prompt, with their continued lines, and those in inline code."""
+    blocks = re.sub(r"\\\n\s*", " ", text)
+    typed = re.findall(r"^    (?:\$ )?shoal ([a-z].+)$", blocks, re.MULTILINE)
+    return typed + re.findall(r"`shoal ([^`]+)`", blocks)
+
+
+@pytest.mark.parametrize(
+    ("page", "typed"), [(file.name, typed) for file in WRITTEN for typed in _commands(file.read_text())]
+)
+def test_documented_commands_and_flags_exist(page: str, typed: str) -> None:
+    arguments = re.split(r" \|| && | > ", typed)[0].split()
+    assert arguments[0] in COMMANDS, page
+    command = shoal.get_command(click.Context(shoal), arguments[0])
+    if isinstance(command, click.Group) and len(arguments) > 1:
+        command = command.get_command(click.Context(command), arguments[1].strip(",")) or command
+    assert command is not None
+    known = {option for parameter in command.params for option in (*parameter.opts, *parameter.secondary_opts)}
+    assert {word.strip(",") for word in arguments if word.startswith("--")} <= {*known, "--help"}, page
+
+
+@pytest.mark.parametrize("name", PAGES)
+def test_reference_pages_are_current(name: str) -> None:
+    """Regenerate them with `python -m tools.pages.reference`."""
+    assert (ROOT / "docs" / name).read_text() == PAGES[name]()
+
+
+@pytest.mark.parametrize("name", DIAGRAMS)
+def test_diagrams_are_current(name: str) -> None:
+    """Regenerate them with `python -m tools.pages.diagram`."""
+    assert (PICTURES / name).read_text() == DIAGRAMS[name]()
+
+
+@pytest.mark.parametrize("page", drawings.PAGES, ids=lambda page: page.stem)
+def test_generated_tables_match_the_code(page):
+    """The generated tables are up to date: `python -m tools.pages.drawings` has nothing to change."""
+    assert drawings.redraw(page.read_text()) == page.read_text()
+
+
+def test_site_is_built_without_a_warning(tmp_path: Path) -> None:
+    """The site is built: each link and anchor leads somewhere, each page is in the menu, and none loads from a host."""
+    command = [sys.executable, "-m", "mkdocs", "build", "--site-dir", str(tmp_path / "site")]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0, done.stderr
+    for page in (tmp_path / "site").rglob("*.html"):
+        assert re.findall(r'<(?:script|img|link|iframe)[^>]+(?:src|href)="https?:[^"]*"', page.read_text()) == []
+    shutil.rmtree(tmp_path / "site")
