@@ -1,4 +1,4 @@
-"""What applies to every test: laws without a deadline, no settings from the shell, and a Ctrl-C that works."""
+"""Setup for every test: the Hypothesis profile, a clean environment and default signal handling."""
 
 import gc
 import logging

@@ -1,8 +1,7 @@
-"""Every route of every dialect asked of real agents, and the answers written down, to compare them before and after.
+"""Record the responses of real agents on every route, for a `diff` before and after a change.
 
-`python -m tools.record_responses FILE` writes status, headers and body of each request, a line of JSON each. What
-differs from one start to the next (ids, keys, times, ports, measurements) has a name in its place. Two files are
-compared with `diff`.
+`python -m tools.record_responses FILE` writes each response's status, headers and body as a line of JSON. Values that
+vary between runs (IDs, keys, times, ports, measurements) are replaced by placeholders.
 """
 
 import json

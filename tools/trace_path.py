@@ -1,4 +1,4 @@
-"""The path of one change through a node: which functions of this project it calls, in order, and in how many files.
+"""Trace the functions that one change passes through in a node.
 
     python -m tools.trace_path record          a member's changed record, from the socket to the HTTP event stream
     python -m tools.trace_path registration    PUT /v1/agent/service/register, from the request to its answer

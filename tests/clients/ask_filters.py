@@ -1,4 +1,4 @@
-"""Ask a real Consul the filters of the table again, and write its answers into the table.
+"""Refresh the filter table with the responses of a real Consul.
 
     python -m tests.clients.ask_filters 127.0.0.1:8500 127.0.0.1:8600
 

@@ -1,4 +1,4 @@
-"""A connection of a program that watches, as HashiCorp's Go clients use it, with a request count and a time limit."""
+"""An HTTP connection that imitates HashiCorp's Go clients, with a request counter and a time limit."""
 
 import gzip
 import http.client

@@ -1,4 +1,4 @@
-"""How nginx-upsync-module asks Consul, and what it can read of an answer: src/ngx_http_upsync_module.c, 2.1.3.
+"""Imitates the requests and response parser of nginx-upsync-module 2.1.3 (src/ngx_http_upsync_module.c).
 
 It asks in HTTP/1.0, on a new connection each time, and reads until the connection is closed. Its fields are fixed
 arrays, it compares header names letter by letter, and the reason phrase must begin with `OK`.

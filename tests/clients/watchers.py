@@ -1,4 +1,4 @@
-"""The requests of programs that watch Consul and Nomad, one by one, as in their sources.
+"""The request loops of programs that watch Consul and Nomad, transcribed from their sources.
 
 fabio 1.6.3, consul-template 0.20.1 (its Nomad functions: 0.41), envconsul 0.8.0, `consul watch` 1.8.7 and Traefik's
 store of keys (kvtools/consul). All of them trust the index: after an answer that comes at once with the index they sent

@@ -1,13 +1,13 @@
 """Nothing that a release offered has disappeared."""
 
 import json
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
 from tests.compatibility.compare import losses
+from tests.support.programs import run
 
 HERE = Path(__file__).parent
 RELEASES = {file.stem: json.loads(file.read_text()) for file in sorted((HERE / "released").glob("*.json"))}
@@ -23,7 +23,7 @@ def surface(tmp_path_factory):
     """Record the surface of this checkout."""
     file = tmp_path_factory.mktemp("surface") / "now.json"
     command = [sys.executable, HERE / "record.py", HERE.parents[1], file]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
+    done = run(*command, timeout_s=240)
     assert done.returncode == 0, done.stderr
     return json.loads(file.read_text())
 

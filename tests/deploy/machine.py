@@ -1,4 +1,4 @@
-"""A machine inside this one: its files over this machine's, its own systemd, processes and network.
+"""A container with an overlay of the host's files, and its own systemd, processes and network.
 
 All it writes goes to memory, in a layer over this machine's files, and is gone with it. Needs root and overlayfs.
 """
@@ -15,6 +15,7 @@ from pathlib import Path
 
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.support.polling import wait_until
+from tests.support.programs import running
 
 SYSTEMD = "/lib/systemd/systemd"
 LAYER = "run/layer"
@@ -116,29 +117,21 @@ def running_machine(directory: Path) -> Iterator[Machine]:
     (directory / "layer").mkdir()
     (directory / "shared").mkdir()
     log = directory / "boot.log"
-    with log.open("wb") as output:
-        process = subprocess.Popen(
-            ["unshare", *NAMESPACES, "--fork", "--kill-child", "sh", "-c", BOOT, "sh", str(directory)],
-            stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-        )  # fmt: skip
-    children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
+    command = ["unshare", *NAMESPACES, "--fork", "--kill-child", "sh", "-c", BOOT, "sh", str(directory)]
 
     def find_first() -> int:
         if process.poll() is not None:
             raise ExpectationFailed(f"no machine boots here: {log.read_text()[-300:].strip()}")
-        return int(children.read_text() or 0)
+        return int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text() or 0)
 
     def has_booted() -> bool:
         state = Machine(find_first(), directory).run("systemctl", "is-system-running").stdout.strip()
         return state in ("running", "degraded")
 
-    try:
+    with running(command, log=log) as process:
         wait_until("the machine has a first process", find_first)
         wait_until("systemd has booted", has_booted, BOOT_TIMEOUT_S)
         yield Machine(find_first(), directory)
-    finally:
-        process.kill()
-        process.wait()
 
 
 def why_no_machine() -> str:

@@ -1,4 +1,4 @@
-"""Reading the YAML files of deploy/, and checking them with the schemas of those who define them."""
+"""Loads the YAML files in deploy/ and validates them against upstream schemas."""
 
 import json
 import re

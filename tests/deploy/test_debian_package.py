@@ -16,6 +16,7 @@ from tests.deploy.machine import Machine, running_machine, why_no_machine
 from tests.deploy.manifest import DEPLOY
 from tests.deploy.source import copy_source
 from tests.support.polling import wait_until
+from tests.support.programs import run
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
@@ -34,9 +35,7 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
         pytest.skip("no Debian here: dpkg-deb or its Python is missing")
     source = copy_source(tmp_path_factory.mktemp("package") / "source")
     environ = {key: value for key, value in os.environ.items() if key != "MAKEFLAGS"}
-    built = subprocess.run(
-        ["make", "deb"], cwd=source, env=environ, capture_output=True, text=True, timeout=BUILD_TIMEOUT_S, check=False
-    )
+    built = run("make", "deb", cwd=source, env=environ, timeout_s=BUILD_TIMEOUT_S)
     assert built.returncode == 0, built.stderr[-3000:]
     (package,) = (source / "dist").glob("shoal_*.deb")
     return package

@@ -1,4 +1,4 @@
-"""What a schema cannot see: names in the files of deploy/ that must agree, with each other and with the program."""
+"""Names in deploy/ agree with each other and with the program, which a schema cannot check."""
 
 import re
 import shlex

@@ -1,4 +1,4 @@
-"""The schemas of others: unchanged, and strict enough to find an error."""
+"""The upstream schemas are unmodified, and strict enough to find errors."""
 
 import hashlib
 import re

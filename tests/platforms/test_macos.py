@@ -2,7 +2,6 @@
 
 import os
 import select
-import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
@@ -11,6 +10,7 @@ import pytest
 
 from shoal.node.process import log_queue
 from tests.support.effort import long_cases
+from tests.support.programs import run
 
 pytestmark = pytest.mark.end_to_end
 
@@ -22,9 +22,7 @@ def run_as_on_macos(*arguments):
     environ = dict(os.environ)
     if sys.platform == "linux":
         environ["PYTHONPATH"] = os.pathsep.join(map(str, (HERE / "macos", HERE.parents[1])))
-    done = subprocess.run(
-        [sys.executable, *arguments], env=environ, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
-    )
+    done = run(sys.executable, *arguments, env=environ, timeout_s=TIMEOUT_S)
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout
 

@@ -1,4 +1,4 @@
-"""Certificates made by openssl: one that signs itself, and an authority that issues others."""
+"""Self-signed certificates and a certificate authority, generated with openssl."""
 
 import subprocess
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""A cluster of real agents with a Consul listener, and a minimal client of it that reads status, index and JSON."""
+"""A cluster of real agents with Consul listeners, and shortcuts for requests to them."""
 
 import json
 import sys

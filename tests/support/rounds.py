@@ -1,4 +1,4 @@
-"""The rounds of Trio's loop, for tests that count how much work one of them holds."""
+"""Measures the work done in each iteration of Trio's event loop."""
 
 from collections import Counter
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""TCP servers that are no node: what a handshake may meet at a mistyped address, or at one of an attacker."""
+"""TCP servers that a handshake may reach at a mistyped or hostile address."""
 
 import socket
 import threading

@@ -1,4 +1,4 @@
-"""How much work an act is, on any machine: the lines of Python that it executes."""
+"""Counts executed lines of Python, as a machine-independent measure of work."""
 
 import sys
 from collections.abc import Callable

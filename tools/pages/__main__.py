@@ -1,9 +1,4 @@
-"""Write all pages of docs/ again that are made from the code.
-
-    .venv/bin/python -m tools.pages
-
-Each of these modules writes its own pages, too, as `python -m MODULE`. Pictures of a running cluster: `make pictures`.
-"""
+"""Regenerate the generated pages in docs/. `make pictures` regenerates the pictures of a running cluster."""
 
 from tools.pages import diagram, drawings, http_page, man_pages, metrics_page, reference
 

@@ -1,9 +1,4 @@
-"""docs/http.md: every route of both listeners, with the types of bodies and answers.
-
-    .venv/bin/python -m tools.pages.http_page
-
-writes the page again.
-"""
+"""Generate docs/http.md: every route of both listeners, with its request and response types."""
 
 from collections.abc import Iterator
 from typing import Any

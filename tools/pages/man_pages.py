@@ -1,9 +1,4 @@
-"""docs/man/: a manual page for `shoal` and for each of its commands, made from their help.
-
-    .venv/bin/python -m tools.pages.man_pages
-
-writes the pages again.
-"""
+"""Generate docs/man/ from the help of `shoal` and its commands."""
 
 import re
 from collections.abc import Callable, Iterator

@@ -1,9 +1,4 @@
-"""docs/metrics.md: each metric of a running node, and each rule of examples/alerts.yml.
-
-    .venv/bin/python -m tools.pages.metrics_page
-
-writes the page again.
-"""
+"""Generate docs/metrics.md from the metrics of a running node and the rules in examples/alerts.yml."""
 
 import re
 import tempfile

@@ -1,9 +1,4 @@
-"""docs/settings.md and docs/commands.md: each setting, and the help of each command.
-
-    .venv/bin/python -m tools.pages.reference
-
-writes both again.
-"""
+"""Generate docs/settings.md and docs/commands.md."""
 
 from collections.abc import Callable, Iterator
 

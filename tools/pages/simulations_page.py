@@ -1,9 +1,4 @@
-"""The commands that docs/simulations.md shows together with what they print.
-
-    .venv/bin/python -m tools.pages.simulations_page
-
-writes the present output into the page: an engine that decides otherwise gives other digests and times.
-"""
+"""Update the command output in docs/simulations.md, which changes whenever the engine's behavior does."""
 
 import re
 import shlex

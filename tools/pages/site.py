@@ -1,7 +1,6 @@
-"""What `mkdocs build` calls, so that the pages outside docs/ are in the site, too.
+"""MkDocs hooks that add the pages outside docs/ to the site.
 
-A link in a page is one between files of the repository, so that it works in an editor and on a forge. Here each is
-turned into one between pages of the site.
+Links in the source point to repository files, so that they work in an editor. The hooks rewrite them for the site.
 """
 
 import re

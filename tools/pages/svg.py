@@ -1,4 +1,4 @@
-"""SVG pictures for the pages, in the colours of the agent's own page, for light and dark screens."""
+"""SVG helpers that use the dashboard's light and dark color schemes."""
 
 import re
 from html import escape

@@ -1,7 +1,6 @@
 """What a running cluster reports: events as they happen, evidence, readiness and metrics, and to which clients."""
 
 import json
-import signal
 import subprocess
 import sys
 import threading
@@ -16,6 +15,7 @@ from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.cluster import Cluster, running_cluster
 from tests.support.http import request
 from tests.support.polling import wait_until
+from tests.support.programs import running
 
 pytestmark = pytest.mark.end_to_end
 
@@ -108,28 +108,25 @@ def test_stream_resumed_from_another_process_begins_with_a_gap(three: Cluster) -
 
 
 def test_monitor_prints_one_json_object_per_change(three: Cluster) -> None:
-    with subprocess.Popen(
+    with running(
         [sys.executable, "-m", "shoal", "monitor", "--json", "--http", three.seed.url],
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
         text=True,
     ) as monitor:
-        try:
-            assert monitor.stdout is not None
-            lines: list[dict[str, Any]] = []
-            reading = threading.Thread(target=lambda: lines.extend(map(json.loads, monitor.stdout or ())), daemon=True)
-            reading.start()
-            number = 0
+        assert monitor.stdout is not None
+        lines: list[dict[str, Any]] = []
+        reading = threading.Thread(target=lambda: lines.extend(map(json.loads, monitor.stdout or ())), daemon=True)
+        reading.start()
+        number = 0
 
-            def is_printed() -> bool:
-                nonlocal number
-                number += 1
-                three.agent("n2").ask("PUT", "/v1/cluster/tags", body={"set": {"turn": str(number)}})
-                return any(line.get("event") == "member-update" and line.get("name") == "n2" for line in lines)
+        def is_printed() -> bool:
+            nonlocal number
+            number += 1
+            three.agent("n2").ask("PUT", "/v1/cluster/tags", body={"set": {"turn": str(number)}})
+            return any(line.get("event") == "member-update" and line.get("name") == "n2" for line in lines)
 
-            wait_until("monitor prints the update", is_printed)
-        finally:
-            monitor.send_signal(signal.SIGKILL)
+        wait_until("monitor prints the update", is_printed)
 
 
 def test_livez_and_readyz_need_no_token(three: Cluster) -> None:

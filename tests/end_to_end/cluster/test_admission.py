@@ -145,14 +145,13 @@ def test_ipv6_members_join_by_bracketed_address(tmp_path: Path) -> None:
         cluster.take_down()
 
 
-def test_join_command_reports_each_address(pair: Cluster) -> None:
+def test_join_command_reports_each_address(pair: Cluster, closed_address: str) -> None:
     alone = pair.other("n11")
     alone.start()
-    nobody = free_address()
-    refused = alone.shoal("join", nobody)
+    refused = alone.shoal("join", closed_address)
     assert refused.returncode == 1
     assert "connection refused" in refused.stderr
-    joined = alone.shoal("join", nobody, pair.seed.gossip)
+    joined = alone.shoal("join", closed_address, pair.seed.gossip)
     assert (joined.returncode, joined.stdout.strip()) == (0, "joined through 1 of 2 addresses")
     pair.wait_seen("n11", "alive")
     _make_leave(pair, alone)

@@ -1,4 +1,4 @@
-"""The page at /ui/ in a real browser, over real agents."""
+"""The dashboard in a real browser, backed by real agents."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack, closing

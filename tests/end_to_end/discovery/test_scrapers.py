@@ -1,6 +1,5 @@
 """Prometheus and VictoriaMetrics discover registered services through the Consul API, and drop removed ones."""
 
-import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -14,6 +13,7 @@ from tests.clients.client_process import find_program
 from tests.end_to_end.discovery.scrapers import running_scraper
 from tests.support.consul_cluster import consul_port, print_figure, put, running_consul_cluster
 from tests.support.polling import wait_until
+from tests.support.programs import run
 
 pytestmark = pytest.mark.end_to_end
 
@@ -93,7 +93,7 @@ def define(agent: AgentProcess, id: str, tags: list[str]) -> tuple[str, ...]:
 def test_prometheus_follows_service_changes(cluster: Cluster, tmp_path: Path) -> None:
     program = find_program("prometheus")
     (tmp_path / "config.yml").write_text(CONFIG.format(port=consul_port(cluster.agent("n3")), more=OFTEN))
-    checked = subprocess.run([program, "--version"], capture_output=True, text=True, check=True, timeout=10)
+    checked = run(program, "--version", check=True, timeout_s=10)
     print_figure((checked.stdout or checked.stderr).splitlines()[0])
     port = free_port()
     command = [

@@ -15,7 +15,6 @@ import trio
 from shoal import Status
 from shoal.client import AsyncClient, Client, ClientError, MemberEvent, RefusedError, UnreachableError
 from shoal.simulations.processes.agent_process import AgentProcess
-from shoal.simulations.processes.port_block import free_address
 
 pytestmark = pytest.mark.end_to_end
 
@@ -81,7 +80,7 @@ def test_write_methods_return_the_new_state(client: Client) -> None:
     assert not client.revoke(stranger, revoked=False)["revoked"]
 
 
-def test_errors_have_status_code_and_message(client: Client, agent: AgentProcess) -> None:
+def test_errors_have_status_code_and_message(client: Client, agent: AgentProcess, closed_address: str) -> None:
     with pytest.raises(RefusedError, match="the agent at http") as refused:
         client.force_leave("n1")
     error = refused.value
@@ -91,7 +90,7 @@ def test_errors_have_status_code_and_message(client: Client, agent: AgentProcess
     with pytest.raises(RefusedError, match="does not know the token given with --token"):
         Client(agent.url, "wrong").keys()
     with pytest.raises(UnreachableError, match="nothing is listening"):
-        Client(free_address()).members()
+        Client(closed_address).members()
     with pytest.raises(ClientError, match="not from an agent of this version"):
         client.request("GET", "/v1/cluster/members", answer=list[str])
 

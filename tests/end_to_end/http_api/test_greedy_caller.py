@@ -1,4 +1,4 @@
-"""What one HTTP client can take from others: streams to peers, events beyond its token's life, and the agent's exit."""
+"""One HTTP client cannot exhaust peer streams, outlive its token or delay the agent's exit."""
 
 import signal
 import socket

@@ -20,6 +20,7 @@ from shoal.simulations.processes.agent_process import AgentProcess
 from tests.clients.upsync import ask_as_upsync
 from tests.support.consul_cluster import consul_port, put, running_consul_cluster, wait_catalog
 from tests.support.http import connect
+from tests.support.programs import run
 
 pytestmark = pytest.mark.end_to_end
 
@@ -195,7 +196,7 @@ def run_program(*command: str) -> str:
     path = shutil.which(command[0]) or shutil.which(command[0], path=CHECK_HTTP)
     if path is None:
         pytest.skip(f"{command[0]} is not on this machine")
-    ended = subprocess.run([path, *command[1:]], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    ended = run(path, *command[1:], timeout_s=TIMEOUT_S)
     assert ended.returncode == 0, f"{command}: {ended.stdout}{ended.stderr}"
     return ended.stdout
 

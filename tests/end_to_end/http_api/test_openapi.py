@@ -1,4 +1,4 @@
-"""Every route of a real agent, asked by schemathesis for whatever /openapi.json allows."""
+"""Fuzzes a real agent with Schemathesis, and checks its responses against /openapi.json."""
 
 import subprocess
 import sys

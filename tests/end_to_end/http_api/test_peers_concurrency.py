@@ -1,4 +1,4 @@
-"""Eight requests about one peer at once, over real processes, are answered as if they had come one after the other."""
+"""Concurrent requests about one peer are serializable."""
 
 import os
 from collections import Counter

@@ -1,4 +1,4 @@
-"""POST /v1/peers with addresses where no peer is: each is refused within 10 s with its reason; others are served."""
+"""POST /v1/peers fails within 10 s where there is no peer, and delays no other request."""
 
 import json
 import signal

@@ -1,4 +1,4 @@
-"""What an admin token cannot read: no answer of any listener and no log line has a key or an identity in it."""
+"""No response or log line reveals a key or an identity, even with an admin token."""
 
 import json
 import os

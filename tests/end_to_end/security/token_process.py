@@ -1,7 +1,7 @@
 """A program that creates and revokes tokens until it is killed, and prints each change before and after it.
 
-Run as `python -m tests.end_to_end.security.token_process DATA_DIR SEED`. Lines of JSON: `["make", name]`, then `["made", name,
-secret, id]`; `["revoke", id]`, then `["revoked", id]`.
+Run as `python -m tests.end_to_end.security.token_process DATA_DIR SEED`. Lines of JSON: `["make", name]`, then
+`["made", name, secret, id]`; `["revoke", id]`, then `["revoked", id]`.
 """
 
 import json

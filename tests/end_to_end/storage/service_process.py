@@ -1,8 +1,8 @@
 """A program that changes services and checks until it is killed, and prints each change before and after it.
 
-Run as `python -m tests.end_to_end.storage.service_process DATA_DIR SEED`. Lines of JSON: `["begin", id]`, then `["stands", id,
-version]` or `["gone", id]`. The id is that of a service, and the version its port; or it is `m:` and the id of a
-service, for its maintenance. A service of an odd version has a check, one of an even version has none.
+Run as `python -m tests.end_to_end.storage.service_process DATA_DIR SEED`. Lines of JSON: `["begin", id]`, then
+`["stands", id, version]` or `["gone", id]`. The id is that of a service, and the version its port; or it is `m:` and
+the id of a service, for its maintenance. A service of an odd version has a check, one of an even version has none.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""A node that is restored from a backup: refused beside its former self, and a member again after that has ended."""
+"""A restored node is refused while the original runs, and rejoins once the original has stopped."""
 
 from pathlib import Path
 

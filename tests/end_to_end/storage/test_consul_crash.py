@@ -1,4 +1,4 @@
-"""kill -9 amid changes of services, checks, their states and maintenance: what was confirmed is kept, and nothing else.
+"""After kill -9, a node keeps exactly the acknowledged changes to services, checks and maintenance.
 
 A few rounds run with the suite; SHOAL_CRASH_ROUNDS=100 runs the campaign.
 """

@@ -1,4 +1,4 @@
-"""kill -9 amid changes of tokens, revocations, names and the license: the node keeps what it confirmed, and no more.
+"""After kill -9, a node keeps exactly the acknowledged changes to tokens, revocations, names and the license.
 
 A few rounds run with the suite. The campaign of a hundred takes a minute or two:
 

@@ -19,6 +19,7 @@ from shoal.node.services.registry import ServiceRegistry
 from shoal.node.services.restore import open_services
 from shoal.node.storage.store import Store
 from tests.support.effort import long_cases
+from tests.support.programs import running
 
 pytestmark = pytest.mark.end_to_end
 
@@ -108,23 +109,18 @@ def _live_and_die(data_dir: Path, seed: int, life_s: float, confirmed: Confirmed
     Every second one is killed only after some answers, however slow the disk is.
     """
     printed = b""
-    process = subprocess.Popen(
+    with running(
         [sys.executable, "-m", "tests.end_to_end.storage.service_process", str(data_dir), str(seed)],
         stdout=subprocess.PIPE,
         env=os.environ | {parent_death.VARIABLE: str(os.getpid())},
-    )
-    assert process.stdout is not None
-    try:
+    ) as process:
         assert select.select([process.stdout], [], [], START_WITHIN_S)[0], "it did not begin"
         if seed % 2:
             printed = b"".join(
                 process.stdout.readline() for _ in range(1 + 2 * ANSWERS_MIN)
             )  # each change prints two lines: before and after
         time.sleep(life_s)
-    finally:
         process.kill()
         printed += process.stdout.read()
-        process.wait()
-        process.stdout.close()
     for line in printed.split(b"\n")[:-1]:  # the last line may be cut
         confirmed.read(json.loads(line))
