@@ -148,7 +148,7 @@ class Run:
                 if place % JOINS_AT_ONCE == 0:
                     world.run(1.0)
             if world.run_until(self.is_one_view, BEGIN_LONGEST_S, CALM_STEP_S) is None:
-                self.watch.report("beginning", world.now, None, f"no common view after {BEGIN_LONGEST_S:g} s")
+                self.watch.report("beginning", world.now, None, f"views did not converge within {BEGIN_LONGEST_S:g} s")
             world.run(2 * self.settings.probe_interval_s)
         self.began_at = world.now
         self.recorder.begin()
@@ -189,7 +189,9 @@ class Run:
         bound_s = convergence_bound_s(self.settings, len(world.nodes))
         self.converged_s = world.run_until(self.is_settled, bound_s, CALM_STEP_S)
         if self.converged_s is None:
-            self.watch.report("convergence", world.now, None, f"after {bound_s:.0f} s of calm: {self.disagreement()}")
+            self.watch.report(
+                "convergence", world.now, None, f"{bound_s:.0f} s after the faults were cleared: {self.disagreement()}"
+            )
 
     def _await_watch_ring(self) -> None:
         """Wait until every member is watched. With backoff, that can take much longer than the views need to agree."""
@@ -223,7 +225,7 @@ class Run:
 
     def disagreement(self) -> str:
         """Return in a sentence where views still differ."""
-        return next(self.disagreements(), "the view hashes differ, though the lists are equal")
+        return next(self.disagreements(), "the view hashes differ although the member lists are equal")
 
     def disagreements(self) -> Iterator[str]:
         """Compare lists with what is so: all, or of very many a few, for equal view hashes are equal statements."""
@@ -233,12 +235,12 @@ class Run:
             for subject in members:
                 held = membership.get(subject.id)
                 if held is None or held.status is not Status.ALIVE:
-                    seen = "does not know" if held is None else f"holds {held.status.value}"
-                    yield f"{observer.name} {seen} {subject.name}, which runs"
+                    seen = "unknown" if held is None else held.status.value
+                    yield f"{subject.name} is running, but is {seen} at {observer.name}"
                 elif held.address != subject.address:
-                    yield f"{observer.name} has {subject.name} at {held.address}, not at {subject.address}"
+                    yield f"{observer.name} lists {subject.name} at {held.address} instead of {subject.address}"
             if membership.live_count != len(members):
-                yield f"{observer.name} holds {membership.live_count} alive, and {len(members)} are"
+                yield f"{observer.name} counts {membership.live_count} live members, but there are {len(members)}"
             if len(self.world.revocations) and (text := _different_revocations(observer, members[0])):
                 yield text
             yield from self._other_facts(observer, members)
@@ -255,7 +257,7 @@ class Run:
                 published = subject.disk.facts
                 key = min(k for k in held.keys() | published.keys() if held.get(k) != published.get(k))
                 value = f"{held.get(key)!r:.40}"
-                yield f"{observer.name} holds {value} under {key!r} of {subject.name}, which published another value"
+                yield f"{observer.name} stores {value} for {key!r} of {subject.name}, which published a different value"
 
 
 class _FaultApplier:
@@ -298,7 +300,7 @@ def _different_revocations(one: Node, other: Node) -> str:
     for id in sorted(words.keys() | others.keys()):
         held, there = words.get(id), others.get(id)
         if held is None or there is None or held.raw != there.raw:
-            return f"{one.name} and {other.name} hold different revocations of {id.hex()}"
+            return f"{one.name} and {other.name} store different revocations for {id.hex()}"
     return ""
 
 

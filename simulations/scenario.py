@@ -55,7 +55,7 @@ class Draft:
         try:
             return float(self.options.get(name, drawn))
         except ValueError:
-            raise InvalidRequest(f"{name} is a number, not {self.options[name]!r}") from None
+            raise InvalidRequest(f"{name} must be a number, not {self.options[name]!r}") from None
 
     def choice(self, name: str, drawn: str, allowed: Iterable[str]) -> str:
         """Return the value of `--set name=value`, else the drawn one.
@@ -66,7 +66,7 @@ class Draft:
         self._used.add(name)
         word, known = self.options.get(name, drawn), sorted(allowed)
         if word not in known:
-            raise InvalidRequest(f"{name} is one of {', '.join(known)}, not {word!r}")
+            raise InvalidRequest(f"{name} must be one of {', '.join(known)}, not {word!r}")
         return word
 
     def finish(self) -> Plan:
@@ -78,7 +78,7 @@ class Draft:
         unknown = sorted(set(self.options) - self._used)
         if unknown:
             known = ", ".join(sorted(self._used)) or "none"
-            raise InvalidRequest(f"{self.scenario} has no option {unknown[0]!r}; it has: {known}")
+            raise InvalidRequest(f"{self.scenario} has no option {unknown[0]!r}; available options: {known}")
         return Plan(
             scenario=self.scenario,
             seed=self.seed,
@@ -124,7 +124,7 @@ class Scenario:
             InvalidRequest: an option it does not have, or too few nodes.
         """
         if nodes < 1:
-            raise InvalidRequest(f"a run has at least 1 node, not {nodes}")
+            raise InvalidRequest(f"a run needs at least 1 node, not {nodes}")
         draft = Draft(self.name, seed, nodes, options or {})
         draft.encode = self.needs_seals
         self.draw(draft)

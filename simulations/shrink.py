@@ -211,4 +211,4 @@ def describe(plan: Plan) -> list[str]:
     about += [f"{name} {value}" for name, value in plan.settings.items()]
     lines = [", ".join(about)]
     lines += [f"at {planned.at:g} s: {planned.fault.text()}" for planned in plan.faults]
-    return [*lines, f"calm at {plan.troubled_s:g} s"]
+    return [*lines, f"faults cleared at {plan.troubled_s:g} s"]

@@ -73,7 +73,7 @@ OUT_WIDTH = 44
 
 OF_ITSELF: dict[type[Effect], str] = {
     LeaveEnded: "left",
-    OthersDropped: "lists itself alone",
+    OthersDropped: "lists only itself",
     Cloned: "cloned",
     DuplicateFound: "twin found",
     Expelled: "expelled",
@@ -85,15 +85,15 @@ OF_ITSELF: dict[type[Effect], str] = {
 LEGEND = """\
 # time       virtual seconds
 # node       where it happened
-# in         <n2 ping      a datagram from n2, and what was in it; <? where that is not known
-#            ~root         a message on a stream; timer, start, join, ...: what else the engine was called for
-# out        >n4 ack       a datagram; several are parted by a bar
-#            dial n4 sync  a stream is opened, for this purpose; ~root a message on a stream
+# in         <n2 ping      a datagram from n2 and its contents; <? if the sender is unknown
+#            ~root         a message on a stream; timer, start, join, ...: other inputs to the engine
+# out        >n4 ack       a datagram; several are separated by a bar
+#            dial n4 sync  a stream is opened for this purpose; ~root a message on a stream
 # messages   ping ack nack, req:n7 (ping n7 for me), forgotten:n7, keyring
 # claims     n7+0 its record, n7-0 its leave, n7?0 an accusation, n7!0 an eviction; the number counts
-#            incarnations from the first that was seen of that member
-# change     n7=suspect    what the node now holds of n7
-# **         a fault of the plan, or what is done to a process or to the network
+#            incarnations from the first one seen for that member
+# change     n7=suspect    n7's new status at this node
+# **         a planned fault, or an action on a process or the network
 """
 
 
@@ -255,10 +255,10 @@ class Tracer:
                 case RevocationMerged(revocation, _):
                     yield f"{self._name(revocation.subject)} {'out' if revocation.revoked else 'in again'}"
                 case FactMerged(owner, fact):
-                    what = f"published {fact.key.decode(errors='replace')}" if fact else "has no facts any more"
+                    what = f"published {fact.key.decode(errors='replace')}" if fact else "has no facts left"
                     yield f"{self._name(owner)} {what}"
                 case DatagramsBlocked(id):
-                    yield f"{self._name(id)} answers on streams alone"
+                    yield f"{self._name(id)} is reachable only over TCP"
                 case (
                     PersistReserve()
                     | PersistContact()

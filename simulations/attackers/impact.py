@@ -92,9 +92,9 @@ class Impact:
             accuser = self._world.find(change.evidence.by) if change.evidence and change.evidence.by else None
             self.unprovoked += accuser is not None and self.is_healthy(accuser)
         if change.kind in GONE and change.status in (Status.FAILED, Status.LEFT):
-            self._harm(f"{step.at:.3f}: {step.node.name} holds {subject.name} {change.status.value}, though it runs")
+            self._harm(f"{step.at:.3f}: {step.node.name} lists running member {subject.name} as {change.status.value}")
         elif change.address != subject.address:
-            self._harm(f"{step.at:.3f}: {step.node.name} has {subject.name} at {change.address}")
+            self._harm(f"{step.at:.3f}: {step.node.name} lists {subject.name} at the wrong address, {change.address}")
 
     def _harm(self, text: str) -> None:
         if len(self.harms) < HARMS_MAX:

@@ -82,7 +82,7 @@ class Signer:
         body = encode_key_change(self.id, public_key, step, version, key, rotates=rotates)
         change = decode_statement(self.sign(body) + body)
         if not isinstance(change, KeyChange):
-            raise MalformedMessage("not a change of keys")
+            raise MalformedMessage("not a key change")
         return change
 
     def fact(self, key: bytes, version: int, value: bytes, *, owner: MemberId | None = None) -> Fact:

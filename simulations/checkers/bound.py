@@ -43,13 +43,13 @@ class Bounds(Checker):
             return
         seats, membership = step.node.settings.members_max, step.node.engine.membership
         if membership.is_live(transition.id) and membership.live_count - len(step.claims) >= seats:
-            text = f"{transition.name} was let in as live member {membership.live_count} of members_max = {seats}"
+            text = f"{transition.name} was admitted as live member {membership.live_count}, but members_max is {seats}"
             self.violate(step.at, step.node, text)
 
     def audit(self, node: Node) -> None:
         for name, there, bound in _measures(node):
             if there > bound:
-                self.violate(self.world.now, node, f"{there} where {name} allows {bound}")
+                self.violate(self.world.now, node, f"{there} exceeds the limit of {bound} set by {name}")
 
 
 def _measures(node: Node) -> Iterator[Measure]:
@@ -71,7 +71,7 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "FACTS_TOTAL_SIZE_MAX", sum(held.size for held in owned.values()), FACTS_TOTAL_SIZE_MAX
     yield "OVERFLOW_TOTAL_MAX", membership.facts.overflow.size, OVERFLOW_TOTAL_MAX
     yield "OVERFLOW_SIZE_MAX", membership.facts.overflow.largest_size(), OVERFLOW_SIZE_MAX
-    yield "the list (owners of facts)", len(owned), len(membership)
+    yield "the member list (fact owners)", len(owned), len(membership)
     yield "PINGS_MAX", len(pinger._outstanding), PINGS_MAX
     yield "RELAYS_MAX", max(pinger._relay_count, sum(pinger._relays.values())), RELAYS_MAX
     yield "RELAYS_EACH_MAX", max(pinger._relays.values(), default=0), RELAYS_EACH_MAX
@@ -84,12 +84,12 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "CORROBORATIONS_MAX", len(engine.corroborator), CORROBORATIONS_MAX
     yield "ROUNDS * awareness_max", len(engine.relayed_acks), RELAYED_ACK_ROUNDS * max(2, node.settings.awareness_max)
     yield "PEERS_MAX", len(engine.coordinates._read), PEERS_MAX
-    yield "the list and the address book (times)", len(context.times), len(membership) + len(context.book)
-    yield "CHECKS_MAX (of datagrams)", len(engine.datagram_check), DATAGRAM_CHECKS_MAX
-    yield "the list (paths of suspicions)", len(suspicions._paths), len(membership)
-    yield "the list (asked for keys)", len(engine.keys._asked), len(membership)
-    yield "the list (keys shown)", len(engine.keys._shown), len(membership)
-    yield "the list (suspicions)", len(suspicions._suspicions), len(membership)
+    yield "the member list and the address book (times)", len(context.times), len(membership) + len(context.book)
+    yield "CHECKS_MAX (datagram checks)", len(engine.datagram_check), DATAGRAM_CHECKS_MAX
+    yield "the member list (suspicion paths)", len(suspicions._paths), len(membership)
+    yield "the member list (key requests)", len(engine.keys._asked), len(membership)
+    yield "the member list (key confirmations)", len(engine.keys._shown), len(membership)
+    yield "the member list (suspicions)", len(suspicions._suspicions), len(membership)
     yield "CONTACTS_MAX", len(context.book), CONTACTS_MAX
     yield "the address book (attempts)", len(context.book._attempts), len(context.book)
     yield "the address book (failed)", len(context.book._failed_at), len(context.book)

@@ -68,7 +68,7 @@ class PartsAgree(Checker):
         for member in members:
             mark = self._mark(member)
             if mark != member.mark:
-                return f"{member.record.name}'s mark is not that of its entry"
+                return f"{member.record.name}'s mark does not match its entry"
             buckets[member.entry.record.id[-1]].append(mark)
         for revocation in node.engine.membership.revocations.shared():
             buckets[revocation.subject[-1]].append(self._revocation_digest(revocation))
@@ -80,9 +80,9 @@ class PartsAgree(Checker):
         for bucket, marks in buckets.items():
             digests[bucket] = self._bucket(tuple(sorted(marks)))
         if hash.encode_buckets() != b"".join(digests):
-            return "the buckets' digests are not those of the marks of members, revocations and facts"
+            return "the bucket digests do not match the marks of the members, revocations and facts"
         if hash.digest != blake2b(hash.encode_buckets(), digest_size=16, person=b"shoal-view").digest():
-            return "the view digest is not that of its buckets"
+            return "the view digest does not match its buckets"
         return ""
 
     def _bucket(self, marks: tuple[bytes, ...]) -> bytes:
@@ -136,11 +136,11 @@ class PartsAgree(Checker):
         reaped = {MemberId(about) for timer, about in armed if timer is Timer.REAP and isinstance(about, bytes)}
         asked = {ping.target for ping in node.engine.pinger._outstanding.values()}
         if not suspects <= judged | asked:
-            return f"{_name(node, suspects - judged - asked)} is suspect, and no verdict is to come"
+            return f"{_name(node, suspects - judged - asked)} is suspect, but no verdict is pending"
         if strange := {id for id in judged if _status(node, id) is not Status.SUSPECT}:
-            return f"{_name(node, strange)} is not suspect, and a verdict is to come"
+            return f"{_name(node, strange)} is not suspect, but a verdict is pending"
         if gone != reaped:
-            return f"{_name(node, gone ^ reaped)} is gone and will not be reaped, or the reverse"
+            return f"{_name(node, gone ^ reaped)} has departed but has no reap timer, or vice versa"
         return ""
 
 
@@ -149,13 +149,13 @@ def _live(node: Node, members: list[Member]) -> str:
     statuses = {member.entry.record.id: member.status for member in members}
     live = {id for id, status in statuses.items() if status is Status.ALIVE or status is Status.SUSPECT}
     if set(membership.live_ids()) != live or membership.live_count != len(live):
-        return f"the live list has {membership.live_count}, and {len(live)} are alive or suspect"
+        return f"the live list has {membership.live_count} members, but {len(live)} are alive or suspect"
     gone = statuses.keys() - live - {own}
     if set(membership._gone) != gone:
-        return f"the list of the gone has {len(membership._gone)}, and {len(gone)} are failed or left"
+        return f"the departed list has {len(membership._gone)} members, but {len(gone)} have failed or left"
     failed = {id for id in gone if statuses[id] is Status.FAILED}
     if membership._failed != failed:
-        return f"{len(membership._failed)} are counted as failed, and {len(failed)} are"
+        return f"{len(membership._failed)} members are counted as failed, but {len(failed)} have that status"
     return ""
 
 
@@ -172,9 +172,9 @@ def _names(node: Node, members: list[Member]) -> str:
     index = node.engine.membership.names._claimants
     for name, rights in bearers.items():
         if list(index.get(name, ())) != (rights if len(rights) == 1 else sorted(rights)):
-            return f"the index of names is wrong about {name!r}"
+            return f"the name index has a wrong entry for {name!r}"
     if len(index) != len(bearers):
-        return f"the index has {len(index)} names, and {len(bearers)} are borne"
+        return f"the index has {len(index)} names, but {len(bearers)} are in use"
     return ""
 
 
@@ -183,7 +183,7 @@ def _ring(node: Node) -> str:
     ring, own = node.engine.prober._ring, node.engine.context.own_id
     for id in node.engine.membership.live_ids():
         if id not in ring and id != own:
-            return f"{_name(node, {id})} is live, and not on the ring: nobody here will probe it"
+            return f"{id} is live but missing from the probe ring, so this node will never probe it"
     return ""
 
 
@@ -193,21 +193,23 @@ def _facts(node: Node) -> str:
     count = 0
     for owner, owned in facts._owned.items():
         if membership.get(owner) is None and owned.facts:
-            return f"facts of {owner.hex()} are held, who is not on the list"
+            return f"stores facts of {owner.hex()}, which is not on the member list"
         if owned.size != sum(len(fact.raw) for fact in owned.facts.values()):
-            return f"{_name(node, {owner})}'s facts are {owned.size} bytes by count, and others by their bytes"
+            return f"{owner}'s facts are counted as {owned.size} bytes, which is not their actual size"
         for key, fact in owned.facts.items():
             if facts.find(fact_id(owner, key)) is not fact:
-                return f"{_name(node, {owner})}'s fact {key!r} is not found by its id"
+                return f"{owner}'s fact {key!r} cannot be found by its ID"
             if key and fact.version <= owned.watermark:
-                return f"{_name(node, {owner})}'s fact {key!r} is held, and below the watermark"
+                return f"{owner}'s fact {key!r} is stored although it is below the watermark"
         count += len(owned.facts)
     if count != len(facts) or count != sum(map(len, facts._by_id)):
-        return f"{len(facts)} facts are counted, and {count} are held"
+        return f"{len(facts)} facts are counted, but {count} are stored"
     own, own_facts = facts.of(node.engine.context.own_id), node.engine.facts
     standing = [fact for fact in own.values() if fact.value]
     if (own_facts._live_count, own_facts._size) != (len(standing), sum(len(fact.raw) for fact in standing)):
-        return f"{own_facts._live_count} own facts of {own_facts._size} bytes are counted, and {len(standing)} stand"
+        return (
+            f"{own_facts._live_count} local facts ({own_facts._size} bytes) are counted, but {len(standing)} are live"
+        )
     return ""
 
 
@@ -216,9 +218,9 @@ def _broadcasts(queue: BroadcastQueue) -> str:
         return ""
     sizes = {key: size for group in queue._classes for key, (_, size) in group.items()}
     if sizes.keys() != queue._sent.keys() or sum(sizes.values()) != queue.size:
-        return f"{len(queue._sent)} broadcasts of {queue.size} bytes are counted, and {len(sizes)} are queued"
+        return f"{len(queue._sent)} broadcasts ({queue.size} bytes) are counted, but {len(sizes)} are queued"
     known = {key for keys in queue._by_subject.values() for key in keys}
-    return "" if known == sizes.keys() else "the broadcasts by subject are not those that are queued"
+    return "" if known == sizes.keys() else "the index of broadcasts by subject does not match the queue"
 
 
 def _status(node: Node, id: MemberId) -> Status | None:

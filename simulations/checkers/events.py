@@ -43,12 +43,12 @@ class PublishedChanges(Checker):
             self._check_changes(step, happened.get(id) or _unchanged(step.node, id), changes_of_id)
         for id, transition in happened.items():
             if id != own and not _is_published(transition, {change.kind for change in published.get(id, ())}):
-                self.violate(step.at, step.node, f"{_text(transition)}, and there was no event of that")
+                self.violate(step.at, step.node, f"{_text(transition)}, but no event was published")
 
     def see_silent(self, node: Node, transition: Transition) -> None:
         """Report a member that changed in a step without an event about it."""
         if transition.id != node.id:
-            self.violate(self.world.now, node, f"{_text(transition)} in a step that was not about it, untold")
+            self.violate(self.world.now, node, f"{_text(transition)} in an unrelated step, without an event")
 
     def _check_changes(self, step: Step, transition: Transition, changes: list[Change]) -> None:
         status = transition.before.status if transition.before else None
@@ -57,7 +57,7 @@ class PublishedChanges(Checker):
             if status not in after or change.status not in tells:
                 was = status.value if status else "not on the list"
                 text = (
-                    f"{change.name} was {was}, and {change.kind.value} was published with status {change.status.value}"
+                    f"{change.name} was {was}, but {change.kind.value} was published with status {change.status.value}"
                 )
                 self.violate(step.at, step.node, text)
                 return
@@ -65,11 +65,11 @@ class PublishedChanges(Checker):
         last, now = changes[-1], transition.now
         if (now.status if now else None) is not status:
             text = (
-                f"{last.name} is {now.text() if now else 'not on the list'}, and the last event was {last.kind.value}"
+                f"{last.name} is {now.text() if now else 'not on the list'}, but the last event was {last.kind.value}"
             )
         elif now is not None and not _is_as_published(last, now):
             text = (
-                f"{last.name} is {now.text()}, and {last.kind.value} was published with incarnation {last.incarnation}"
+                f"{last.name} is {now.text()}, but {last.kind.value} was published with incarnation {last.incarnation}"
             )
         else:
             return

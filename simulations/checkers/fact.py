@@ -32,7 +32,7 @@ class FactsGenuine(Checker):
             if effect.owner == own and _is_saying(step, effect.fact):
                 said.add(effect.fact.raw)
             elif effect.fact.raw not in said and not self.is_excused(effect.owner):
-                text = f"took {_describe(effect.fact)} of {_name(self.world, effect.owner)}, which never published it"
+                text = f"merged {_describe(effect.fact)} of {_name(self.world, effect.owner)}, which never published it"
                 self.violate(step.at, step.node, text)
 
 
@@ -71,11 +71,12 @@ class FactsGrow(Checker):
     def _see_fact(self, step: Step, fact: Fact, of_owner: dict[bytes, Fact]) -> None:
         last, watermark = of_owner.get(fact.key), of_owner.get(WATERMARK_KEY)
         if last is not None and _rank(fact) <= _rank(last):
-            text = f"took {_describe(fact)} of {_name(self.world, fact.owner)}, after version {last.version}"
+            text = f"merged {_describe(fact)} of {_name(self.world, fact.owner)} after version {last.version}"
             self.violate(step.at, step.node, text)
         if fact.key != WATERMARK_KEY and watermark is not None and fact.version <= watermark.version:
             text = (
-                f"took {_describe(fact)} of {_name(self.world, fact.owner)}, below the watermark at {watermark.version}"
+                f"merged {_describe(fact)} of {_name(self.world, fact.owner)}, below the watermark at "
+                f"{watermark.version}"
             )
             self.violate(step.at, step.node, text)
         if len(of_owner) < KEYS_MAX:
@@ -91,10 +92,10 @@ class FactsGrow(Checker):
             held = {key: f.raw for key, f in facts.of(owner).items()}
             if reported != held:
                 key = min(k for k in reported.keys() | held.keys() if reported.get(k) != held.get(k))
-                text = f"holds of {_name(self.world, owner)} under {key!r} another fact than its last event had"
+                text = f"the stored fact {key!r} of {_name(self.world, owner)} does not match its last event"
                 self.violate(self.world.now, node, text)
         if len(facts) and not {fact.owner for fact in facts} <= taken.keys():
-            self.violate(self.world.now, node, "holds facts without an event of them")
+            self.violate(self.world.now, node, "stores facts for which no event was published")
 
 
 def _is_saying(step: Step, fact: Fact) -> bool:

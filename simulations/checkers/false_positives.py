@@ -29,9 +29,9 @@ class Outage:
 class FalsePositivePolicy(Enum):
     """Of which members a run must never hold it that they failed, while they run."""
 
-    ALL = "no member that runs is held failed by anybody"
-    UNHARMED = "no unharmed member is held failed by an unharmed one"
-    NOBODY = "members may wrongly be held failed"
+    ALL = "no running member is declared failed by any node"
+    UNHARMED = "no healthy member is declared failed by another healthy member"
+    NOBODY = "running members may be wrongly declared failed"
 
 
 class FalsePositives(Checker):
@@ -100,4 +100,6 @@ class FalsePositives(Checker):
         self.healthy_false_alarms += not observer_harmed
         unharmed = not observer_harmed and not self.is_harmed(subject)
         if self._spared is FalsePositivePolicy.ALL or (self._spared is FalsePositivePolicy.UNHARMED and unharmed):
-            self.violate(step.at, step.node, f"{subject.name} is held failed, though it runs: {self._spared.value}")
+            self.violate(
+                step.at, step.node, f"{subject.name} was declared failed while running; expected: {self._spared.value}"
+            )

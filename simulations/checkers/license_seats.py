@@ -59,7 +59,7 @@ class Seats(Checker):
         if now - self._healed_at.get(key, float("-inf")) <= HEAL_INTERVALS * interval_s + SLACK_S:
             return
         if excess > RACE_EXCESS_MAX:
-            self.violate(step.at, node, f"{newcomers[-1].name} was let in as {excess} beyond the seats")
+            self.violate(step.at, node, f"{newcomers[-1].name} was admitted, exceeding the seat limit by {excess}")
             return
         rivals = [id for id, at in self._came[key].items() if now - at <= RACE_INTERVALS * interval_s + SLACK_S] + [
             node.id
@@ -69,7 +69,7 @@ class Seats(Checker):
             if admission.was_promised(now, newcomer.id):  # it passed the door here while there was a seat
                 continue
             if not any(rival > newcomer.id for rival in rivals):
-                self.violate(step.at, node, f"{newcomer.name} was let in beyond the seats, and has no younger rival")
+                self.violate(step.at, node, f"{newcomer.name} was admitted over the seat limit without a younger rival")
 
 
 def seats_taken(node: Node) -> int:

@@ -28,7 +28,11 @@ class OwnIncarnation(Checker):
         if step.kind == "start" and step.node.index in self._lost_disk:
             self._lost_disk.discard(step.node.index)
         elif before is not None and now.incarnation <= before.incarnation:
-            self.violate(step.at, step.node, f"signs its record at {now.incarnation}, after {before.incarnation}")
+            self.violate(
+                step.at,
+                step.node,
+                f"signed its record at incarnation {now.incarnation} after incarnation {before.incarnation}",
+            )
 
 
 class OwnStatus(Checker):
@@ -47,11 +51,14 @@ class OwnStatus(Checker):
         local, member = node.engine.local, node.engine.membership.get(node.id)
         expected = Status.LEFT if local.has_left else Status.ALIVE
         if member is None:
-            self.violate(at, node, "is not on its own list")
+            self.violate(at, node, "is missing from its own member list")
         elif member.status is not expected:
-            self.violate(at, node, f"holds itself {member.status.value}, and is {expected.value}")
+            self.violate(at, node, f"lists itself as {member.status.value}, but is {expected.value}")
         elif member.record is not local.record:
-            text = f"holds itself at {member.record.incarnation}, and its record is at {local.record.incarnation}"
+            text = (
+                f"lists itself at incarnation {member.record.incarnation}, but its record is at "
+                f"{local.record.incarnation}"
+            )
             self.violate(at, node, text)
 
 
@@ -96,17 +103,20 @@ class PersistedFirst(Checker):
                     if not isinstance(revocation, Revocation) or taken.get(revocation.subject) == revocation.raw:
                         continue
                     if (held := stored.get(revocation.subject)) is None or held.raw != revocation.raw:
-                        self.violate(step.at, step.node, "sends a revocation that is not on disk")
+                        self.violate(step.at, step.node, "sent a revocation before storing it on disk")
                         return
 
     def _is_safe(self, step: Step, record: Record, reserve: int, left: bool) -> bool:
         text = ""
         if record.incarnation >= reserve:
-            text = f"sends its record at {record.incarnation}, and only those below {reserve} are reserved on disk"
+            text = (
+                f"sent its record at incarnation {record.incarnation}, but only incarnations below {reserve} are "
+                "reserved on disk"
+            )
         elif record.has_left and not left:
-            text = "sends a leave that is not on disk"
+            text = "sent a leave before storing it on disk"
         elif left and not record.has_left:
-            text = "sends a return, and on disk it has left"
+            text = "sent a rejoin while its disk still records a leave"
         if text:
             self.violate(step.at, step.node, text)
         return not text

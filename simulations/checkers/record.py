@@ -40,7 +40,9 @@ class OneRecord(Checker):
         record = now.record
         first = self._records.setdefault(transition.id, {}).setdefault(record.incarnation, record)
         if first is not record and first.raw != record.raw and not self.is_excused(transition.id):
-            text = f"{record.name} at {record.incarnation} is not the record that another observer holds"
+            text = (
+                f"the record of {record.name} at incarnation {record.incarnation} differs from another observer's copy"
+            )
             self.violate(step.at, step.node, text)
 
 
@@ -95,7 +97,7 @@ class Genuine(Checker):
         if self._signs_by_hash and not self.world.signatures.is_genuine(statement):
             author = self.world.find(statement_author(statement))
             name = author.name if author else "somebody"
-            self.violate(step.at, step.node, f"holds a {type(statement).__name__.lower()} that {name} did not sign")
+            self.violate(step.at, step.node, f"stores a {type(statement).__name__.lower()} that {name} did not sign")
 
     def _check_said(self, step: Step, record: Record) -> None:
         signed = self._signed.get(record.id, {})
@@ -105,7 +107,10 @@ class Genuine(Checker):
                 return
         elif self._is_fresh(record) or self._is_between(record, signed):
             return
-        text = f"holds {record.name} at {record.address}, incarnation {record.incarnation}, which it never signed"
+        text = (
+            f"stores a record that {record.name} never signed (address {record.address}, incarnation "
+            f"{record.incarnation})"
+        )
         self.violate(step.at, step.node, text)
 
     def _is_fresh(self, record: Record) -> bool:

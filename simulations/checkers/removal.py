@@ -30,9 +30,9 @@ class RemovedWithCause(Checker):
             return
         is_gone = before.status in (Status.FAILED, Status.LEFT) or self._has_left(step, transition)
         if not is_gone:
-            self.violate(step.at, step.node, f"{transition.name} was {before.text()}, and is off the list for nothing")
+            self.violate(step.at, step.node, f"{transition.name} was {before.text()} and was removed without cause")
         elif not (self._had_its_time(step.node, step.at, transition) or self._is_crowded(step.node)):
-            self.violate(step.at, step.node, f"{transition.name} was {before.text()}, and was reaped before its time")
+            self.violate(step.at, step.node, f"{transition.name} was {before.text()} and was reaped too early")
 
     def _received_evictions(self, step: Step, transition: Transition) -> Iterator[Eviction]:
         for claim in step.claims:

@@ -68,7 +68,9 @@ class RevokedStayOff(RevocationChecker):
         if revocation is None or not revocation.revoked or id == node.id or _is_full(node):
             return
         subject = self.world.find(id)
-        text = f"{subject.name if subject else id.hex()} is listed, and revoked at version {revocation.version}"
+        text = (
+            f"{subject.name if subject else id.hex()} is listed although it was revoked at version {revocation.version}"
+        )
         self.violate(at, node, text)
 
 
@@ -81,7 +83,10 @@ class RevocationsGrow(RevocationChecker):
         """Compare with the last."""
         last = taken.get(revocation.subject)
         if last is not None and revocation_rank(revocation) <= revocation_rank(last) and not _is_full(step.node):
-            text = f"took version {revocation.version} about {self._name(revocation.subject)}, after {last.version}"
+            text = (
+                f"merged revocation version {revocation.version} for {self._name(revocation.subject)} after version "
+                f"{last.version}"
+            )
             self.violate(step.at, step.node, text)
         super().see_revocation(step, revocation, taken)
 
@@ -93,11 +98,11 @@ class RevocationsGrow(RevocationChecker):
         for id, revocation in taken.items():
             now = held.get(id)
             if now is None or now.raw != revocation.raw:
-                has = "none" if now is None else f"one of version {now.version}"
-                text = f"took a revocation of version {revocation.version} about {self._name(id)}, and holds {has}"
+                has = "none" if now is None else f"version {now.version}"
+                text = f"merged revocation version {revocation.version} for {self._name(id)}, but stores {has}"
                 self.violate(self.world.now, node, text)
         if len(held) != len(taken):
-            self.violate(self.world.now, node, f"holds {len(held)} revocations, and took {len(taken)}")
+            self.violate(self.world.now, node, f"stores {len(held)} revocations, but merged {len(taken)}")
 
     def _name(self, id: MemberId) -> str:
         subject = self.world.find(id)

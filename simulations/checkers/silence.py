@@ -38,13 +38,13 @@ class SilentAfterLeave(Checker):
         key = (node.index, node.life)
         if not node.engine.local.has_left:
             if self._left and self._left.pop(key, ()) and step.kind in UNASKED and not self._is_asked(step):
-                self.violate(step.at, node, "had left, and is back unasked")
+                self.violate(step.at, node, "rejoined after leaving without being asked to")
             return
         now = _activity(node.engine.counters)
         before, self._left[key] = self._left.get(key), now
         if before is not None and before != now:
             done = [name for name, one, other in zip(ACTIVITIES, before, now, strict=True) if one != other]
-            self.violate(step.at, node, f"has left, and goes on: {', '.join(done)}")
+            self.violate(step.at, node, f"is still active after leaving: {', '.join(done)}")
 
     def _note_asked(self, step: Step) -> None:
         """Store which joins are under way; a leave takes back those before it."""
@@ -70,7 +70,7 @@ class SilentAfterLeave(Checker):
     def see_change(self, step: Step, change: Change) -> None:
         """Report accusations by a node that left."""
         if step.node.engine.local.has_left and signs_accusation(step, change):
-            self.violate(step.at, step.node, f"has left, and accuses {change.name}")
+            self.violate(step.at, step.node, f"accused {change.name} after leaving")
 
 
 class QuietAboutTheDead(Checker):
@@ -118,7 +118,7 @@ class QuietAboutTheDead(Checker):
         if sent[1] > allowed:
             subject = self.world.find(id)
             text = f"sent {sent[1]:.0f} datagrams to {subject.name if subject else id.hex()} in {since_s:.1f} s"
-            self.violate(step.at, step.node, f"{text}, which is dead: at most {allowed:.0f}")
+            self.violate(step.at, step.node, f"{text}, although it is dead (the limit is {allowed:.0f})")
             sent[1] = float("-inf")  # once is enough
 
     def _gossip_s(self, node: Node) -> float:

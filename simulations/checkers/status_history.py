@@ -47,13 +47,13 @@ class NoResurrection(Checker):
                 self._taken_off[key] = before.incarnation  # a revoked member may be reinstated at any incarnation
         elif before is not None:
             if before.status in GONE and now.status not in GONE and now.incarnation <= before.incarnation:
-                text = f"{transition.name} was {before.text()} and is {now.text()}"
+                text = f"{transition.name} was {before.text()} and is now {now.text()}"
                 self.violate(step.at, step.node, text)
         elif self._taken_off:
             at = self._taken_off.pop(key, None)
             remembers_all = len(step.node.engine.membership._forgotten) < FORGOTTEN_MAX
             if at is not None and now.incarnation <= at and remembers_all:
-                text = f"{transition.name} was taken off the list at {at} and is {now.text()} again"
+                text = f"{transition.name} was removed at incarnation {at} and is {now.text()} again"
                 self.violate(step.at, step.node, text)
 
 

@@ -82,7 +82,10 @@ class VerdictInTime(Checker):
             if step.node.settings.corroborate and self._was_down(change.id, opened.since):
                 least_s = min(least_s, gone_s(step.node.settings))
             if waited_s < least_s - ROUNDING_S:
-                text = f"{change.name} failed {waited_s:.3f} s after it was suspected, at least {least_s:.3f} s"
+                text = (
+                    f"{change.name} was declared failed {waited_s:.3f} s after it was suspected (the minimum is "
+                    f"{least_s:.3f} s)"
+                )
                 self.violate(step.at, step.node, text)
 
     def _was_down(self, id: MemberId, since: float) -> bool:
@@ -147,7 +150,10 @@ class VerdictInTime(Checker):
         waited_s = min(now - suspicion.running_from, self.world.now - died_at)
         if waited_s > bound_s:
             subject = self.world.find(id)
-            text = f"{subject.name if subject else id.hex()} is dead, and suspect for {waited_s:.1f} s, at most"
+            text = (
+                f"{subject.name if subject else id.hex()} is dead but has been suspect for {waited_s:.1f} s; the "
+                "limit is"
+            )
             self.violate(self.world.now, node, f"{text} {bound_s:.1f} s")
 
 
@@ -182,7 +188,7 @@ class StalledJudge(Checker):
         if not signs_accusation(step, change):
             return
         if any(type(effect) is Send and _asks_relays_about(effect, change.id) for effect in step.effects):
-            self.violate(step.at, node, f"accuses {change.name} in the step in which it asks relays about it")
+            self.violate(step.at, node, f"accused {change.name} in the same step in which it asked relays to probe it")
         if not node.paused_until or node.paused_until < step.at - _longest_probe_s(node):
             return
         since = self._stood_from.get(node.index, 0.0) - _longest_probe_s(node)
@@ -191,7 +197,7 @@ class StalledJudge(Checker):
             return
         if self._is_well(subject, since) and self._may_be_heard(node, subject, since):
             ago_s = step.at - node.paused_until
-            text = f"stood still until {ago_s:.3f} s ago, and accuses {subject.name}, which ran all the while"
+            text = f"resumed from a pause {ago_s:.3f} s ago and accused {subject.name}, which was running throughout"
             self.violate(step.at, node, text)
 
     def _is_well(self, subject: Node, since: float) -> bool:

@@ -37,4 +37,7 @@ class Attack(NodeFault, frozen=True):
         return self.for_s
 
     def text(self) -> str:
-        return f"n{self.node} is a {self.kind.replace('_', ' ')} for {self.for_s:g} s, {self.pace:g} datagrams a second"
+        return (
+            f"n{self.node} attacks ({self.kind.replace('_', ' ')}) for {self.for_s:g} s at {self.pace:g} datagrams "
+            "per second"
+        )

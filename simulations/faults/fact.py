@@ -37,7 +37,7 @@ class PutFact(FactFault, frozen=True):
         world.put_fact(node, self.key.encode(), _value(world, self.size))
 
     def text(self) -> str:
-        return f"n{self.node} publishes {self.key} in {self.size} bytes"
+        return f"n{self.node} publishes {self.key} ({self.size} bytes)"
 
 
 class RemoveFact(FactFault, frozen=True):
@@ -76,7 +76,7 @@ class RemoveFacts(FactFault, frozen=True):
             world.put_fact(node, _key(number), None)
 
     def text(self) -> str:
-        return f"n{self.node} removes {self.count} of many facts"
+        return f"n{self.node} removes {self.count} bulk facts"
 
 
 def _key(number: int) -> bytes:

@@ -84,7 +84,7 @@ class UseKey(RetriedKeyFault, frozen=True):
         return True
 
     def text(self) -> str:
-        return f"the newest key is put in use at n{self.node}"
+        return f"the newest key is activated at n{self.node}"
 
 
 class RetireKeys(RetriedKeyFault, frozen=True):
@@ -101,7 +101,7 @@ class RetireKeys(RetriedKeyFault, frozen=True):
         return True
 
     def text(self) -> str:
-        return f"all keys but the one in use are retired at n{self.node}"
+        return f"all inactive keys are retired at n{self.node}"
 
 
 class ReplaceKey(KeyFault, frozen=True):
@@ -125,5 +125,5 @@ def _keys_of(world: World) -> "SealedKeys":
     from shoal.simulations.world.sealed_transport import SealedTransport  # loads all of security, for this fault alone
 
     if not isinstance(world.transport, SealedTransport):
-        raise InvalidRequest("nothing is sealed in this world")
+        raise InvalidRequest("this world does not encrypt messages")
     return world.transport.keys

@@ -39,8 +39,8 @@ class Cut(NetworkFault, frozen=True):
 
     def text(self) -> str:
         others = names(self.targets) or "all others"
-        way = "and" if self.both_ways else "to"
-        return f"nothing gets from {names(self.sources)} {way} {others} for {self.for_s:g} s"
+        way = "to and from" if self.both_ways else "to"
+        return f"traffic of {names(self.sources)} {way} {others} is dropped for {self.for_s:g} s"
 
 
 class ResetStreams(Fault, frozen=True):
@@ -93,7 +93,7 @@ class Flap(NetworkFault, frozen=True):
 
     def text(self) -> str:
         ways = " and ".join(way for way, flag in (("in", self.arriving), ("out", self.leaving)) if flag)
-        return f"{names(self.sources)} cut off ({ways}) {self.off_s:g} s of each {self.off_s + self.on_s:g} s"
+        return f"{names(self.sources)} cut off ({ways}) for {self.off_s:g} s out of every {self.off_s + self.on_s:g} s"
 
 
 class Lose(NetworkFault, frozen=True):
@@ -153,7 +153,7 @@ class BlockDatagrams(NetworkFault, frozen=True):
         return self.nodes
 
     def text(self) -> str:
-        return f"datagrams of {names(self.nodes)} are blocked for {self.for_s:g} s"
+        return f"datagrams to and from {names(self.nodes)} are blocked for {self.for_s:g} s"
 
 
 class Disorder(NetworkFault, frozen=True):
@@ -170,8 +170,8 @@ class Disorder(NetworkFault, frozen=True):
 
     def text(self) -> str:
         return (
-            f"{self.duplicates:.0%} of datagrams come twice, {self.delayed:.0%} up to {self.longest_s:g} s late, "
-            f"for {self.for_s:g} s"
+            f"{self.duplicates:.0%} of datagrams are duplicated and {self.delayed:.0%} are delayed by up to "
+            f"{self.longest_s:g} s, for {self.for_s:g} s"
         )
 
 

@@ -88,7 +88,7 @@ class Restart(NodeFault, frozen=True):
             version += f" {'with' if self.messaging else 'without'} support for messaging"
         if self.watch is not None:
             version += f" {'with' if self.watch else 'without'} watch connections"
-        return f"n{self.node} starts again{disk}{version}" + (f" at {self.address}" if self.address else "")
+        return f"n{self.node} restarts{disk}{version}" + (f" at {self.address}" if self.address else "")
 
 
 class Leave(NodeFault, frozen=True):
@@ -119,7 +119,7 @@ class Leave(NodeFault, frozen=True):
         return LEAVE_LONGEST_S + LEAVE_LOOK_S
 
     def text(self) -> str:
-        return f"n{self.node} leaves" + (" and stays running" if self.stays else "")
+        return f"n{self.node} leaves" + (" and keeps running" if self.stays else "")
 
 
 class Join(NodeFault, frozen=True):
@@ -175,7 +175,7 @@ class Pause(NodeFault, frozen=True):
         return self.for_s
 
     def text(self) -> str:
-        return f"n{self.node} stands still for {self.for_s:g} s"
+        return f"n{self.node} is paused for {self.for_s:g} s"
 
 
 class Block(NodeFault, frozen=True):
@@ -192,7 +192,7 @@ class Block(NodeFault, frozen=True):
         return self.for_s
 
     def text(self) -> str:
-        return f"n{self.node}'s messages are held up for {self.for_s:g} s"
+        return f"n{self.node}'s messages are blocked for {self.for_s:g} s"
 
 
 class Stutter(NodeFault, frozen=True):
@@ -218,7 +218,7 @@ class Stutter(NodeFault, frozen=True):
         return self.for_s
 
     def text(self) -> str:
-        return f"n{self.node} runs {self.go_s:g} s of each {self.go_s + self.stop_s:g} s for {self.for_s:g} s"
+        return f"n{self.node} runs {self.go_s:g} s out of every {self.go_s + self.stop_s:g} s for {self.for_s:g} s"
 
 
 class Retag(NodeFault, frozen=True):
@@ -264,7 +264,7 @@ class Drift(NodeFault, frozen=True):
         world.rearm(node)
 
     def text(self) -> str:
-        return f"n{self.node}'s clock runs at {self.rate:g}"
+        return f"n{self.node}'s clock runs at rate {self.rate:g}"
 
 
 class Jump(NodeFault, frozen=True):
@@ -279,7 +279,7 @@ class Jump(NodeFault, frozen=True):
         world.rearm(node)
 
     def text(self) -> str:
-        return f"n{self.node}'s wall clock jumps by {self.wall_s:g} s, its monotonic one by {self.monotonic_s:g} s"
+        return f"n{self.node}'s wall clock jumps by {self.wall_s:g} s and its monotonic clock by {self.monotonic_s:g} s"
 
 
 class Twin(NodeFault, frozen=True):

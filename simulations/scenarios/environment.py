@@ -12,7 +12,7 @@ INTERVALS: dict[ProfileName, float] = {"lan": 1.0, "wan": 5.0, "local": 1.0}
 """Probe intervals, seconds: the unit of a plan's durations."""
 DRIFTS = (0.0, 0.00002, 0.0002)
 """Of a clock without NTP: up to 20 in a million; ten times that is a bad one."""
-GRACE_OPTION = {"grace": "the restart grace period: default or 0 (drawn)"}
+GRACE_OPTION = {"grace": "the restart grace period: default or 0 (chosen at random)"}
 
 
 def settle(draft: Draft, least: int = 2) -> float:
@@ -66,7 +66,7 @@ def positive(draft: Draft, name: str, drawn: float) -> float:
     """
     number = draft.option(name, drawn)
     if not isfinite(number) or number <= 0:
-        raise InvalidRequest(f"{name} is a number above 0, not {draft.options[name]!r}")
+        raise InvalidRequest(f"{name} must be a number above 0, not {draft.options[name]!r}")
     return number
 
 
@@ -78,5 +78,5 @@ def share(draft: Draft, name: str, drawn: float) -> float:
     """
     number = positive(draft, name, drawn)
     if number > 1:
-        raise InvalidRequest(f"{name} is a share of at most 1, not {draft.options[name]!r}")
+        raise InvalidRequest(f"{name} must be a fraction of at most 1, not {draft.options[name]!r}")
     return number

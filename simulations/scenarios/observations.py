@@ -46,8 +46,8 @@ def not_renewed(run: Run, subject: Node) -> Iterator[str]:
     for observer in run.members:
         held = observer.engine.membership.get(subject.id)
         if held is not None and held.record.raw != record.raw:
-            old = "of an earlier start" if held.record.start != record.start else "that is outdated"
-            yield f"{observer.name} holds a record of {subject.name} {old}"
+            old = "from an earlier start" if held.record.start != record.start else "that is outdated"
+            yield f"{observer.name} stores a record of {subject.name} {old}"
 
 
 def faults_of(run: Run, *kinds: type[AnyFault]) -> Iterator[tuple[float, AnyFault]]:

@@ -29,7 +29,7 @@ class Latency:
     def __init__(self, *points: tuple[float, float]) -> None:
         """Store points with growing shares, the first at 0.0 and the last at 1.0."""
         if len(points) < 2 or points[0][0] != 0.0 or points[-1][0] != 1.0:
-            raise ValueError("a latency needs points from share 0.0 to share 1.0")
+            raise ValueError("a latency distribution needs points from quantile 0.0 to 1.0")
         self.points = points
         self._pieces = [
             (high, begin, (end - begin) / (high - low), low) for (low, begin), (high, end) in pairwise(points)

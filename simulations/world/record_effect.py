@@ -93,7 +93,7 @@ def record_effect(node: Node, effect: Effect) -> None:
             | QueryResponded()
             | QueryEnded()
         ):
-            raise TypeError(f"{type(effect).__name__} is for a transport or a program")
+            raise TypeError(f"{type(effect).__name__} must be handled by a transport or a program")
         case _:
             assert_never(effect)
 

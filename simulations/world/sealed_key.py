@@ -72,7 +72,9 @@ class SealedKeys:
         if missing and not force:
             self._ask(node, choose_batch(missing, 0))
             live_count = node.engine.membership.live_count
-            raise InvalidRequest(f"{len(missing)} of {live_count} live members have not shown key {key_id.hex()} yet")
+            raise InvalidRequest(
+                f"{len(missing)} of {live_count} live members have not confirmed key {key_id.hex()} yet"
+            )
         self._put(node, change)
 
     def retire(self, node: Node, key_id: bytes) -> None:
@@ -146,11 +148,11 @@ class SealedKeys:
 
     def _sign(self, node: Node, step: KeyStep, key: bytes, *, rotates: bool = False) -> KeyChange:
         if not node.running:
-            raise InvalidRequest(f"{node.name} does not run: nobody is there to change its keys")
+            raise InvalidRequest(f"cannot change the keys of {node.name}: it is not running")
         wall_ms = EPOCH_MS + int((self._world.now + node.clock.wall_offset_s) * 1000)
         change = self._guard_of(node).keys.sign(step, key, wall_ms, rotates=rotates)
         if change is None:
-            raise InvalidRequest("only the operator's key changes the keys here")
+            raise InvalidRequest("key changes in this cluster require the operator's key")
         return change
 
     def _put(self, node: Node, change: KeyChange) -> None:

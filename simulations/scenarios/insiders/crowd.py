@@ -54,20 +54,20 @@ def judge(run: Run) -> Iterator[str]:
             for observer in observers:
                 after_s = (seen_after_s(observer, change, at) for change in changes_of(run, observer, subject, news))
                 if observer is not subject and not any(0.0 <= one <= within_s for one in after_s):
-                    yield f"{observer.name} did not learn within {within_s:g} s: {fault.text()}"
+                    yield f"{observer.name} did not notice within {within_s:g} s: {fault.text()}"
 
 
 SCENARIO = Scenario(
     name="crowd",
-    summary="one member makes up hundreds of others that answer every ping",
+    summary="one member creates hundreds of fake identities that answer every ping",
     promises=(
-        "a change is known to all others within 15 s",
-        "a death is known to all others within 90 s",
+        "a change reaches all other members within 15 s",
+        "all other members detect a crash within 90 s",
     ),
     draw=draw,
     judge=judge,
     false_positives=FalsePositivePolicy.UNHARMED,
     sizes=(5, 7),
     reached=("attack_answers", "fault_retag", "crash", "failures"),
-    options={"size": "made-up members (300)"},
+    options={"size": "number of fake members (300)"},
 )

@@ -69,11 +69,11 @@ def judge(run: Run) -> Iterator[str]:
     yield from gauge.harms
     yield from hijacks(run)
     if counts.get("attack_forgeries") and not run.world.mute_count:
-        yield f"{counts['attack_forgeries']} forgeries, and nobody was convicted"
+        yield f"{counts['attack_forgeries']} forgeries were sent, but no sender was caught"
     if gauge.unprovoked:
-        yield f"{gauge.unprovoked} suspicions of healthy members, which healthy ones accused"
+        yield f"{gauge.unprovoked} suspicions of healthy members were raised by other healthy members"
     if gauge.suspicions > (allowed := allowed_suspicions(run)):
-        yield f"{gauge.suspicions} suspicions of healthy members, at most {allowed}"
+        yield f"{gauge.suspicions} suspicions of healthy members (the limit is {allowed})"
 
 
 def allowed_suspicions(run: Run) -> int:
@@ -85,12 +85,12 @@ def allowed_suspicions(run: Run) -> int:
 
 SCENARIO = Scenario(
     name="forger",
-    summary="members with the cluster key forge, replay, equivocate, boast, flood, and hold streams open",
+    summary="members with the cluster key forge, replay, equivocate, flood, spam facts and hold streams open",
     promises=(
-        "no member holds a forgery",
+        "no member stores a forgery",
         "every forger is muted",
-        "no healthy member is held failed or left by a healthy one",
-        "nobody healthy is suspected, but by the accusations of a flooder",
+        "no healthy member lists another healthy member as failed or left",
+        "no healthy member is suspected unless a flooder accuses it",
     ),
     draw=draw,
     judge=judge,
@@ -108,7 +108,7 @@ SCENARIO = Scenario(
     ),
     options={
         "kind": f"one of {', '.join(sorted(PACES))} (all)",
-        "for_s": "virtual seconds for which each attack lasts (5)",
-        "pace": "datagrams, or streams, a second (by kind)",
+        "for_s": "duration of each attack, in virtual seconds (5)",
+        "pace": "datagrams or streams per second (depends on the kind)",
     },
 )

@@ -50,7 +50,7 @@ def judge(run: Run) -> Iterator[str]:
         for observer in run.members:
             held = observer.engine.membership.get(dead.id)
             if held is not None and held.status not in (Status.FAILED, Status.LEFT):
-                yield f"{observer.name} holds {dead.name} {held.status.value}, which is dead"
+                yield f"{observer.name} lists dead member {dead.name} as {held.status.value}"
 
 
 def hijacks(run: Run) -> Iterator[str]:
@@ -60,21 +60,21 @@ def hijacks(run: Run) -> Iterator[str]:
         for subject in run.members:
             held = observer.engine.membership.get(subject.id)
             if held is not None and held.record.raw != subject.engine.local.record.raw:
-                yield f"{observer.name} holds a record of {subject.name} that is not its last"
+                yield f"{observer.name} stores a record of {subject.name} that is not its latest"
         for member in observer.engine.membership:
             entry = member.entry
             held_words = (entry.record, *entry.accusations, *((entry.eviction,) if entry.eviction else ()))
             if any(word.raw in forged for word in held_words):
-                yield f"{observer.name} holds a forgery about {member.record.name}"
+                yield f"{observer.name} stores a forged statement about {member.record.name}"
 
 
 SCENARIO = Scenario(
     name="liar",
-    summary="one member with the cluster key lies without pause: accuses, evicts, claims the dead alive",
+    summary="one member with the cluster key keeps accusing and evicting others and acks for dead members",
     promises=(
-        "no healthy member is held failed or left by a healthy one",
-        "every record held is the one that its subject signed last",
-        "who died meanwhile is held failed, or is off the list",
+        "no healthy member lists another healthy member as failed or left",
+        "every stored record is the latest one that its member signed",
+        "members that die during the attack are declared failed or removed",
     ),
     draw=draw,
     judge=judge,
@@ -82,9 +82,9 @@ SCENARIO = Scenario(
     sizes=(5, 16),
     reached=("attack_accusations", "attack_evictions", "attack_suspicions", "refutations", "attack_relays_lied_about"),
     options={
-        "for_s": "virtual seconds for which it lies (8 to 16)",
-        "pace": "datagrams it sends a second (60)",
-        "focus": "members it is after at a time, others every 15 s (12)",
-        "loss": "share of all datagrams lost meanwhile (0 to 0.05)",
+        "for_s": "duration of the attack, in virtual seconds (8 to 16)",
+        "pace": "datagrams sent per second (60)",
+        "focus": "number of victims at a time, reselected every 15 s (12)",
+        "loss": "fraction of datagrams lost during the attack (0 to 0.05)",
     },
 )

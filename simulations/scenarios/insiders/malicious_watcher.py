@@ -47,7 +47,7 @@ def judge(run: Run) -> Iterator[str]:
     dials_max = 2 + log2(1 + 2 * (run.world.now - run.began_at) / run.settings.probe_interval_s)
     for (index, _), count in run.recorder.watch_dials.items():
         if index not in attackers and count > dials_max:
-            yield f"{run.nodes[index].name} dialed one watch connection {count} times, at most {dials_max:.0f}"
+            yield f"{run.nodes[index].name} dialed one watch connection {count} times (the limit is {dials_max:.0f})"
 
 
 SCENARIO = Scenario(

@@ -113,21 +113,21 @@ def judge(run: Run) -> Iterator[str]:
         if words.is_revoked(subject.id):
             yield from _judge_out(run, subject, index in modified)
         elif _was_asked(run, index) and subject.running and subject not in members:
-            yield f"{subject.name} was reinstated and asked in, and is no member"
+            yield f"{subject.name} was reinstated and asked to rejoin, but is not a member"
 
 
 def _judge_out(run: Run, subject: Node, is_modified: bool) -> Iterator[str]:
     for observer in run.members:
         if observer is subject:
-            yield f"{subject.name} counts as a member, and is revoked"
+            yield f"{subject.name} counts as a member although it is revoked"
             continue
         if observer.engine.membership.get(subject.id) is not None:
-            yield f"{observer.name} has {subject.name} on its list, which is revoked"
+            yield f"{observer.name} lists revoked member {subject.name}"
         if not observer.engine.membership.revocations.is_revoked(subject.id):
             yield f"{observer.name} does not know that {subject.name} is revoked"
     knows = subject.engine.membership.revocations.is_revoked(subject.id)
     if knows and subject.running and not is_modified and not subject.engine.local.has_left:
-        yield f"{subject.name} knows that it is revoked, and goes on as a member"
+        yield f"{subject.name} knows that it is revoked, but still acts as a member"
 
 
 def _was_asked(run: Run, index: int) -> bool:
@@ -142,12 +142,12 @@ def _was_asked(run: Run, index: int) -> bool:
 
 SCENARIO = Scenario(
     name="revocation",
-    summary="some members are revoked and keep trying; some are reinstated and invited",
+    summary="some members are revoked and keep trying to rejoin; some are reinstated and invited",
     promises=(
-        "a revoked node is on no member's list, whatever it does, and all members know it",
-        "an honest one that learns of it stops",
-        "one that is reinstated, and invited or asked to join, is a member again",
-        "nobody else is removed",
+        "all members learn of a revocation, and none lists the revoked node, whatever it does",
+        "an honest node stops when it learns that it is revoked",
+        "a reinstated node becomes a member again once it is invited or asked to join",
+        "no other member is removed",
     ),
     draw=draw,
     judge=judge,

@@ -51,19 +51,19 @@ def judge(run: Run) -> Iterator[str]:
     for node in run.members:
         held = transport.keyring(node).key_ids
         if held != (new,):
-            yield f"{node.name} holds {[key_id.hex() for key_id in held]}, and not the new key {new.hex()} alone"
+            yield f"{node.name} has keys {[key_id.hex() for key_id in held]} instead of only the new key {new.hex()}"
     for index in {fault.concerns[0] for _, fault in faults_of(run, Revoke)}:
         if transport.keyring(run.nodes[index]).key_for(new) is not None:
-            yield f"{run.nodes[index].name} was revoked, and holds the new key"
+            yield f"{run.nodes[index].name} was revoked but has the new key"
 
 
 SCENARIO = Scenario(
     name="stolen_key",
-    summary="a member is revoked and the cluster key replaced, while one member is away",
+    summary="a member is revoked and the cluster key is replaced while another member is down",
     promises=(
-        "every member holds the new key, and no other, in the end",
-        "the revoked one does not get it",
-        "who was away returns with its old key, and gets the new one",
+        "every member ends up with only the new key",
+        "the revoked member never receives the new key",
+        "the member that was down returns with the old key and receives the new one",
     ),
     draw=draw,
     judge=judge,

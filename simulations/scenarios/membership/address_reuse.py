@@ -47,20 +47,20 @@ def judge(run: Run) -> Iterator[str]:
     for observer in run.members:
         for node in newcomers:
             if observer is not node and not node.running:
-                yield f"{node.name} did not stay"
+                yield f"{node.name} did not remain a member"
         for dead in (node for node in run.nodes if not node.running and node not in newcomers):
             held = status_at(observer, dead)
             if held not in (Status.FAILED, Status.LEFT):
-                yield f"{observer.name} holds {dead.name} {held.value if held else 'not at all'}, which is dead"
+                yield f"{observer.name} lists dead member {dead.name} as {held.value if held else 'unknown'}"
 
 
 SCENARIO = Scenario(
     name="address_reuse",
-    summary="a dead member's address is taken by another identity",
+    summary="a new identity reuses a dead member's address",
     promises=(
-        "the dead member is held failed or left, the newcomer alive at the address",
-        "a former holder that returns elsewhere is bound to its new address",
-        "no member that runs is held failed, but the one that had died",
+        "the dead member is listed as failed or left, and the newcomer as alive at that address",
+        "a previous owner that returns elsewhere is listed at its new address",
+        "no running member is declared failed, except the one that had crashed",
     ),
     draw=draw,
     judge=judge,

@@ -43,22 +43,22 @@ def complete_longest_s(run: Run) -> float:
 def judge(run: Run) -> Iterator[str]:
     """Nobody was suspected, every join succeeded at once, and all saw all soon."""
     if suspicions := run.recorder.counts["suspicions"]:
-        yield f"{suspicions} suspicions, where nothing was wrong"
+        yield f"{suspicions} suspicions in a run without faults"
     for node in run.nodes:
         for join in node.joins:
             if join.peer is None or not join.datagrams_reach:
                 yield f"{node.name} did not join: {join.reason or 'its datagrams do not arrive'}"
     longest_s = complete_longest_s(run)
     if run.converged_s is not None and run.converged_s > longest_s:
-        yield f"all saw all only {run.converged_s:.1f} s after the last join, at most {longest_s:.1f} s"
+        yield f"views converged {run.converged_s:.1f} s after the last join (the limit is {longest_s:.1f} s)"
 
 
 SCENARIO = Scenario(
     name="bootstrap",
     summary="all nodes start at once and join through one to three seeds",
     promises=(
-        "every join succeeds at the first attempt, and nobody is suspected",
-        "all see all within two rounds of gossip and sync after the last join",
+        "every join succeeds on the first attempt, and no member is suspected",
+        "views converge within two rounds of gossip and sync after the last join",
     ),
     draw=draw,
     judge=judge,

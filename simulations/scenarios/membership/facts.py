@@ -134,7 +134,7 @@ def judge(run: Run) -> Iterator[str]:
             if subject in members:
                 continue
             if held and run.world.revocations.is_revoked(subject.id):
-                yield f"{observer.name} holds facts of {subject.name}, which is revoked"
+                yield f"{observer.name} stores facts of revoked member {subject.name}"
             yield from _compare_of_the_gone(observer, members[0], subject)
         yield from _compare_with_the_said(observer, members)
 
@@ -144,7 +144,7 @@ def _compare_of_the_gone(observer: Node, other: Node, subject: Node) -> Iterator
         return
     ours, theirs = (dict(node.engine.membership.facts.of(subject.id)) for node in (observer, other))
     if ours != theirs and other.engine.membership.get(subject.id) is not None:
-        yield f"{observer.name} and {other.name} hold different facts of {subject.name}, which is gone"
+        yield f"{observer.name} and {other.name} store different facts for departed member {subject.name}"
 
 
 def _compare_with_the_said(observer: Node, members: list[Node]) -> Iterator[str]:
@@ -153,20 +153,20 @@ def _compare_with_the_said(observer: Node, members: list[Node]) -> Iterator[str]
         for key in sorted(set(held) | set(subject.disk.facts)):
             value, published = held[key].value if key in held else b"", subject.disk.facts.get(key, b"")
             if value and not published:
-                yield f"{observer.name} holds {key!r} of {subject.name}, which took it back"
+                yield f"{observer.name} still stores {key!r}, which {subject.name} removed"
             elif published and not value:
-                yield f"{observer.name} does not hold {key!r} of {subject.name}"
+                yield f"{observer.name} is missing {key!r} of {subject.name}"
             elif value != published:
-                yield f"{observer.name} holds another value under {key!r} than {subject.name} published"
+                yield f"{observer.name} stores a different value for {key!r} than {subject.name} published"
 
 
 SCENARIO = Scenario(
     name="facts",
-    summary="services come, change and go on many nodes, through loss, crashes, lost disks, cuts and revocations",
+    summary="many nodes add, change and remove services through loss, crashes, lost disks, partitions and revocations",
     promises=(
-        "in the end each member holds exactly the facts that each other has published",
-        "no removed fact is left anywhere, and none of a revoked member",
-        "of who died all hold the same",
+        "every member ends up with exactly the facts that the others published",
+        "no member keeps a removed fact or a fact of a revoked member",
+        "all members store the same facts for a dead member",
     ),
     draw=draw,
     judge=judge,

@@ -34,7 +34,7 @@ def judge(run: Run) -> Iterator[str]:
     """Every newcomer got in."""
     newcomers = sum(1 for _ in faults_of(run, Start))
     if len(run.nodes) != run.plan.nodes + newcomers:
-        yield f"{len(run.nodes)} nodes, where {newcomers} joined {run.plan.nodes}"
+        yield f"there are {len(run.nodes)} nodes after {newcomers} newcomers joined a cluster of {run.plan.nodes}"
     for node in run.nodes[run.plan.nodes :]:
         if not any(join.peer is not None for join in node.joins):
             yield f"{node.name} never joined: {node.joins[-1].reason if node.joins else 'no attempt ended'}"
@@ -43,7 +43,7 @@ def judge(run: Run) -> Iterator[str]:
 SCENARIO = Scenario(
     name="join_storm",
     summary="up to twice as many newcomers as members join at once, under loss",
-    promises=("every newcomer joins and is seen by all", "nobody is held failed"),
+    promises=("every newcomer joins and is listed by all members", "no member is declared failed"),
     draw=draw,
     judge=judge,
     false_positives=FalsePositivePolicy.ALL,

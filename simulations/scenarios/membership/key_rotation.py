@@ -48,24 +48,24 @@ def judge(run: Run) -> Iterator[str]:
         if keyring is not None:
             held[node.name] = tuple(key_id.hex() for key_id in keyring.key_ids)
     if len(set(held.values())) > 1 or any(len(key_ids) != 1 for key_ids in held.values()):
-        yield f"members hold different keys, or more than one: {held}"
+        yield f"members have different keys, or more than one: {held}"
     for kind in ("key-add", "key-use", "key-retire"):
         if not run.recorder.counts[kind]:
-            yield f"the operator did not get as far as {kind}"
+            yield f"the key rotation never reached the step {kind}"
     absent = {fault.concerns[0] for _, fault in faults_of(run, Crash)}
     for observer in run.members:
         for subject in run.members:
             if subject.index not in absent and any(changes_of(run, observer, subject, ChangeKind.SUSPECT)):
-                yield f"{observer.name} suspected {subject.name}, while keys were changed"
+                yield f"{observer.name} suspected {subject.name} during the key rotation"
 
 
 SCENARIO = Scenario(
     name="key_rotation",
-    summary="a cluster key is added, put in use, and the old one retired, while one member is away",
+    summary="a cluster key is added and activated, and the old one is retired, while one member is down",
     promises=(
-        "every member holds the new key, and no other, in the end",
-        "nobody who ran all the time is suspected",
-        "who was away catches up, or comes back with the present key file",
+        "every member ends up with only the new key",
+        "no member that stayed up is suspected",
+        "the member that was down catches up, or returns with the current key file",
     ),
     draw=draw,
     judge=judge,

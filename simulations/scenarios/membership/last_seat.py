@@ -79,32 +79,32 @@ def judge(run: Run) -> Iterator[str]:
     renewals = [fault for _, fault in faults_of(run, Renew) if isinstance(fault, Renew)]
     seats = max((fault.seats or 0 for fault in renewals if not fault.expired), default=run.settings.seats)
     if seats is not None and len(members) != min(seats, len(run.nodes)):
-        yield f"{len(members)} are members, of {len(run.nodes)} that wanted to be, and there are {seats} seats"
+        yield f"{len(members)} of {len(run.nodes)} nodes are members, but there are {seats} seats"
     for node in run.nodes[: run.plan.nodes]:
         if node not in members:
-            yield f"{node.name} was a member before the race, and is none"
+            yield f"{node.name} was a member before the race and lost its seat"
     for node in newcomers:
         if node not in members:
             yield from _judge_loser(node)
     if renewals and newcomers[-1] in members:
-        yield f"{newcomers[-1].name} was let in, though the license had expired"
+        yield f"{newcomers[-1].name} was admitted although the license had expired"
 
 
 def _judge_loser(node: Node) -> Iterator[str]:
     gave_way = any(isinstance(refusal, SteppedDown) for refusal in node.refusals)
     refusals = {join.refusal for join in node.joins if join.refusal is not None}
     if not gave_way and not refusals & {Refusal.NODE_LIMIT, Refusal.LICENSE_EXPIRED}:
-        yield f"{node.name} is no member, and got no reason: {refusals}"
+        yield f"{node.name} is not a member and was not told why: {refusals}"
 
 
 SCENARIO = Scenario(
     name="last_seat",
-    summary="several newcomers want the license's last seat at once, through different members",
+    summary="several newcomers race for the license's last seat through different members",
     promises=(
-        "in the end all seats are taken, by as many members as there are seats, in one view",
-        "the others are refused, or step down",
-        "nobody who was a member before gives way",
-        "a renewed license lets one more in, an expired one nobody",
+        "views converge with exactly as many members as seats",
+        "the other newcomers are rejected or step down",
+        "no existing member loses its seat",
+        "a renewed license admits one more member, and an expired license admits none",
     ),
     draw=draw,
     judge=judge,

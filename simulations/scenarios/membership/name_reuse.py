@@ -78,22 +78,22 @@ def judge(run: Run) -> Iterator[str]:
 def _judge_one(run: Run, holder: Node, newcomer: Node, at: float, *, is_dead: bool) -> Iterator[str]:
     if is_dead:
         if not newcomer.running:
-            yield f"{newcomer.name} was refused, though the holder of its name was dead"
+            yield f"{newcomer.name} was rejected although the owner of its name was dead"
         for observer in run.members:
             held = status_at(observer, holder)
             if held not in (Status.FAILED, Status.LEFT):
-                yield f"{observer.name} holds the former {holder.name} {held.value if held else 'not at all'}"
+                yield f"{observer.name} lists the former {holder.name} as {held.value if held else 'unknown'}"
             yield from _judge_names(observer, newcomer, holder)
         return
     if newcomer.running or status_at(run.members[0], newcomer) is not None:
-        yield f"a newcomer got in as {newcomer.name}, whose name was in use"
+        yield f"a newcomer was admitted as {newcomer.name} although the name was in use"
     refusals = [join.refusal for join in newcomer.joins]
     if not refusals or set(refusals) != {Refusal.NAME_IN_USE}:
-        yield f"the newcomer {newcomer.name} was refused with {refusals}, not for its name"
+        yield f"the newcomer {newcomer.name} was rejected with {refusals} instead of a name conflict"
     for observer in run.members:
         doubts = changes_of(run, observer, holder, ChangeKind.SUSPECT, ChangeKind.LEAVE, ChangeKind.CONFLICT)
         if any(observer.clock.virtual(change.at) >= at for change in doubts):
-            yield f"{observer.name} doubted {holder.name}, whose name somebody wanted"
+            yield f"{observer.name} suspected {holder.name} when a newcomer claimed its name"
 
 
 def _judge_apart(run: Run, there: list[Node], holder: Node, rival: Node) -> Iterator[str]:
@@ -101,25 +101,25 @@ def _judge_apart(run: Run, there: list[Node], holder: Node, rival: Node) -> Iter
         yield from _judge_names(observer, holder, rival)
         conflict = any(any(changes_of(run, observer, bearer, ChangeKind.CONFLICT)) for bearer in (holder, rival))
         if not conflict:
-            yield f"{observer.name} has no event of two members called {holder.name}"
+            yield f"{observer.name} published no conflict event for the two members named {holder.name}"
 
 
 def _judge_names(observer: Node, holder: Node, other: Node) -> Iterator[str]:
     membership = observer.engine.membership
     kept, beside = membership.get(holder.id), membership.get(other.id)
     if kept is not None and membership.shown_name(kept) != holder.name:
-        yield f"{observer.name} shows the holder of {holder.name} as {membership.shown_name(kept)}"
+        yield f"{observer.name} shows the owner of {holder.name} as {membership.shown_name(kept)}"
     if beside is not None and not membership.shown_name(beside).startswith(f"{holder.name}~"):
         yield f"{observer.name} shows the other {holder.name} as {membership.shown_name(beside)}"
 
 
 SCENARIO = Scenario(
     name="name_reuse",
-    summary="a newcomer brings a name that another member has or had",
+    summary="a newcomer uses the name of a current or former member",
     promises=(
-        "the name of a live member is refused, and its holder is not doubted",
-        "the name of a dead one is given away at once, noticed or not",
-        "of two members named alike in a healed partition the older keeps the name, and all have an event of it",
+        "a live member's name is rejected, and that member is not suspected",
+        "a dead member's name can be reused at once, even before the failure is detected",
+        "if two members share a name after a partition heals, the older keeps it and all report the conflict",
     ),
     draw=draw,
     judge=judge,

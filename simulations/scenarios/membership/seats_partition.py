@@ -82,18 +82,21 @@ def judge(run: Run) -> Iterator[str]:
     late = run.nodes[-1]
     expected = run.plan.nodes + sum(1 for node in let_in if node is not late and node.index >= run.plan.nodes)
     if late in let_in or late in members:
-        yield f"{late.name} was let in, though there was no seat"
+        yield f"{late.name} was admitted although no seat was free"
     elif not any(join.refusal is Refusal.NODE_LIMIT for join in late.joins):
-        yield f"{late.name} was not refused for want of a seat: {[join.refusal for join in late.joins][-3:]}"
+        yield f"{late.name} was not rejected for lack of a seat: {[join.refusal for join in late.joins][-3:]}"
     if len(members) != expected:
-        yield f"{len(members)} are members, and {expected} were on either side"
+        yield f"there are {len(members)} members, but the two sides had {expected} in total"
     run.recorder.counts["seats_in_excess"] += max(0, len(members) - int(seats))
     for node in members:
         excess = node.engine.membership.admission.excess
         if excess != max(0, len(members) - seats):
-            yield f"{node.name} counts {excess} beyond {seats} seats, and {len(members)} are members"
+            yield (
+                f"{node.name} counts {excess} members over the limit of {seats} seats, but there are {len(members)} "
+                "members"
+            )
         if any(isinstance(refusal, SteppedDown) for refusal in node.refusals):
-            yield f"{node.name} gave its seat up, because a partition healed"
+            yield f"{node.name} gave up its seat because a partition healed"
     yield from _judge_healed(run, members)
 
 
@@ -119,16 +122,18 @@ def _judge_healed(run: Run, members: list[Node]) -> Iterator[str]:
         for subject in members:
             for change in changes_of(run, observer, subject, ChangeKind.LEAVE, ChangeKind.REAP):
                 if observer.clock.virtual(change.at) > settled_at:
-                    yield f"{observer.name} took {subject.name} for {change.status.value} after the cut had healed"
+                    yield (
+                        f"{observer.name} marked {subject.name} as {change.status.value} after the partition had healed"
+                    )
 
 
 SCENARIO = Scenario(
     name="seats_partition",
-    summary="in a partition seats are given away; healed, there are more members than seats",
+    summary="seats are reassigned during a partition, leaving more members than seats when it heals",
     promises=(
-        "nobody is removed, and nobody gives way, when the two sides meet again",
-        "all views become one, with as many members as both sides had",
-        "nobody new is let in while there are more members than seats",
+        "no member is removed or steps down when the partition heals",
+        "views converge and include the members of both sides",
+        "no newcomer is admitted while there are more members than seats",
     ),
     draw=draw,
     judge=judge,

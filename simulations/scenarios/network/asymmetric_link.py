@@ -31,13 +31,13 @@ def judge(run: Run) -> Iterator[str]:
     links = sum(1 for _ in faults_of(run, Cut))
     suspicions = run.recorder.counts["suspicions"]
     if links == 1 and suspicions:
-        yield f"{suspicions} suspicions because of one link, where relays reach both ends"
+        yield f"{suspicions} suspicions caused by one broken link, although relays reach both ends"
 
 
 SCENARIO = Scenario(
     name="asymmetric_link",
-    summary="nothing gets from one member to another, one way",
-    promises=("with one such link nobody is suspected", "with up to three nobody is held failed"),
+    summary="the link between two members drops all traffic in one direction",
+    promises=("with one broken link, no member is suspected", "with up to three, no member is declared failed"),
     draw=draw,
     judge=judge,
     false_positives=FalsePositivePolicy.ALL,

@@ -34,7 +34,7 @@ def draw(draft: Draft) -> None:
 
 SCENARIO = Scenario(
     name="connection_resets",
-    summary="TCP connections are reset, also at paused and slow members and under 20% loss",
+    summary="TCP connections are reset, including at paused and slow members and under 20% loss",
     promises=("no member is declared failed",),
     draw=draw,
     false_positives=FalsePositivePolicy.ALL,

@@ -44,10 +44,14 @@ def draw(draft: Draft) -> None:
 
 SCENARIO = Scenario(
     name="lossy_links",
-    summary="up to 20 % of all datagrams are lost everywhere, or 40 % at a few members",
-    promises=("nobody is held failed", "a change of tags reaches all"),
+    summary="up to 20% of datagrams are lost everywhere, or up to 40% at a few members",
+    promises=("no member is declared failed", "a tag change reaches all members"),
     draw=draw,
     false_positives=FalsePositivePolicy.ALL,
     reached=("fault_lose", "lost", "duplicated", "delayed", "probe_failures", "updates"),
-    options={"loss": "share of datagrams lost, above 0, at most 1 (drawn: up to 0.2 everywhere, 0.4 at a few)"},
+    options={
+        "loss": (
+            "fraction of datagrams lost, above 0 and at most 1 (random: up to 0.2 everywhere, 0.4 at a few members)"
+        )
+    },
 )

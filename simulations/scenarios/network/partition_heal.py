@@ -70,7 +70,7 @@ def judge(run: Run) -> Iterator[str]:
                 continue
             if part_of.get(observer.index) == part_of.get(subject.index):
                 if any(c.status is Status.FAILED for c in changes_of(run, observer, subject, ChangeKind.FAILED)):
-                    yield f"{observer.name} held {subject.name} failed, which was on its own side"
+                    yield f"{observer.name} declared {subject.name} failed although both were on the same side"
             else:
                 yield from _judge_across(run, observer, subject, cut_s)
 
@@ -90,24 +90,24 @@ def _judge_across(run: Run, observer: Node, subject: Node, cut_s: float) -> Iter
     kinds = {change.kind for change in changes_of(run, observer, subject, *ChangeKind)}
     longest_s = noticed_longest_s(run)
     if cut_s > longest_s and ChangeKind.FAILED not in kinds:
-        yield f"{observer.name} never held {subject.name} failed, which was cut off for {cut_s:g} s"
+        yield f"{observer.name} never declared {subject.name} failed during a partition of {cut_s:g} s"
     if ChangeKind.FAILED in kinds and ChangeKind.JOIN not in kinds:
-        yield f"{observer.name} has no event of the return of {subject.name}"
+        yield f"{observer.name} published no event for the return of {subject.name}"
     if cut_s > run.settings.reap_after_s + HOUR_S / 2 and ChangeKind.REAP not in kinds:
-        yield f"{observer.name} never took {subject.name} off its list, which was cut off for {cut_s / DAY_S:.1f} days"
+        yield f"{observer.name} never reaped {subject.name} during a partition of {cut_s / DAY_S:.1f} days"
 
 
 SCENARIO = Scenario(
     name="partition_heal",
-    summary="the cluster is cut in two or three, for a minute to 8 days, and heals",
+    summary="the cluster splits into two or three parts for a minute to 8 days, then heals",
     promises=(
-        "each side comes to hold the other failed, and never a member of its side",
-        "after 24 h the others are taken off the list",
-        "once healed, all hold all alive within the bound, after a cut of any length",
+        "each side declares the other side failed, but none of its own members",
+        "unreachable members are reaped after 24 h",
+        "after a partition of any length, all members are alive again within the convergence bound",
     ),
     draw=draw,
     judge=judge,
     sizes=(4, 24),
     reached=("fault_cut", "cut", "failures", "retries", "joins"),
-    options={"cut_s": "seconds the cut lasts: 60, 3600, 90000 (25 h), 691200 (8 days) or any other"},
+    options={"cut_s": "duration of the partition in seconds, such as 60, 3600, 90000 (25 h) or 691200 (8 days)"},
 )

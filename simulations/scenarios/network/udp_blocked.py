@@ -36,20 +36,20 @@ def judge(run: Run) -> Iterator[str]:
     for observer in members:
         for subject in members:
             if next(changes_of(run, observer, subject, ChangeKind.SUSPECT), None) is not None:
-                yield f"{observer.name} suspected {subject.name}, whose streams answer"
+                yield f"{observer.name} suspected {subject.name}, which is reachable over TCP"
         for dead in (node for node in run.nodes if not node.running):
             if status_at(observer, dead) is not Status.FAILED:
-                yield f"{observer.name} does not hold {dead.name} failed"
+                yield f"{observer.name} does not list {dead.name} as failed"
 
 
 SCENARIO = Scenario(
     name="udp_blocked",
-    summary="no datagram of some members gets through, but their streams",
+    summary="UDP is blocked for some members, but TCP still works",
     promises=(
-        "nobody who runs is suspected",
-        "who dies meanwhile is held failed by all",
-        "changes reach all",
-        "the firewall is noticed",
+        "no running member is suspected",
+        "a member that dies meanwhile is declared failed everywhere",
+        "changes reach all members",
+        "the firewall is detected",
     ),
     draw=draw,
     judge=judge,

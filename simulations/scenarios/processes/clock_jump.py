@@ -52,19 +52,19 @@ def judge(run: Run) -> Iterator[str]:
         node = run.nodes[index]
         yield from not_renewed(run, node)
         if node.cloned:
-            yield f"{node.name} took its own past for a copy of itself"
+            yield f"{node.name} mistook its own old record for a clone"
     for node in run.nodes:
         wrongly = [name for name in accused(node) if int(name.removeprefix("n")) not in restarted]
         if wrongly:
-            yield f"{node.name} accused {', '.join(wrongly)}, which ran all the time"
+            yield f"{node.name} accused {', '.join(wrongly)}, which stayed up"
 
 
 SCENARIO = Scenario(
     name="clock_jump",
-    summary="wall clocks jump by days, monotonic ones forwards, and some nodes restart",
+    summary="wall clocks jump by days, monotonic clocks jump forward, and some nodes restart",
     promises=(
-        "nobody who runs is held failed, and who ran all the time is not even accused",
-        "who restarts with a clock set back is held at its new start, with its disk or without",
+        "no running member is declared failed, and no member that stayed up is accused",
+        "a node that restarts with its clock set back has its new record accepted, with or without its disk",
     ),
     draw=draw,
     judge=judge,

@@ -30,24 +30,24 @@ def judge(run: Run) -> Iterator[str]:
         for observer in members:
             held = status_at(observer, dead)
             if held is not Status.FAILED:
-                yield f"{observer.name} does not hold {dead.name} failed, but {held.value if held else 'not at all'}"
+                yield f"{observer.name} lists {dead.name} as {held.value if held else 'unknown'} instead of failed"
         first_s = min((d.after_s for d in run.recorder.detections if d.subject == dead.name), default=None)
         longest_s = first_detection_longest_s(run, len(run.nodes))
         if members and (first_s is None or first_s > longest_s):
-            yield f"{dead.name}'s end was noticed after {first_s} s, at the latest after {longest_s:.1f} s"
+            yield f"{dead.name}'s crash was detected after {first_s} s (the limit is {longest_s:.1f} s)"
     for observer in members:
         for subject in members:
             if next(changes_of(run, observer, subject, ChangeKind.SUSPECT), None) is not None:
-                yield f"{observer.name} suspected {subject.name}, though nothing was wrong with it"
+                yield f"{observer.name} suspected healthy member {subject.name}"
 
 
 SCENARIO = Scenario(
     name="crash",
-    summary="one process ends without a leave, or its host goes silent",
+    summary="one process exits without leaving, or its host goes silent",
     promises=(
-        "every other member holds it failed",
-        "the first within 2n probe intervals, the shortest suspicion and log2 n + 1 gossip rounds",
-        "nobody else is suspected",
+        "every other member declares it failed",
+        "the first does so within 2n probe intervals, the minimum suspicion timeout and log2 n + 1 gossip rounds",
+        "no other member is suspected",
     ),
     draw=draw,
     judge=judge,

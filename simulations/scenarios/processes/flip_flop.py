@@ -24,11 +24,14 @@ def draw(draft: Draft) -> None:
 
 SCENARIO = Scenario(
     name="flip_flop",
-    summary="for some members one direction comes and goes",
-    promises=("no healthy member is held failed by a healthy one",),
+    summary="the links of some members flap in one direction",
+    promises=("no healthy member is declared failed by another healthy member",),
     draw=draw,
     false_positives=FalsePositivePolicy.UNHARMED,
     sizes=(5, 20),
     reached=("fault_flap", "cut", "suspicions", "refutations", "probe_failures"),
-    options={"off_s": "seconds cut (20, 10 or 5 probe intervals)", "on_s": "seconds between cuts (as off_s)"},
+    options={
+        "off_s": "duration of each outage, in seconds (20, 10 or 5 probe intervals)",
+        "on_s": ("seconds between outages (same as off_s)"),
+    },
 )

@@ -60,26 +60,26 @@ def judge(run: Run) -> Iterator[str]:
         leaver = run.nodes[fault.concerns[0]]
         for observer in run.members:
             if next(changes_of(run, observer, leaver, ChangeKind.FAILED), None) is not None:
-                yield f"{observer.name} held {leaver.name} failed, which left"
+                yield f"{observer.name} declared {leaver.name} failed although it left"
             if leaver.index in returned or observer is leaver:
                 continue
             if (held := status_at(observer, leaver)) is not Status.LEFT:
-                yield f"{observer.name} holds {leaver.name} {held.value if held else 'not at all'}, which left"
+                yield f"{observer.name} lists {leaver.name} as {held.value if held else 'unknown'} although it left"
             first = next(changes_of(run, observer, leaver, ChangeKind.LEAVE), None)
             if first is None or observer.index in returned:
                 continue
             after_s = seen_after_s(observer, first, left_at)
             if after_s > longest_s:
-                yield f"{observer.name} learned {after_s:.1f} s after it that {leaver.name} left"
+                yield f"{observer.name} took {after_s:.1f} s to learn that {leaver.name} had left"
 
 
 SCENARIO = Scenario(
     name="graceful_leave",
-    summary="some members leave; some of them join again",
+    summary="some members leave, and some of those rejoin",
     promises=(
-        "who left is held left by every member, and failed by none at any time",
-        "every member learns of it within 5 s, two times log2 n + 1 gossip rounds and a sync",
-        "who joins again from the same process is alive",
+        "a member that leaves is listed as left everywhere, and never as failed",
+        "every member learns of the leave within 5 s, twice log2 n + 1 gossip rounds and a sync",
+        "a member that rejoins from the same process is alive again",
     ),
     draw=draw,
     judge=judge,

@@ -35,13 +35,13 @@ def judge(run: Run) -> Iterator[str]:
     for observer in run.members:
         missed = [node.name for node in dead if status_at(observer, node) is not Status.FAILED]
         if missed:
-            yield f"{observer.name} does not hold {', '.join(missed)} failed"
+            yield f"{observer.name} does not list {', '.join(missed)} as failed"
 
 
 SCENARIO = Scenario(
     name="mass_crash",
-    summary="10 to 40 % of all processes end at once",
-    promises=("every survivor holds each of the dead failed", "no survivor is held failed"),
+    summary="10% to 40% of all processes crash at once",
+    promises=("every survivor declares every dead member failed", "no survivor is declared failed"),
     draw=draw,
     judge=judge,
     false_positives=FalsePositivePolicy.ALL,

@@ -51,7 +51,7 @@ def judge(run: Run) -> Iterator[str]:
     for at, fault in faults_of(run, Restart):
         node = run.nodes[fault.concerns[0]]
         if not node.running:
-            yield f"{node.name} was started again, and does not run"
+            yield f"{node.name} was restarted but is not running"
             continue
         yield from not_renewed(run, node)
         least = EPOCH_MS + int((at + node.clock.wall_offset_s) * 1000) - 1
@@ -61,8 +61,8 @@ def judge(run: Run) -> Iterator[str]:
 
 SCENARIO = Scenario(
     name="mass_restart",
-    summary="half of all processes end at once and start again, and then all",
-    promises=("each is back at a larger incarnation", "no record from before its restart is held by anybody"),
+    summary="half of the processes crash and restart at once, and then all of them do",
+    promises=("each member returns at a higher incarnation", "no node keeps a record from before its member's restart"),
     draw=draw,
     judge=judge,
     reached=("crash", "restart", "retries", "failures", "restarts_seen"),

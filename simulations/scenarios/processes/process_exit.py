@@ -67,12 +67,12 @@ def _check_watched(run: Run, dead: Node, suspected_s: float, failed_s: float) ->
     settings = run.settings
     suspected_max_s = SUSPICION_SHARE * settings.probe_timeout_s + TRIPS * run.plan.longest_s
     if suspected_s > suspected_max_s:
-        yield f"{dead.name} was first suspected after {suspected_s:.3f} s, at most {suspected_max_s:.3f} s"
+        yield f"{dead.name} was first suspected after {suspected_s:.3f} s (the limit is {suspected_max_s:.3f} s)"
     # The accusation spreads by gossip, and then each member collects its own evidence as the watcher did.
     spread_s = (ceil(log2(len(run.nodes))) + 1) * settings.gossip_interval_s
     failed_max_s = gone_s(settings) + spread_s + 3 * suspected_max_s
     if failed_s > failed_max_s:
-        yield f"{dead.name} was failed everywhere after {failed_s:.3f} s, at most {failed_max_s:.3f} s"
+        yield f"{dead.name} was declared failed everywhere after {failed_s:.3f} s (the limit is {failed_max_s:.3f} s)"
 
 
 def _delays(run: Run, dead: Node, kind: ChangeKind, since: float) -> list[float]:

@@ -58,7 +58,7 @@ def judge(run: Run) -> Iterator[str]:
                 continue
             returns = changes_of(run, observer, subject, ChangeKind.RESTART, ChangeKind.JOIN)
             if not any(observer.clock.virtual(change.at) >= at - STEP_S for change in returns):
-                yield f"{observer.name} has no event of the restart of {subject.name}"
+                yield f"{observer.name} published no event for the restart of {subject.name}"
     for left_at, fault in faults_of(run, Leave):
         subject = run.nodes[fault.concerns[0]]
         for observer in run.members:
@@ -66,16 +66,16 @@ def judge(run: Run) -> Iterator[str]:
             if again_at >= restarted.get(subject.index, 0.0) or again_at + LEARN_S > left_at > again_at:
                 continue
             if next(changes_of(run, observer, subject, ChangeKind.LEAVE), None) is None:
-                yield f"{observer.name} has no event of the leave of {subject.name}"
+                yield f"{observer.name} published no leave event for {subject.name}"
 
 
 SCENARIO = Scenario(
     name="rolling_restart",
-    summary="one process after the other is restarted, with a leave or without",
+    summary="processes restart one at a time, with or without leaving first",
     promises=(
-        "nobody is held failed",
-        "each is held at its new start and address",
-        "every other member has an event of the restart, or of the leave and the return",
+        "no member is declared failed",
+        "each member is listed with its new record and address",
+        "every other member publishes an event for the restart, or for the leave and the rejoin",
     ),
     draw=draw,
     judge=judge,

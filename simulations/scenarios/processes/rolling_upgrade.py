@@ -54,21 +54,21 @@ def judge(run: Run) -> Iterator[str]:
         for observer in run.members:
             fact = observer.engine.membership.facts.get(subject.id, LATER_FACT)
             if (fact is not None and bool(fact.value)) != is_later(subject.profile):
-                yield f"{observer.name} {'holds' if fact else 'lacks'} the fact of the next version of {subject.name}"
+                yield f"{observer.name} {'holds' if fact else 'lacks'} the next-version fact of {subject.name}"
     for observer in run.members:
         live = [member for member in observer.engine.membership if member.is_live]
         held = common_version(member.record.protocol_range for member in live)
         if held != common:
-            yield f"{observer.name} takes version {held} for the common one, not {common}"
+            yield f"{observer.name} reports common version {held} instead of {common}"
 
 
 SCENARIO = Scenario(
     name="rolling_upgrade",
-    summary="one process after the other is restarted with the next protocol version, and some with the old one again",
+    summary="processes are upgraded to the next protocol version one at a time, and some are rolled back",
     promises=(
-        "members of both versions hold the present record of each, with all its fields",
-        "facts of a kind that only the next version knows reach all members, through old ones too",
-        "all agree which version every member has",
+        "members of both versions store every member's current record, with all its fields",
+        "facts that only the next version understands reach all members, even through old ones",
+        "all members agree on the common protocol version",
     ),
     draw=draw,
     judge=judge,

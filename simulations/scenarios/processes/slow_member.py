@@ -48,14 +48,14 @@ def draw(draft: Draft) -> None:
 def judge(run: Run) -> Iterator[str]:
     """Nobody accuses a healthy member, not even a slow one; and the slow ones reach their verdicts."""
     if blamed := run.recorder.counts["found_blocked"]:
-        yield f"{blamed} times a member was held to answer by streams alone, which was only late"
+        yield f"a slow member was wrongly reported as reachable only over TCP {blamed} times"
     troubled = {run.nodes[index].name for planned in run.plan.faults for index in planned.fault.concerns}
     for observer in run.nodes:
         if wrongly := [name for name in accused(observer) if name not in troubled]:
-            yield f"{observer.name} accused {', '.join(wrongly)}, with which nothing was wrong"
+            yield f"{observer.name} accused healthy members: {', '.join(wrongly)}"
         for subject in (node for node in run.nodes if node.name not in troubled):
             if next(changes_of(run, observer, subject, ChangeKind.FAILED), None) is not None:
-                yield f"{observer.name} held {subject.name} failed, with which nothing was wrong"
+                yield f"{observer.name} declared healthy member {subject.name} failed"
     slow = [fault for _, fault in faults_of(run, Stutter) if isinstance(fault, Stutter)]
     for dead in (node.name for node in run.nodes if not node.running):
         found = {d.observer: d.after_s for d in run.recorder.detections if d.subject == dead}
@@ -64,7 +64,10 @@ def judge(run: Run) -> Iterator[str]:
             longest_s = healthy_s + slowed_s(run, fault)
             after_s = found.get(run.nodes[fault.node].name, longest_s)
             if after_s > longest_s:
-                yield f"n{fault.node} held {dead} failed after {after_s:.1f} s, others within {healthy_s:.1f} s"
+                yield (
+                    f"n{fault.node} declared {dead} failed after {after_s:.1f} s, while the others did so within "
+                    f"{healthy_s:.1f} s"
+                )
 
 
 def slowed_s(run: Run, fault: Stutter) -> float:
@@ -75,10 +78,10 @@ def slowed_s(run: Run, fault: Stutter) -> float:
 
 SCENARIO = Scenario(
     name="slow_member",
-    summary="one to three processes run only now and then",
+    summary="one to three processes are starved of CPU",
     promises=(
-        "no healthy member is accused by anybody, the slow ones included",
-        "who dies meanwhile is held failed by the slow ones too, at their pace",
+        "no healthy member is accused, even by the slow members",
+        "the slow members still detect a crash, in proportion to the CPU time they get",
     ),
     draw=draw,
     judge=judge,

@@ -41,28 +41,28 @@ def draw(draft: Draft) -> None:
 def judge(run: Run) -> Iterator[str]:
     """Check that no member that ran was accused, and that none declared a stopped one failed before its time."""
     if blamed := run.recorder.counts["found_blocked"]:
-        yield f"{blamed} times a member was held to answer by streams alone, which was only late"
+        yield f"a paused member was wrongly reported as reachable only over TCP {blamed} times"
     shortest_s = shortest_suspicion_s(run, len(run.nodes))
     paused = dict.fromkeys(fault.concerns[0] for _, fault in faults_of(run, Pause))
     stood_still = {run.nodes[index].name for index in paused}
     for node in run.nodes:
         if wrongly := [name for name in accused(node) if name not in stood_still]:
-            yield f"{node.name} accused {', '.join(wrongly)}, which never stood still"
+            yield f"{node.name} accused {', '.join(wrongly)}, which was never paused"
     for _, fault in faults_of(run, Pause):
         subject = run.nodes[fault.concerns[0]]
         if fault.lasts_s > shortest_s:
             continue
         for observer in run.nodes:
             if next(changes_of(run, observer, subject, ChangeKind.FAILED), None) is not None:
-                yield f"{observer.name} held {subject.name} failed, which stood still for {fault.lasts_s:g} s only"
+                yield f"{observer.name} declared {subject.name} failed after a pause of only {fault.lasts_s:g} s"
 
 
 SCENARIO = Scenario(
     name="stalled_process",
-    summary="two or three processes stand still for half a second to half a minute",
+    summary="two or three processes are paused for half a second to half a minute",
     promises=(
-        "who ran all the time is accused by nobody, not even by those that wake",
-        "who stood still for at most the shortest suspicion is not held failed",
+        "no member that kept running is accused, even by those that resume",
+        "a member paused for at most the minimum suspicion timeout is not declared failed",
     ),
     draw=draw,
     judge=judge,

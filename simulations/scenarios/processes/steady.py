@@ -30,7 +30,7 @@ def judge(run: Run) -> Iterator[str]:
     """Check that none was suspected, each member probed once per interval, and next to nothing else was sent."""
     counts, settings = run.recorder.counts, run.settings
     if counts["suspicions"]:
-        yield f"{counts['suspicions']} suspicions, where nothing was wrong"
+        yield f"{counts['suspicions']} suspicions in a run without faults"
     lasted_s, others = run.world.now - run.began_at, len(run.nodes) - 1
     expected = lasted_s / settings.probe_interval_s if others else 0.0
     left_out = AGREED_SKIPS_MAX + 1
@@ -38,28 +38,28 @@ def judge(run: Run) -> Iterator[str]:
     for node in run.nodes:
         counters = node.engine.counters
         if abs(counters.probes - expected) > SLACK + expected * 0.002:
-            yield f"{node.name} made {counters.probes} probes in {lasted_s:g} s, not {expected:.0f}"
+            yield f"{node.name} sent {counters.probes} probes in {lasted_s:g} s instead of {expected:.0f}"
         if counters.syncs > syncs_max:
-            yield f"{node.name} began {counters.syncs} syncs in {lasted_s:g} s, at most {syncs_max}"
+            yield f"{node.name} started {counters.syncs} syncs in {lasted_s:g} s (the limit is {syncs_max})"
         if counters.stalls:
-            yield f"{node.name} noticed {counters.stalls} stalls, and had none"
+            yield f"{node.name} detected {counters.stalls} stalls but was never paused"
     sent = sum(node.sent for node in run.nodes)
     most = DATAGRAMS_PER_PROBE * (expected + SLACK) * len(run.nodes)
     if sent > most:
-        yield f"{sent} datagrams in {lasted_s:g} s, at most {most:.0f}"
+        yield f"{sent} datagrams in {lasted_s:g} s (the limit is {most:.0f})"
 
 
 SCENARIO = Scenario(
     name="steady",
-    summary="nothing happens for a minute",
+    summary="the cluster is idle for a minute",
     promises=(
-        "nobody is suspected, no node believes that it stood still",
-        "each member makes one probe per interval, which costs two datagrams",
-        "each begins at most two syncs per ten sync periods, and one",
+        "no member is suspected, and no node detects a stall",
+        "each member sends one probe per interval, which costs two datagrams",
+        "each member starts at most two syncs per ten sync periods, plus one",
     ),
     draw=draw,
     judge=judge,
     false_positives=FalsePositivePolicy.ALL,
     reached=("probes",),
-    options={"lasts_s": "virtual seconds (60)"},
+    options={"lasts_s": "duration in virtual seconds (60)"},
 )

@@ -57,10 +57,10 @@ def judge(run: Run) -> Iterator[str]:
         original, copy = run.nodes[fault.concerns[0]], run.nodes[run.plan.nodes + place]
         survivor, loser = (original, copy) if place < BESIDE else (copy, original)
         if not survivor.running:
-            yield f"{survivor.name} at {survivor.address} is to go on, and ended"
+            yield f"{survivor.name} at {survivor.address} should have kept running, but exited"
             continue
         if loser.running:
-            yield f"{loser.name} at {loser.address} is to end, and runs on"
+            yield f"{loser.name} at {loser.address} should have exited, but is still running"
         yield from not_renewed(run, survivor)
         if place < BESIDE:
             yield from _judge_calm(run, original, at)
@@ -71,20 +71,20 @@ def _judge_calm(run: Run, original: Node, at: float) -> Iterator[str]:
     for observer in run.members:
         for change in changes_of(run, observer, original, ChangeKind.RESTART, ChangeKind.UPDATE, ChangeKind.LEAVE):
             if observer.index < run.plan.nodes and observer.clock.virtual(change.at) >= at - STEP_S:
-                yield f"{observer.name} published {change.kind.value} of {original.name}, whose copy stayed out"
+                yield f"{observer.name} published {change.kind.value} for {original.name}, whose copy was rejected"
 
 
 SCENARIO = Scenario(
     name="twin",
     summary="nodes' data directories are copied or moved, and started at other addresses",
     promises=(
-        "a copy that starts beside its node stays out, and nobody has an event of the node",
-        "where the node could not be asked, the copy comes in, and the node ends",
-        "exactly one of two processes runs in the end, and all hold its record",
+        "a copy that starts while the original runs is rejected, and causes no event about the original",
+        "if the original is unreachable, the copy is admitted and the original exits",
+        "exactly one of the two processes survives, and all members store its record",
     ),
     draw=draw,
     judge=judge,
     sizes=(5, 16),
     reached=("fault_twin", "refused_id_in_use", "cloned", "twins_found"),
-    options={"case": f"one of {', '.join(CASES)} (in turn)"},
+    options={"case": f"one of {', '.join(CASES)} (cycles with the seed)"},
 )
