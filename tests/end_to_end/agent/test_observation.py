@@ -87,7 +87,7 @@ def test_kill_is_reported_as_events_and_explained(three: Cluster) -> None:
     assert any(path.startswith("stream") for path in paths)
     words = watcher.shoal("explain", "n3").stdout
     assert "did not refute in time" in words
-    assert "direct ping" in words or "was accused" in words
+    assert "direct ping" in words or "was suspected of having failed" in words
 
     victim.start()
     wait_until(

@@ -101,12 +101,12 @@ def test_start_without_join_after_a_leave_is_alone(three: Cluster) -> None:
     ready = leaver.ask("GET", "/readyz")
     assert (ready.status, ready.json()["warnings"]) == (
         200,
-        ["alone since it left: `shoal join ADDRESS` brings it back to its former peers"],
+        ["alone since it left: run `shoal join ADDRESS` to rejoin its former peers"],
     )
     own = leaver.shoal("join", leaver.gossip)
     assert (own.returncode, own.stderr) == (
         1,
-        f"shoal: {leaver.gossip} is this node itself, and nobody else was joined\n",
+        f"shoal: {leaver.gossip} is this node itself, and no other node was joined\n",
     )
     assert leaver.shoal("join", three.seed.gossip).returncode == 0
     three.wait_all_alive()
@@ -197,7 +197,7 @@ def test_sighup_reloads_tags_and_log_level(three: Cluster, tmp_path: Path) -> No
 
     config.write_text('log_level = "error"\nrole = db\n')
     reloaded.send_signal(signal.SIGHUP)
-    wait_until("it logs the error", lambda: "the configuration stays as it was" in reloaded.messages())
+    wait_until("it logs the error", lambda: "the configuration is unchanged" in reloaded.messages())
     assert not reloaded.ended
     assert three.seed.rows()["n4"]["tags"] == {"role": "cache", "zone": "z1"}
 

@@ -17,8 +17,8 @@ REFUSED_FOR_S = 3.0
 """How soon a node that gave up after the first refusal would have ended: within half a second."""
 ANSWERED_WITHIN_S = 2.0
 SAYS_BOTH = (
-    "does not hold this node's cluster key, which is another cluster's or was retired: start this node "
-    "with a copy of the peer's `cluster.key` (`shoal agent --key-file FILE`); or what answers there is no member"
+    "does not have this node's cluster key, which was retired or belongs to another cluster: start this node "
+    "with a copy of the peer's `cluster.key` (`shoal agent --key-file FILE`), or check that the address belongs to a member"
 )
 
 
@@ -69,8 +69,8 @@ def test_plaintext_refusal_fails_an_invitation_immediately(cluster: Cluster) -> 
             answer = node.ask("POST", "/v1/peers", body={"address": address})
             assert time.monotonic() - begun < ANSWERED_WITHIN_S
             assert (answer.status, answer.json()["code"]) == (422, "HANDSHAKE_FAILED")
-            assert "does not hold this cluster's key" in answer.json()["error"]
-            assert answer.json()["error"].endswith("or what answers there is no member")
+            assert "does not have this cluster's key" in answer.json()["error"]
+            assert answer.json()["error"].endswith("or is not a Shoal node")
             joined = node.shoal("join", address)
             assert joined.returncode == 1
             assert SAYS_BOTH in joined.stderr

@@ -119,7 +119,7 @@ def _assert_muted_for(three: Cluster, insider: Insider, claim: Claim) -> None:
     wait_until("the false statement is counted", lambda: seed.drops("bad_signature") == bad + 1)
     insider.send(insider.seal(Ping(2)))
     wait_until("its sender is muted", lambda: seed.drops("muted") > muted)
-    assert "is muted for 60 s: it sent a false statement" in seed.messages()
+    assert "is muted for 60 s: it sent a forged statement" in seed.messages()
     assert all(agent.sees("n2", "alive") for agent in three.agents)
 
 

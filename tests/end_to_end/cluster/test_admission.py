@@ -50,7 +50,7 @@ def test_node_with_another_key_is_refused(pair: Cluster, tmp_path: Path) -> None
     write_key_file(other_key)
     stranger = pair.other("stranger", key_file=other_key)
     stranger.start(join=[pair.seed.gossip])
-    sentence = "does not hold this node's cluster key"
+    sentence = "does not have this node's cluster key"
     wait_until("it gives the reason", lambda: sentence in stranger.ask("GET", "/readyz").json().get("error", ""))
     wait_until("it logs the reason", lambda: sentence in stranger.messages())
     stranger.kill()
@@ -124,7 +124,7 @@ def test_unreachable_advertised_address_is_reported(pair: Cluster) -> None:
         deaf.bind(("127.0.0.1", 0))
         newcomer = pair.other("n10", "--advertise", f"127.0.0.1:{deaf.getsockname()[1]}")
         newcomer.start(join=[pair.seed.gossip])
-        wait_until("n10 logs it", lambda: "n1 answers by TCP only: open UDP" in newcomer.messages())
+        wait_until("n10 logs it", lambda: "n1 responds only over TCP: allow UDP" in newcomer.messages())
     _make_leave(pair, newcomer)
 
 

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.end_to_end
 
 GOSSIP_PORT = 7946
 HTTP_PORT = 4646
-LOST = "another process at {} runs with this node's identity, and goes on"
+LOST = "another process at {} is running with this node's identity and takes precedence"
 
 
 @pytest.fixture(scope="module")

@@ -113,11 +113,11 @@ def test_another_license_is_a_mismatch_on_both_sides(full: Cluster, license: str
     for one, another in ((full.seed, stranger), (stranger, full.seed)):
         answer = post(one, another)
         assert code(answer) == (422, "LICENSE_MISMATCH")
-        assert "another license" in answer.json()["error"]
+        assert "different license" in answer.json()["error"]
     stranger.kill()
     stranger.spawn(join=[full.seed.gossip])
     assert stranger.wait_end() == 1
-    assert "another license" in stranger.stderr()
+    assert "different license" in stranger.stderr()
     full.wait_all_alive()
 
 
@@ -205,9 +205,9 @@ def _check_race(cluster: Cluster, rivals: list[AgentProcess]) -> None:
     smaller = min(rivals, key=lambda rival: rival.id)  # as text, ids sort in the order of their bytes
     assert not _times_stepped_down(smaller), "of two that were let in the larger id steps down"
     logged = loser.messages()
-    assert "NODE_LIMIT_EXCEEDED" in logged or "node limit is reached" in logged or _is_refused(loser, cluster), logged[
-        -500:
-    ]
+    assert "NODE_LIMIT_EXCEEDED" in logged or "node limit has been reached" in logged or _is_refused(loser, cluster), (
+        logged[-500:]
+    )
 
 
 def _times_stepped_down(rival: AgentProcess) -> int:
@@ -286,7 +286,7 @@ def test_renewal_by_command_or_sighup_adds_seats(tmp_path: Path) -> None:
 
         (tmp_path / "acme.license").write_text("nonsense")
         second.send_signal(signal.SIGHUP)
-        wait_until("it logs the error", lambda: "the configuration stays as it was" in second.messages())
+        wait_until("it logs the error", lambda: "the configuration is unchanged" in second.messages())
         assert _max_nodes(second) == 3
 
         write_license(tmp_path / "acme.license", 2)  # the license that was issued last counts: a renewal for fewer
@@ -305,7 +305,7 @@ def test_renewal_with_fewer_seats_warns_and_stops_joins(tmp_path: Path) -> None:
             assert agent.shoal("license", "apply", str(fewer)).returncode == 0
         health = first.get("/readyz")
         assert health["ok"]
-        assert any("2 members on license acme for 1" in warning for warning in health["warnings"]), health
+        assert any("2 members, but license acme allows 1" in warning for warning in health["warnings"]), health
         newcomer = cluster.other("n3")
         newcomer.start()
         assert code(post(second, newcomer)) == (422, "NODE_LIMIT_EXCEEDED")

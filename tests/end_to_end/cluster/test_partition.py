@@ -125,7 +125,7 @@ def test_new_address_of_a_running_agent_is_announced(wired: Cluster, network: Na
     assert is_at(6)
     network.lease(6, address_of(66))
     wait_until("all show the new address", lambda: is_at(66), 30)
-    assert f"address changed: {address_of(66)}:{GOSSIP_PORT} is advertised instead" in agent.messages()
+    assert f"address changed: advertising {address_of(66)}:{GOSSIP_PORT} instead" in agent.messages()
     hold_for(5, "n6 is alive there", lambda: is_at(66))
     assert wired.seed.logged("member-restart", name="n6") == []
     agent.kill()

@@ -56,12 +56,12 @@ def test_first_node_is_ready_only_if_the_name_resolves_to_it_alone(network: Name
     network.write_names(NAME, [1, 2, 3])
     first.start()
     answer = first.ask("GET", "/readyz")
-    assert (answer.status, answer.json()["error"]) == (503, f"not joined yet: none of {NAME} has answered")
+    assert (answer.status, answer.json()["error"]) == (503, f"not joined yet: no response from {NAME}")
     wait_until("it logs why", lambda: f"not joined through {NAME} yet: {SUBNET}." in first.messages())
 
     network.write_names(NAME, [1])
     wait_until("it is ready", lambda: first.ask("GET", "/readyz").status == 200)
-    assert first.ask("GET", "/readyz").json()["warnings"] == [f"only this node is behind {NAME}"]
+    assert first.ask("GET", "/readyz").json()["warnings"] == [f"found only this node at {NAME}"]
 
     network.write_names(NAME, [1, 2, 3])
     for agent in others:

@@ -239,7 +239,7 @@ def test_external_node_is_registered_by_clients(client: ClientProcess, reader: C
     assert client.call("catalog.deregister", node) is True
     wait_for("it is gone", lambda: reader.call("catalog.node", node), lambda found: not found[1])
     for call, args in (("register", ("n2", "10.0.0.2", {"service": "web"})), ("deregister", ("n2", "web"))):
-        with pytest.raises(ClientError, match="a member signs what the catalog says of it") as refused:
+        with pytest.raises(ClientError, match="each member signs its own catalog entries") as refused:
             client.call(f"catalog.{call}", *args)
         assert f"PUT /v1/agent/service/{call}" in refused.value.text
     assert client.call("catalog.node", "n2")[1]["Node"]["Address"] == "127.0.0.1"

@@ -85,13 +85,13 @@ def test_errors_have_status_code_and_message(client: Client, agent: AgentProcess
         client.force_leave("n1")
     error = refused.value
     assert (error.status, error.code, error.sentence) == (
-        409, "NOT_FAILED", "n1 is alive and would stay: stop it, or revoke it",
+        409, "NOT_FAILED", "n1 is alive and would rejoin: stop or revoke it",
     )  # fmt: skip
-    with pytest.raises(RefusedError, match="does not know the token given with --token"):
+    with pytest.raises(RefusedError, match="does not recognize the token given with --token"):
         Client(agent.url, "wrong").keys()
     with pytest.raises(UnreachableError, match="nothing is listening"):
         Client(closed_address).members()
-    with pytest.raises(ClientError, match="not from an agent of this version"):
+    with pytest.raises(ClientError, match="possibly from another version of Shoal"):
         client.request("GET", "/v1/cluster/members", answer=list[str])
 
 

@@ -40,7 +40,7 @@ BEHAVIOURS: dict[str, tuple[strange.Behaviour, str]] = {
     "deaf": (strange.be_deaf, "did not finish the handshake"),
     "garbage": (strange.send_garbage, "does not speak Shoal's protocol"),
     "hanging up": (strange.hang_up, "the connection during the handshake"),
-    "mirror": (strange.mirror, "sends back whatever it is sent"),
+    "mirror": (strange.mirror, "echoes everything it receives"),
     "endless head": (strange.flood, "does not speak Shoal's protocol"),
     "dripping": (strange.drip, "does not speak Shoal's protocol"),
     "web server": (strange.answer_http("404 Not Found", b"nothing"), "does not speak Shoal's protocol"),
@@ -105,7 +105,10 @@ def test_handshakes_at_wrong_addresses_fail_in_time_and_delay_no_request(cluster
         expected: dict[str, tuple[str, str]] = {}
         for what, (behaviour, reason) in BEHAVIOURS.items():
             expected[what] = (servers.enter_context(strange.strange_server(behaviour)), reason)
-        expected["nobody"] = (servers.enter_context(strange.closed_port()), "connection refused: nobody listens there")
+        expected["nobody"] = (
+            servers.enter_context(strange.closed_port()),
+            "connection refused: nothing is listening on that port",
+        )
         expected["unknown name"] = ("empty..label:7946", "empty..label")  # fails without a DNS query
         posts = {what: _post(cluster, address) for what, (address, _) in expected.items()}
         slowest = 0.0
@@ -129,8 +132,8 @@ def test_handshakes_at_wrong_addresses_fail_in_time_and_delay_no_request(cluster
 @pytest.mark.parametrize(
     ("name", "by_http", "reason"),
     [
-        ("stranger", False, "does not hold this cluster's key"),
-        ("stranger", True, "does not hold this cluster's key"),
+        ("stranger", False, "does not have this cluster's key"),
+        ("stranger", True, "does not have this cluster's key"),
         ("foreigner", False, "belongs to another cluster"),
         ("foreigner", True, "belongs to another cluster"),
     ],

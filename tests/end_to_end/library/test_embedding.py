@@ -105,7 +105,7 @@ async def test_permanent_refusal_raises_from_the_block(tmp_path: Path) -> None:
     issued = issue_license(key, license_id="acme", max_nodes=5, issued_at_ms=0, expires_at_ms=None)
     license_file.write_text(issued.text)
     async with open_node(_config(tmp_path, "a")) as a:
-        with pytest.raises(JoinRefused, match="another license"):
+        with pytest.raises(JoinRefused, match="different license"):
             with trio.fail_after(DONE_WITHIN_S):
                 async with open_node(_config(tmp_path, "b", join=[str(a.address)], license=license_file)):
                     await trio.sleep_forever()
@@ -117,7 +117,7 @@ async def test_node_with_another_key_logs_it_and_keeps_running(tmp_path: Path) -
     elsewhere = tmp_path / "elsewhere"
     async with open_node(_config(tmp_path, "a")) as a, open_node(_config(elsewhere, "b", join=[str(a.address)])) as b:
         with trio.fail_after(DONE_WITHIN_S):
-            while "does not hold this node's cluster key" not in b.unjoined_reason:
+            while "does not have this node's cluster key" not in b.unjoined_reason:
                 await trio.sleep(0.05)
 
 

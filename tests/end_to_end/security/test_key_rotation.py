@@ -65,7 +65,7 @@ def test_using_a_key_that_a_member_lacks_requires_force(three: Cluster) -> None:
         (new,) = _keys(first).keys() - {old}
         refused = first.shoal("keys", "use", new)
         assert refused.returncode == 1
-        assert "have not shown that they hold key" in refused.stderr
+        assert "have not confirmed key" in refused.stderr
         assert "n3" in refused.stderr
         assert _keys(first)[old]["state"] == "primary"
         assert first.shoal("keys", "use", "--force", new).returncode == 0
@@ -91,11 +91,11 @@ def test_pruned_member_with_an_old_key_is_refused_with_the_command_to_run(three:
 
     away.start()  # without --join it tries its former members, and each refuses it
     wait_until("n3 shows why it is alone", lambda: (
-        "does not hold this node's cluster key" in away.ask("GET", "/readyz").json().get("error", "")
+        "does not have this node's cluster key" in away.ask("GET", "/readyz").json().get("error", "")
     ))  # fmt: skip
     assert away.ask("GET", "/readyz").status == 503
-    assert "does not hold this node's cluster key" in away.shoal("health").stderr
-    assert "alone, and refused: n" in away.messages()
+    assert "does not have this node's cluster key" in away.shoal("health").stderr
+    assert "alone and was rejected: n" in away.messages()
     away.kill()
 
     away.start(join=[first.gossip])

@@ -280,7 +280,7 @@ def test_rotation_leaves_the_revoked_peer_without_a_key(tmp_path: Path) -> None:
         shutil.copy(third.data_dir / "cluster.key", copy)
         returning = cluster.other("n9", key_file=copy)
         returning.start(join=[first.gossip, second.gossip])
-        wait_until("it is refused", lambda: returning.messages().count("does not hold this node's cluster key") >= 2)
+        wait_until("it is refused", lambda: returning.messages().count("does not have this node's cluster key") >= 2)
         assert first.metric("shoal_handshakes_total", result="unknown_key") >= 1
         invited = cluster.other("n8", key_file=copy)
         invited.start()
@@ -319,7 +319,7 @@ def test_revocation_and_reinstatement_require_the_operator_signature(tmp_path: P
             assert code(answer) == (422, "OPERATOR_KEY_REQUIRED")
             assert "--operator-key" in answer.json()["error"]
         refused = first.shoal("peers", "delete", third.id)
-        assert (refused.returncode, "only the operator's key" in refused.stderr) == (1, True)
+        assert (refused.returncode, "must be signed with the operator key" in refused.stderr) == (1, True)
 
         lax = AgentProcess("n4", cluster.directory, ("--key-file", str(cluster.key_file), "--profile", "local"))
         cluster.others.append(lax)
@@ -334,7 +334,7 @@ def test_revocation_and_reinstatement_require_the_operator_signature(tmp_path: P
         stranger = tmp_path / "stranger.key"
         assert run_shoal("keys", "operator", str(stranger)).returncode == 0
         wrong = first.shoal("peers", "delete", third.id, "--operator-key", str(stranger))
-        assert (wrong.returncode, "the revocation is not heeded here" in wrong.stderr) == (1, True)
+        assert (wrong.returncode, "the revocation was rejected" in wrong.stderr) == (1, True)
         assert first.shoal("peers", "delete", third.id, "--operator-key", str(key_file)).returncode == 0
         wait_until("n3 is revoked", lambda: is_revoked(third, first, second))
         wait_until("n3 logs it", lambda: REVOKED in third.messages())
@@ -357,7 +357,7 @@ def test_key_changes_require_the_operator_signature(tmp_path: Path) -> None:
         (old,) = _keys(first)
         for command in (("keys", "add"), ("peers", "delete", third.id, "--rotate")):
             refused = first.shoal(*command)
-            assert (refused.returncode, "only the operator's key" in refused.stderr) == (1, True)
+            assert (refused.returncode, "must be signed with the operator key" in refused.stderr) == (1, True)
         added = first.shoal("keys", "add", "--json", *signed)
         assert added.returncode == 0, added.stderr
         new = str(json.loads(added.stdout)["id"])
@@ -394,5 +394,5 @@ def test_incomplete_rotation_keeps_the_old_key(held_up: tuple[Cluster, Future[Re
     cluster, asked = held_up
     answer = asked.result()
     assert code(answer) == (409, "ROTATION_INCOMPLETE")
-    assert "no other member has shown the new key" in answer.json()["error"]
+    assert "no other member confirmed the new key" in answer.json()["error"]
     assert len(_keys(cluster.seed)) == 1

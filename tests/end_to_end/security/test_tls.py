@@ -57,7 +57,7 @@ def test_certificate_is_reloaded_at_sighup(tmp_path: Path) -> None:
 
         certificate.write_text(first)  # the key of another certificate
         agent.send_signal(signal.SIGHUP)
-        wait_until("it logs the error", lambda: "the configuration stays as it was: TLS" in agent.messages())
+        wait_until("it logs the error", lambda: "the configuration is unchanged: TLS" in agent.messages())
         wait_until("it is a metric", lambda: _metric(agent, "shoal_config_reloaded") == 0)
         assert _served(agent).strip() == second.strip()
         assert not agent.ended
@@ -139,11 +139,16 @@ def certificates(tmp_path_factory: pytest.TempPathFactory, request: pytest.Fixtu
     [
         ("server", "own", "client", ""),
         ("server", "own", "", "URL requires a client certificate: pass one with --client-cert FILE"),
-        ("server", "own", "stranger", "URL refuses the client certificate: an authority signed it that the agent does"),
-        ("server", "own", "expired", "URL refuses the client certificate: it has expired"),
-        ("server", "", "client", "the certificate of URL is signed by an authority that this machine does not trust"),
-        ("server", "other", "client", "the certificate of URL is signed by an authority that this machine does not"),
-        ("elsewhere", "own", "client", "the certificate of URL is for another name"),
+        (
+            "server",
+            "own",
+            "stranger",
+            "URL rejected the client certificate: it is signed by a CA that the agent does not",
+        ),
+        ("server", "own", "expired", "URL rejected the client certificate: it has expired"),
+        ("server", "", "client", "the certificate of URL is signed by an untrusted CA"),
+        ("server", "other", "client", "the certificate of URL is signed by an untrusted CA"),
+        ("elsewhere", "own", "client", "the certificate of URL does not match the host name"),
         ("stale", "own", "client", "the certificate of URL has expired"),
     ],
 )
@@ -159,7 +164,7 @@ def test_bad_server_or_client_certificate_is_reported_in_one_line(
 def test_client_authority_is_reloaded_at_sighup(certificates: Certificates) -> None:
     certificates.serve("server", certificates.other.certificate)
     assert certificates.read_name("own", "stranger") == certificates.agent.id
-    assert "refuses the client certificate" in certificates.read_name("own", "client")
+    assert "rejected the client certificate" in certificates.read_name("own", "client")
     certificates.serve("server")
     assert certificates.read_name("own", "client") == certificates.agent.id
 

@@ -102,7 +102,7 @@ def test_admin_token_that_was_revoked_stays_revoked(agent: AgentProcess) -> None
     first = agent.token
     listed = json.loads(agent.shoal("token", "list", "--json").stdout)
     last = agent.shoal("token", "revoke", listed[0]["id"])
-    assert (last.returncode, "last token with admin" in last.stderr) == (1, True)
+    assert (last.returncode, "last admin token" in last.stderr) == (1, True)
     other = _create(agent, "--name", "other", "--scope", "admin")
     assert agent.shoal("token", "revoke", listed[0]["id"]).returncode == 0
     agent.kill()
@@ -154,7 +154,7 @@ def test_acl_and_the_command_line(agent: AgentProcess) -> None:
         assert run.returncode == 0, run.stderr
     refused = run_shoal("members", "--http", agent.url, "--token", "wrong")
     assert refused.returncode == 1
-    assert "does not know the token given with --token" in refused.stderr
+    assert "does not recognize the token given with --token" in refused.stderr
     reader = _create(agent, "--name", "reader", "--scope", "node:read")
     assert run_shoal("members", "--http", agent.url, "--token", reader["token"]).returncode == 0
     assert run_shoal("info", "--http", agent.url, "--token", reader["token"]).returncode == 1
