@@ -1,4 +1,4 @@
-"""Options that several benchmarks have, and how their values are read."""
+"""Command-line options and parameter types shared by several benchmarks."""
 
 from math import nan
 from typing import Any
@@ -15,7 +15,7 @@ tiny_option = click.option(
 
 
 class Seconds(click.ParamType[float]):
-    """A duration above 0 s."""
+    """A positive duration in seconds."""
 
     name = "seconds"
 
@@ -33,7 +33,7 @@ class Seconds(click.ParamType[float]):
 
 
 class NodeCounts(click.ParamType[tuple[int, ...]]):
-    """Numbers of nodes such as 5,20, in growing order and each once; or `none`, where `may_be_none`."""
+    """Cluster sizes such as 5,20, sorted and deduplicated. Also accepts `none` if `may_be_none` is set."""
 
     name = "counts"
 

@@ -1,4 +1,4 @@
-"""The command line: `python -m shoal.benchmarks KIND [options]`, one kind of measurement a package."""
+"""The command line, `python -m shoal.benchmarks KIND [options]`, with one subcommand per benchmark."""
 
 from collections.abc import Sequence
 
@@ -19,7 +19,7 @@ COMMANDS = {
     "micro": ("shoal.benchmarks.micro.command:command", "Measure individual components of a node."),
     "check": ("shoal.benchmarks.check.command:command", "Check for performance regressions against a baseline."),
 }
-"""Name, where the command is, and its line in `--help`; each command returns the exit code."""
+"""The name, import path and summary of each command. Commands return their exit code."""
 
 
 class BenchmarkCommands(LazyGroup):

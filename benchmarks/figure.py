@@ -1,4 +1,4 @@
-"""A figure: a median with its spread, a unit, and the target it is held against."""
+"""A benchmark result: a median with its spread, unit and target."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """One line of a report. Low and high are the quartiles of the samples, or their ends below four."""
+    """One line of a report. `low` and `high` are the quartiles, or the range for fewer than four samples."""
 
     name: str
     unit: str
@@ -22,7 +22,7 @@ class Figure:
 
     @property
     def is_met(self) -> bool | None:
-        """Whether the median keeps to the target; None without one."""
+        """Whether the median meets the target, or None if there is no target."""
         if self.at_most is not None:
             return self.median <= self.at_most
         return None if self.at_least is None else self.median >= self.at_least
@@ -51,7 +51,7 @@ def figure(
     at_least: float | None = None,
     note: str = "",
 ) -> Figure:
-    """Make a figure of at least one sample."""
+    """Summarize one or more samples."""
     if len(samples) < 4:
         low, high = min(samples), max(samples)
     else:
@@ -60,7 +60,7 @@ def figure(
 
 
 def format_figures(figures: Sequence[Figure]) -> str:
-    """Lay figures out as lines: name, median, unit, spread, target."""
+    """Format one line per figure: name, median, unit, spread and target."""
     width = max(len(one.name) for one in figures)
     return "\n".join(_format(one, width) for one in figures)
 

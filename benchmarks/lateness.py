@@ -1,4 +1,4 @@
-"""How late a node's timers were served, each of them kept."""
+"""Record how late each of a node's timers fires."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -10,7 +10,7 @@ from shoal.protocol.distribution import Distribution
 
 @dataclass(slots=True)
 class RecordingLateness(Distribution):
-    """Keeps every sample beside the histogram's counts."""
+    """Keeps every sample in addition to the histogram."""
 
     samples: list[float] = field(default_factory=list)
     """Seconds."""
@@ -22,7 +22,7 @@ class RecordingLateness(Distribution):
 
 
 def lateness_figures(samples: Sequence[float], where: str = "") -> Iterator[Figure]:
-    """Return median, 99th percentile and largest of at least two samples, which are seconds; of fewer, nothing."""
+    """Return the median, p99 and maximum of samples in seconds. Fewer than two samples give no figures."""
     if len(samples) < 2:
         return
     late_ms = sorted(1e3 * late for late in samples)

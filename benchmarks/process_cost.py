@@ -1,4 +1,4 @@
-"""What Linux counts of processes and their network: CPU, context switches, memory, packets, bound ports."""
+"""Read Linux's process and network counters: CPU, context switches, memory, packets and bound ports."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -8,10 +8,10 @@ PROC = Path("/proc")
 
 @dataclass(frozen=True, slots=True)
 class Used:
-    """What the threads of a process have used since each began; one that has ended is not in it."""
+    """The cumulative resource usage of a process's live threads."""
 
     cpu_ns: dict[str, int]
-    """By thread, on the scheduler's own clock; the ticks of /proc/PID/stat are too coarse for an idle node."""
+    """By thread, from the scheduler's clock. The ticks in /proc/PID/stat are too coarse for an idle node."""
     switch_counts: dict[str, int]
     """Context switches by thread, voluntary or not."""
 
@@ -30,10 +30,10 @@ class Used:
 
 
 def read_used(pid: int) -> Used:
-    """Read what a process has used.
+    """Read a process's resource usage.
 
     Raises:
-        OSError: it has ended, or this system has no /proc with schedstat.
+        OSError: the process has exited, or this system has no /proc with schedstat.
     """
     cpu_ns, switch_counts = {}, {}
     for thread in (PROC / str(pid) / "task").iterdir():
@@ -64,15 +64,15 @@ def read_memory_mib(pid: int) -> tuple[float, float]:
 
 @dataclass(frozen=True, slots=True)
 class Carried:
-    """What a network's loopback has carried since the network was made; each packet counts once."""
+    """The cumulative traffic on a loopback interface. Each packet counts once."""
 
     packet_count: int
     byte_count: int
-    """IP headers and all that is behind them, UDP and TCP alike."""
+    """Includes IP headers, for both UDP and TCP."""
 
 
 def read_carried(pid: int) -> Carried:
-    """Return what loopback has carried in a process's network.
+    """Return the loopback traffic in a process's network namespace.
 
     Raises:
         OSError: the process has ended, or this system has no /proc.
@@ -81,7 +81,7 @@ def read_carried(pid: int) -> Carried:
 
 
 def parse_carried(text: str) -> Carried:
-    """Read /proc/PID/net/dev; a table without loopback is an empty network's."""
+    """Parse /proc/PID/net/dev. A missing loopback interface counts as no traffic."""
     for line in text.splitlines():
         name, _, counts = line.partition(":")
         if name.strip() == "lo":
@@ -109,7 +109,7 @@ def parse_bound_ports(text: str) -> set[int]:
 
 
 def read_udp_drops(port: int) -> int:
-    """Return how many datagrams the kernel dropped for want of buffer, at an IPv4 UDP port of this machine.
+    """Return how many datagrams the kernel dropped at a local IPv4 UDP port because its buffer was full.
 
     Raises:
         OSError: this system has no /proc.

@@ -1,4 +1,4 @@
-"""How far a long measurement is, on standard error."""
+"""Report the progress of long measurements on stderr."""
 
 import sys
 from time import monotonic
@@ -7,7 +7,7 @@ REPORT_INTERVAL_S = 5.0
 
 
 class Progress:
-    """Lines that begin with the subject that is measured."""
+    """Prints lines prefixed with the name of the measurement."""
 
     def __init__(self, subject: str) -> None:
         self._subject = subject
@@ -20,6 +20,6 @@ class Progress:
         sys.stderr.flush()
 
     def report_sometimes(self, text: str) -> None:
-        """Write a line, but at most one in five seconds."""
+        """Write a line at most once every five seconds."""
         if monotonic() - self._reported_at >= REPORT_INTERVAL_S:
             self.report(text)

@@ -1,4 +1,4 @@
-"""A program of the benchmarks that serves HTTP in another process."""
+"""Run a benchmark's HTTP server in a child process."""
 
 import select
 import subprocess
@@ -9,7 +9,7 @@ from shoal.client.http import Client
 from shoal.simulations.processes.child import start_child
 
 START_MAX_S = 60.0
-"""Its imports take a second of the processor, of which it may get a twentieth beside other tests."""
+"""Its imports take a second of CPU time, and alongside other tests it may get only 5% of a core."""
 END_MAX_S = 10.0
 """The kernel's time to end what was killed."""
 
@@ -18,10 +18,10 @@ class ServerProcess:
     """`python -m MODULE ARGUMENTS`, which prints `ports NAME=PORT ...` once it listens; killed when the block ends."""
 
     def __init__(self, module: str, *arguments: str) -> None:
-        """Start it, and wait until it listens.
+        """Start the server and wait until it is listening.
 
         Raises:
-            TimeoutError: it does not, or it ended; standard error has its reason.
+            TimeoutError: the server timed out or exited. See stderr for the reason.
         """
         self._process = start_child((sys.executable, "-m", module, *arguments), subprocess.PIPE)
         assert self._process.stdout is not None
@@ -38,7 +38,7 @@ class ServerProcess:
         return self._process.pid
 
     def client(self, name: str) -> Client:
-        """Return a client of one of its ports."""
+        """Return a client for the named port."""
         return Client(f"http://127.0.0.1:{self.ports[name]}")
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""The baseline: ratios that were measured once, in a file of the repository."""
+"""Read and write baseline files, which store the expected ratios."""
 
 import json
 from collections.abc import Mapping
@@ -13,28 +13,28 @@ from shoal.simulations.machine import ROOT
 
 DEFAULT_FILE = ROOT / "benchmarks" / "baseline.json"
 DIGITS = 5
-"""Of a ratio, as it is written."""
+"""The precision of a saved ratio."""
 
 
 class BadBaseline(Exception):
-    """The file cannot be used; the message is one sentence."""
+    """The baseline file is unusable. The message is a single line."""
 
 
 @dataclass(frozen=True, slots=True)
 class Baseline:
-    """Ratios by unit, and on what they were measured."""
+    """Ratios by unit, and the machine that they were measured on."""
 
     machine: Mapping[str, object]
     ratios: Mapping[Unit, Ratios]
 
     @property
     def python(self) -> str:
-        """The interpreter: ratios of another differ somewhat."""
+        """The interpreter used. Ratios vary somewhat between interpreters."""
         return str(self.machine.get("python", "an unknown Python"))
 
     @property
     def commit(self) -> str:
-        """What was measured."""
+        """The commit that was measured."""
         return str(self.machine.get("commit", "unknown"))
 
 
@@ -42,7 +42,7 @@ def read_baseline(file: Path, comparison: Path | None = None) -> Baseline:
     """Read a baseline. `comparison` is the file that a new one would be written from, for the error message.
 
     Raises:
-        BadBaseline: there is none, or it is damaged.
+        BadBaseline: the file is missing or damaged.
     """
     source = f" --comparison {quote_path(comparison)}" if comparison else ""
     remedy = f"`{python_command()} -m shoal.benchmarks check --write{source} --baseline {quote_path(file)}`"
@@ -50,18 +50,18 @@ def read_baseline(file: Path, comparison: Path | None = None) -> Baseline:
         text = file.read_text(encoding="utf-8")
     except (OSError, UnicodeDecodeError) as error:
         reason = error.strerror if isinstance(error, OSError) else "it is not text"
-        raise BadBaseline(f"No baseline in {file}: {reason}; {remedy} makes one.") from None
+        raise BadBaseline(f"No baseline in {file}: {reason}; run {remedy} to create one.") from None
     try:
         return _parse(json.loads(text))
     except (ValueError, RecursionError) as error:
-        raise BadBaseline(f"The baseline {file} is damaged: {error}; {remedy} makes another.") from None
+        raise BadBaseline(f"The baseline {file} is damaged: {error}; run {remedy} to replace it.") from None
 
 
 def write_baseline(file: Path, baseline: Baseline) -> None:
-    """Write it, by unit and label.
+    """Write a baseline, keyed by unit and label.
 
     Raises:
-        OSError: that is not possible.
+        OSError: the file cannot be written.
     """
     ratios = {
         unit.value: {label: float(f"{ratio:.{DIGITS}g}") for label, ratio in ratios.items()}

@@ -1,4 +1,4 @@
-"""The ratios of real clusters, out of what `compare --json` or `scale --json` has printed."""
+"""Extract the ratios of real clusters from the output of `compare --json` or `scale --json`."""
 
 import json
 from pathlib import Path
@@ -10,17 +10,17 @@ from shoal.benchmarks.compare.row import ROWS
 from shoal.simulations.machine import ROOT
 
 FILES = {Unit.CLUSTERS: ROOT / "benchmarks" / "clusters.json", Unit.GROWTH: ROOT / "benchmarks" / "growth.json"}
-"""The baselines of both."""
+"""The baseline file for each of the two commands."""
 GUARDED = {row.title for row in ROWS if row.is_guarded}
 GUARDED_CURVES = ("cpu", "pss", "simulator-cpu", "simulator-memory", "bytes", "packets", "last")
-"""Those that vary little from run to run."""
+"""The curves that are stable from run to run."""
 
 
 def read_clusters(file: Path) -> Baseline:
-    """Read the ratios of one run that vary little from run to run: to a peer, or to the formulas of growth.
+    """Read a run's stable ratios, relative to another product or to the theoretical values.
 
     Raises:
-        BadBaseline: the file is neither output, or has none of them.
+        BadBaseline: the file is not the output of either command, or has no such ratios.
     """
     try:
         data = json.loads(file.read_text(encoding="utf-8"))
@@ -30,10 +30,10 @@ def read_clusters(file: Path) -> Baseline:
     except OSError as error:
         raise BadBaseline(f"{file} cannot be read: {error.strerror}.") from None
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        raise BadBaseline(f"{file} is not what `compare --json` or `scale --json` prints.") from None
+        raise BadBaseline(f"{file} is not the output of `compare --json` or `scale --json`.") from None
     if not ratios:
-        need = "two sizes, or kills" if grown else "a peer, and idle or kill"
-        raise BadBaseline(f"{file} has no ratio to compare: it takes {need}.")
+        need = "two cluster sizes or a crash measurement" if grown else "another product and the idle or kill stage"
+        raise BadBaseline(f"{file} has no ratio to compare: the run must include {need}.")
     return Baseline(machine, {Unit.GROWTH if grown else Unit.CLUSTERS: ratios})
 
 
@@ -48,7 +48,7 @@ def _read_comparison(lines: list[dict[str, Any]]) -> Ratios:
 
 
 def _read_growth(curves: dict[str, dict[str, Any]]) -> Ratios:
-    """Return each size's ratio to the formula; the size that sets a formula's level has none."""
+    """Return each size's ratio to the formula, except for the size that calibrates the formula."""
     return {
         f"{curves[key]['title']}, {point['nodes']} {point['source']}": float(point["ratio"])
         for key in GUARDED_CURVES

@@ -54,30 +54,30 @@ def command(
 
 
 def _write(file: Path, by: Unit | None, *, is_tiny: bool) -> int:
-    """Measure by the unit asked for, else by both where instructions can be counted."""
+    """Measure and save a baseline in the requested unit, or by default in every available unit."""
     units = [by] if by else [unit for unit in KERNEL_UNITS if unit is Unit.CPU or is_countable()]
     kernels = choose_kernels(tiny=is_tiny)
     ratios = {unit: measure_ratios(unit, kernels, tiny=is_tiny) for unit in units}
     if by is None and not is_tiny:
         ratios[Unit.START] = measure_start()
     write_baseline(file, Baseline(this_machine().as_json(), ratios))
-    print(f"{len(kernels)} kernels by {' and by '.join(unit.value for unit in units)} are in {file}.")
+    print(f"Saved {len(kernels)} kernels by {' and by '.join(unit.value for unit in units)} to {file}.")
     return GOOD
 
 
 def _check_clusters(comparison: Path, file: Path | None, *, write: bool, as_json: bool) -> int:
-    """Compare ratios that were measured already with a baseline, or make them the baseline."""
+    """Compare previously measured ratios with the baseline, or save them as the baseline."""
     measured = read_clusters(comparison)
     ((unit, now),) = measured.ratios.items()
     file = file or FILES[unit]
     if write:
         write_baseline(file, measured)
-        print(f"{len(now)} ratios are in {file}.")
+        print(f"Saved {len(now)} ratios to {file}.")
         return GOOD
     baseline = read_baseline(file, comparison)
     rows = compare(baseline.ratios.get(unit, {}), now)
     if all(row.change is None for row in rows):
-        raise BadBaseline(f"The baseline {file} holds none of the ratios of this comparison.")
+        raise BadBaseline(f"The baseline {file} contains none of the ratios of this comparison.")
     return _show(baseline, measured.machine, unit, rows, as_json=as_json)
 
 
@@ -94,7 +94,7 @@ def _compare(file: Path, by: Unit | None, *, is_tiny: bool, as_json: bool) -> in
     elif by is None:
         rows += compare(baseline.ratios.get(Unit.START, {}), measure_start())
     if all(row.change is None for row in rows):
-        raise BadBaseline(f"The baseline {file} holds none of the kernels that there are.")
+        raise BadBaseline(f"The baseline {file} contains none of the current kernels.")
     return _show(baseline, this_machine().as_json(), unit, rows, as_json=as_json)
 
 
@@ -127,6 +127,6 @@ def _print(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: 
     if losses:
         print(f"{len(losses)} of {len(rows)} are at least {LOSS_MAX:.0%} larger: {'; '.join(losses)}.")
     else:
-        print(f"None is {LOSS_MAX:.0%} larger.")
+        print(f"No cost has grown by {LOSS_MAX:.0%} or more.")
     if any(row.change is None for row in rows):
         print("Some entries are new or gone; run with --write to update the baseline.")

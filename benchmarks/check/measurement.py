@@ -1,4 +1,4 @@
-"""What a kernel costs as a ratio to the reference kernel of the same run: ratios travel between machines."""
+"""Measure each kernel relative to a reference kernel in the same run, so that results are portable across machines."""
 
 from collections.abc import Sequence
 from enum import Enum
@@ -10,35 +10,35 @@ from shoal.benchmarks.micro.kernel_list import KERNELS, REFERENCE
 from shoal.benchmarks.progress import Progress
 
 ROUNDS = 41
-"""Times that every kernel is timed, each time right after the reference."""
+"""Timing rounds per kernel. The reference is timed just before each."""
 TINY_ROUNDS = 3
 TINY_LABELS = ("codec: packet of a ping and six records, decode", "engine: a ping")
 
 Ratios = dict[str, float]
-"""Cost of one call in calls of the reference, by the kernel's label; the reference itself is not in it."""
+"""The cost of one call relative to the reference, by kernel label. The reference itself is omitted."""
 
 
 class Unit(Enum):
-    """What a ratio is of."""
+    """The quantity that a ratio compares."""
 
     INSTRUCTIONS = "instructions"
-    """Preferred: they do not depend on who else uses the machine."""
+    """Preferred, because instruction counts are unaffected by other load on the machine."""
     CPU = "cpu"
-    """CPU seconds of the thread, where no tool counts instructions."""
+    """Thread CPU time, the fallback when instructions cannot be counted."""
     CLUSTERS = "clusters"
-    """Readings of real clusters beside a peer's, which `python -m benchmarks compare` measures."""
+    """Real clusters relative to another product, from `python -m benchmarks compare`."""
     GROWTH = "growth"
-    """Readings of clusters of several sizes beside the formulas, which `python -m benchmarks scale` measures."""
+    """Clusters of several sizes relative to theory, from `python -m benchmarks scale`."""
     START = "start"
-    """CPU and wall time of a start of `shoal up`, whose processes no tool can count."""
+    """CPU and wall time of starting `shoal up`, whose instructions cannot be counted."""
 
 
 KERNEL_UNITS = (Unit.INSTRUCTIONS, Unit.CPU)
-"""What a kernel's cost is counted in."""
+"""The units that apply to kernels."""
 
 
 def choose_kernels(*, tiny: bool) -> list[Kernel]:
-    """Return all kernels but the reference, or the few of a run that only shows that it runs."""
+    """Return all kernels except the reference, or only a few for a smoke test."""
     return [kernel for kernel in KERNELS if kernel is not REFERENCE and (not tiny or kernel.label in TINY_LABELS)]
 
 
@@ -58,7 +58,7 @@ def measure_ratios(unit: Unit, kernels: Sequence[Kernel], *, tiny: bool) -> Rati
 
 
 def _time_ratios(kernels: Sequence[Kernel], rounds: int) -> Ratios:
-    """Time in turn, so that a slower minute of the machine hits all alike; the median of the rounds."""
+    """Return the median of several rounds, interleaved so that background load affects all kernels equally."""
     reference = REFERENCE.prepare()(REFERENCE.count)
     make_calls(reference)
     ratios: Ratios = {}

@@ -1,7 +1,7 @@
-"""What a start of `shoal up` costs, as a ratio to the reference kernel of the same run.
+"""Measure the startup cost of `shoal up`, relative to the reference kernel in the same run.
 
-Processes cannot be counted in instructions, so both are CPU and wall time. Other work on the machine only adds to them:
-the least of some starts counts, and the least of the reference.
+Instructions cannot be counted across processes, so this uses CPU and wall time. Background load can only increase
+those, so the minimum of several samples is used, for both the startup and the reference.
 """
 
 from shoal.benchmarks.check.measurement import Ratios
@@ -11,17 +11,17 @@ from shoal.benchmarks.micro.subjects.up import start_cluster
 from shoal.benchmarks.progress import Progress
 
 STARTS = 5
-"""The median of five passes by one start that something else on the machine held up."""
+"""Five samples tolerate a start that is delayed by background load."""
 NODES = 10
-"""Twice as many as `make up` starts: what they compete for shows in the time."""
+"""Twice as many as `make up` starts, so that contention shows in the time."""
 CPU, TIME = "shoal up: CPU of a node until it listens", "shoal up: time until 10 nodes listen"
 
 
 def measure_start(starts: int = STARTS, nodes: int = NODES) -> Ratios:
-    """Start and end so many clusters, one after the other.
+    """Start and stop the given number of clusters, one at a time.
 
     Raises:
-        ExpectationFailed: some node did not listen within a minute.
+        ExpectationFailed: a node did not start listening within a minute.
     """
     progress = Progress("check")
     reference = REFERENCE.prepare()(REFERENCE.count)

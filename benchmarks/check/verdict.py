@@ -1,15 +1,15 @@
-"""The comparison: each ratio now against what it was."""
+"""Compare the current ratios with the baseline."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 LOSS_MAX = 0.25
-"""A ratio that is this much larger than in the baseline, or more, is a loss."""
+"""An increase of at least this fraction over the baseline is a regression."""
 
 
 @dataclass(frozen=True, slots=True)
 class RatioRow:
-    """One ratio, None where it is only in the other of the two."""
+    """The baseline and current values of a ratio. Either is None if it is missing."""
 
     label: str
     before: float | None
@@ -17,19 +17,19 @@ class RatioRow:
 
     @property
     def change(self) -> float | None:
-        """What is added, as a share of what it was: 0.25 is a quarter more."""
+        """The relative change: 0.25 means 25% more."""
         if self.before is None or self.now is None:
             return None
         return self.now / self.before - 1
 
     @property
     def is_loss(self) -> bool:
-        """Whether it is too much larger; a tie is a loss but for rounding."""
+        """Whether this is a regression. An increase exactly at the threshold counts, allowing for rounding."""
         return self.change is not None and self.change >= LOSS_MAX - 1e-9
 
     @property
     def verdict(self) -> str:
-        """Return what became of it."""
+        """The outcome, as shown in the table."""
         if self.before is None:
             return "new"
         if self.now is None:
@@ -53,7 +53,7 @@ def compare(before: Mapping[str, float], now: Mapping[str, float]) -> list[Ratio
 
 
 def format_rows(rows: Sequence[RatioRow]) -> str:
-    """Lay rows out as a table."""
+    """Format the rows as a table."""
     width = max(len(row.label) for row in rows)
     lines = [f"{'':<{width}}  {'baseline':>9}  {'now':>9}  {'change':>8}"]
     for row in rows:

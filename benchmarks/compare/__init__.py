@@ -1,9 +1,9 @@
-"""Shoal beside its peers, in one run: the same cluster of real processes of each product, in turn.
+"""Compare Shoal with other products by running an equivalent cluster of real processes for each in turn.
 
     python -m benchmarks compare --peers serf,kinship --nodes 5,20,50
 
-Reading order: `events` (what nodes log about each other, whatever the product), `products` (`product`, a file for each,
-and `node_process`), `log_reader`, `network`, `cluster`, `lifecycle` and `cpu_load` (what is done to a cluster, and
-measured), `watch` (Shoal with other settings), `messaging` (user events and queries), `plan` (in which order), `row`
-(the figures and their aims), `summary`, `comparison`, and what is shown: `table`, `page`, `plot`.
+Reading order: `events` (product-neutral log events), `products` (`product`, one file per product, and `node_process`),
+`log_reader`, `network`, `cluster`, `lifecycle` and `cpu_load` (the measured stages), `watch` (Shoal with other
+settings), `messaging` (user events and queries), `plan` (the order), `row` (the figures and their targets), `summary`,
+`comparison`, and the output: `table`, `page`, `plot`.
 """

@@ -1,4 +1,4 @@
-"""A cluster of one product: its processes, and all that they have logged."""
+"""A cluster of one product: its processes and their logged events."""
 
 import os
 import signal
@@ -17,7 +17,7 @@ from shoal.benchmarks.process_cost import Carried, read_bound_ports, read_carrie
 
 KEY_SIZE = 32
 LISTEN_MAX_S = 60.0
-"""For all of a cluster; fifty interpreters on two busy cores take ten."""
+"""The startup timeout for a whole cluster. Fifty interpreters on two busy cores take ten seconds."""
 LISTEN_POLL_S = 0.003
 
 
@@ -36,13 +36,13 @@ class ProductCluster:
             for number, name in enumerate(self.names, 1)
         }
         self.nodes: dict[str, NodeProcess] = {}
-        """The present process of each node, or the last one."""
+        """The latest process of each node."""
         self.listening_at: dict[str, float] = {}
-        """On the monotonic clock, of the present process."""
+        """When each node's current process began listening, on the monotonic clock."""
 
     @property
     def up(self) -> list[str]:
-        """The names of those that listen, in order of their numbers."""
+        """The names of the listening nodes, in numerical order."""
         return [name for name in self.names if name in self.listening_at]
 
     def has_http(self, name: str) -> bool:
@@ -58,18 +58,18 @@ class ProductCluster:
         return "127.0.0.1", self._specs[name].side_port
 
     def start(self) -> float:
-        """Start the first node, and when it listens the others at once; return the time when the last one listens.
+        """Start the first node, then the others concurrently. Return the time when the last one listens.
 
         Raises:
-            ClusterBroke: one does not.
-            OSError: one cannot be started.
+            ClusterBroke: a node did not start listening.
+            OSError: a process could not be started.
         """
         first, *others = self.names
         self.start_nodes([first])
         return self.start_nodes(others) if others else self.listening_at[first]
 
     def start_nodes(self, names: Iterable[str]) -> float:
-        """Start some nodes, at once; return the time when the last of them listens. Raises as `start`."""
+        """Start nodes concurrently, and return the time when the last one listens. Raises as `start`."""
         names = list(names)
         with self.network.inside():
             for name in names:
@@ -79,11 +79,11 @@ class ProductCluster:
             self.log_reader.add(self.nodes[name])
         if not self.log_reader.read_until(lambda: self._all_listen(names), LISTEN_MAX_S, LISTEN_POLL_S):
             silent = ", ".join(name for name in names if name not in self.listening_at)
-            raise ClusterBroke(f"not within {LISTEN_MAX_S:g} s: {silent} listens on UDP")
+            raise ClusterBroke(f"{silent} did not listen on UDP within {LISTEN_MAX_S:g} s")
         return max(self.listening_at[name] for name in names)
 
     def _all_listen(self, names: list[str]) -> bool:
-        """Return whether all listen; a node is up from the first time that its port is seen to be bound."""
+        """Return whether all nodes are listening. A node counts as up once its port is seen to be bound."""
         bound = read_bound_ports(self._any_pid())
         at = time.monotonic()
         for name in names:
@@ -97,15 +97,15 @@ class ProductCluster:
         return next(node.pid for node in self.nodes.values() if not node.has_ended())
 
     def read_carried(self) -> Carried:
-        """Return what the cluster's network has carried; it is the cluster's alone only where that is private."""
+        """Return the network's traffic counters. They include unrelated traffic unless the network is private."""
         return read_carried(self._any_pid())
 
     def kill(self, name: str) -> float:
-        """Kill -9; return the time just before."""
+        """Send SIGKILL, and return the time just before sending it."""
         return self._end(name, signal.SIGKILL)
 
     def leave(self, name: str) -> float:
-        """Send the signal upon which a node leaves gracefully; return the time just before."""
+        """Signal a node to leave gracefully, and return the time just before the signal."""
         return self._end(name, self.product.leave_signal)
 
     def _end(self, name: str, number: signal.Signals) -> float:
@@ -114,14 +114,14 @@ class ProductCluster:
         return self.nodes[name].end(number)
 
     def restart(self, name: str) -> tuple[float, float]:
-        """Start a killed node again as it was; return the times of its exec and of its listening. Raises as `start`."""
+        """Restart a killed node. Return when it was launched and when it began listening. Raises as `start`."""
         self.log_reader.remove(self.nodes[name])
         self.nodes[name].close()
         listening_at = self.start_nodes([name])
         return self.nodes[name].started_at, listening_at
 
     def close(self) -> None:
-        """Kill all."""
+        """Kill all nodes."""
         for node in self.nodes.values():
             if not node.has_ended():
                 node.end(signal.SIGKILL)  # all at once, so that no node has time to detect the others' failures
@@ -132,7 +132,7 @@ class ProductCluster:
 
 @contextmanager
 def open_cluster(product: Product, node_count: int, *, is_encrypted: bool = True) -> Iterator[ProductCluster]:
-    """Make a cluster whose nodes are still to be started; nothing of it is left when the block ends."""
+    """Create a cluster without starting its nodes, and clean it up when the block ends."""
     key = os.urandom(KEY_SIZE) if is_encrypted else b""
     with TemporaryDirectory(prefix="compare-") as folder, open_network() as network:
         product.prepare(Path(folder), key)

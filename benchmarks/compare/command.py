@@ -32,14 +32,14 @@ EVENTS_NODES = (10,)
 REPETITIONS = 3
 COUNT = click.IntRange(1, 1_000)
 INTERRUPTED = 130
-"""The exit code of a program that Ctrl-C ended."""
+"""The exit code after Ctrl-C."""
 
 
 def read_peers(text: str) -> list[Product]:
-    """Read names of products, parted by commas.
+    """Parse comma-separated product names.
 
     Raises:
-        click.BadParameter: one is unknown.
+        click.BadParameter: a name is unknown.
     """
     names = [name.strip() for name in text.split(",") if name.strip()]
     unknown = [name for name in names if name not in PEERS]

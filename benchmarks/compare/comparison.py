@@ -1,4 +1,4 @@
-"""One run: the machine, the products, and all that was measured so far."""
+"""The state of one comparison: the machine, the products and the results so far."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
@@ -16,7 +16,7 @@ from shoal.simulations.processes.private_network import why_no_network
 
 
 class Comparison:
-    """The results of a run; they can be shown after each turn."""
+    """The results of a run, which can be displayed after each cluster finishes."""
 
     def __init__(
         self,
@@ -26,17 +26,17 @@ class Comparison:
         selection: ComparisonOptions,
         scale: ComparisonScale,
     ) -> None:
-        """Begin; `absent` has a sentence for each peer that is not installed, on how to get it."""
+        """Start with no results. `absent` has installation advice for each missing product."""
         self.machine = this_machine()
         self.command = command
         self.product_names = [product.name for product in products]
         self.versions = {product.name: product.version() for product in products}
         self.absent = absent
         self.summary = ComparisonSummary(self.product_names)
-        self.notes = [f"{reason} It is left out." for reason in absent.values()]
-        """What a reader has to know, one sentence or two each."""
+        self.notes = [f"{reason} Skipping it." for reason in absent.values()]
+        """Short caveats to display with the results."""
         if reason := why_no_network():
-            self.notes.append(f"No packets and bytes: {reason}, and here they cannot be separated from others'.")
+            self.notes.append(f"Packets and bytes are not counted: {reason}, so other traffic would be included.")
         self.is_complete = False
         self._selection = selection
         self._scale = scale
@@ -44,13 +44,13 @@ class Comparison:
         self._turns: list[dict[str, Any]] = []
 
     def introduction(self) -> Iterator[str]:
-        """Return the machine, the products, and what is left out."""
+        """Describe the machine, the products, and anything that is skipped."""
         yield self.machine.as_line()
         yield "; ".join(f"{name} {version}" for name, version in self.versions.items())
         yield from self.notes
 
     def carry_out(self, plan: Sequence[ProductTurn], out: TextIO) -> None:
-        """Run all turns, and print the readings of each; one whose cluster breaks has none, and a note instead."""
+        """Run each cluster and print its readings. A cluster that fails produces a note instead."""
         self._planned_count = len(plan)
         for number, turn in enumerate(plan, 1):
             try:

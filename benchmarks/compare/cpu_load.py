@@ -1,4 +1,4 @@
-"""False alarms of a settled cluster while another process keeps every core busy."""
+"""Count a settled cluster's false alarms while other processes keep every core busy."""
 
 import sys
 import time
@@ -21,7 +21,7 @@ def run_under_load(
     """Count a cluster's false alarms while one process spins on each core.
 
     Raises:
-        ClusterBroke: one of its nodes ended by itself, or never listened.
+        ClusterBroke: a node exited unexpectedly or never started listening.
     """
     with open_cluster(product, node_count) as cluster:
         lifecycle = Lifecycle(cluster, scale, report)

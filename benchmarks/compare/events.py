@@ -1,15 +1,15 @@
-"""What the nodes of one cluster log about each other, in the same terms for every product."""
+"""A product-neutral record of the membership events that a cluster's nodes log."""
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from enum import Enum
 
 EPISODE_GAP_S = 10.0
-"""Alarms about one node with less between them are one: products differ in how many of their nodes log it."""
+"""Alarms about one node within this interval count once, because products differ in how many nodes log them."""
 
 
 class ObservedStatus(Enum):
-    """A node's status in another's log; a product may have more of them, which are ignored."""
+    """A node's status as logged by another node. Product-specific statuses are ignored."""
 
     ALIVE = "alive"
     SUSPECT = "suspect"
@@ -26,7 +26,7 @@ class Observation:
 
     status: ObservedStatus
     subject: str
-    """The name of the node that has it."""
+    """The name of the node whose status changed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class EventHistory:
         """Suspicions and failures of nodes that were up."""
 
     def add(self, at: float, observer: str, observation: Observation) -> None:
-        """Add an observation; what a node logs about itself is ignored."""
+        """Add an observation, unless it is about the observer itself."""
         if observation.subject == observer:
             return
         logged = LoggedObservation(at, observer, observation.status, observation.subject)
@@ -67,11 +67,11 @@ class EventHistory:
             self.false_alarms.append(logged)
 
     def mark_up(self, name: str) -> None:
-        """Count alarms about a node as false from now on: it listens."""
+        """Record that a node is listening, so that further alarms about it are false."""
         self._up.add(name)
 
     def mark_down(self, name: str) -> None:
-        """Count alarms about a node as right from now on, and forget its list: it was killed, or leaves."""
+        """Record that a node was killed or is leaving, so that alarms about it are correct. Clears its view."""
         self._up.discard(name)
         self._alive.pop(name, None)
 
@@ -81,11 +81,11 @@ class EventHistory:
         return all(name in alive for name in names if name != observer)
 
     def all_list(self, observers: Iterable[str], names: Collection[str]) -> bool:
-        """Return whether each of some nodes lists all of some."""
+        """Return whether every given observer lists every given member."""
         return all(self.lists(observer, names) for observer in observers)
 
     def first_times(self, status: ObservedStatus, subject: str, since: float) -> dict[str, float]:
-        """Return when each observer first logged a status of a subject, from a time on."""
+        """Return when each observer first logged a subject's status, ignoring entries before a given time."""
         times: dict[str, float] = {}
         for logged in self._logged:
             if logged.at >= since and logged.status is status and logged.subject == subject:

@@ -1,4 +1,4 @@
-"""What is done to one cluster, and what is measured: start, rest, kill -9, restart, leave."""
+"""The measured stages of a cluster's life: start, idle, kill -9, restart and leave."""
 
 import time
 from collections.abc import Callable, Collection, Iterator
@@ -19,22 +19,22 @@ from shoal.client.token_file import find_token
 from shoal.node.transport.tcp import KEEPALIVE_S
 
 Report = Callable[[str], None]
-"""Prints what is being done."""
+"""A callback that reports progress."""
 STAGES = ("start", "idle", "plain", "kill", "restart", "leave")
-"""What can be chosen; `plain` is a start and an idle window of a cluster without encryption."""
+"""The selectable stages. `plain` starts an unencrypted cluster and measures it while idle."""
 READS = ("/v1/cluster/members", "/v1/agent/members", "/v1/agent/health", "/v1/agent/self", "/metrics")
-"""What a node with HTTP serves, along with one tag change, before its memory is measured."""
+"""The requests that an HTTP node serves, along with one tag change, before its memory is measured."""
 
 
 @dataclass(frozen=True, slots=True)
 class ComparisonScale:
-    """Seconds, and counts of nodes."""
+    """The durations, in seconds, and sizes of a comparison."""
 
     settle_s: float = 12.0
-    """From the end of a start to what follows: retransmissions have ended."""
+    """The pause after startup, which lets retransmissions finish."""
     rest_s: float = 60.0
-    """The same before an idle window. memberlist's first push-pulls come 30 to 60 s after a node's start, so a window
-    that opens sooner sees none and counts 60 B/s too few."""
+    """The pause before an idle window. memberlist's first push-pulls come 30 to 60 s after startup, so an earlier
+    window would miss them and undercount by 60 B/s."""
     idle_s: float = 30.0
     """One period of Serf's push-pulls (below 32 nodes), so that each node does one in it."""
     watch_s: float = float(KEEPALIVE_S)
@@ -43,11 +43,11 @@ class ComparisonScale:
     """Between a restart and the leave that follows, and before the first user event."""
     hog_nodes: int = 20
     slice_s: float = 60.0
-    """A product's turn under load."""
+    """How long each product runs under load at a time."""
     complete_s: float = 5.0
     """A start that takes longer is late."""
     start_max_s: float = 30.0
-    """Beyond `complete_s`; a start that takes longer still is stuck, and counts as that long."""
+    """The additional wait after `complete_s`. A start that exceeds it is stuck, and is recorded as the timeout."""
     detect_max_s: float = 60.0
     return_max_s: float = 30.0
     leave_max_s: float = 30.0
@@ -60,7 +60,7 @@ class ComparisonScale:
 
     @classmethod
     def tiny(cls) -> Self:
-        """Return what shows that it runs; the figures mean nothing. A node may sleep for 2 s between two probes."""
+        """Return the sizes for a smoke test. They allow for a node sleeping 2 s between probes."""
         return cls(
             settle_s=1.0,
             rest_s=1.0,
@@ -76,7 +76,7 @@ class ComparisonScale:
         )
 
     def with_idle(self, rest_s: float | None, idle_s: float | None) -> "ComparisonScale":
-        """Return the same with another rest and another idle window, where they are given."""
+        """Return a copy with the settling time and idle window overridden, if given."""
         return replace(
             self,
             rest_s=self.rest_s if rest_s is None else rest_s,
@@ -90,9 +90,9 @@ class LifecycleResult:
     """The readings of one cluster."""
 
     readings: dict[str, float] = field(default_factory=dict)
-    """By the key that `row` knows, in its unit."""
+    """Uses the keys and units defined in `row`."""
     notes: list[str] = field(default_factory=list)
-    """What took longer than its limit, one sentence each."""
+    """One message for each timeout."""
 
 
 class Lifecycle:
@@ -105,7 +105,7 @@ class Lifecycle:
         self.result = LifecycleResult()
 
     def start(self) -> None:
-        """Start all; measure from the last one that listens until each lists all others."""
+        """Start all nodes, and time convergence from when the last one listens."""
         cluster, scale = self._cluster, self._scale
         self._report(f"starting {len(cluster.names)}")
         last_at = cluster.start()
@@ -123,10 +123,12 @@ class Lifecycle:
         }
         if not is_complete:
             blind = [name for name in cluster.names if not cluster.events.lists(name, cluster.names)]
-            self._note(f"{limit_s:g} s after the last one listened {len(blind)} did not list all: {', '.join(blind)}")
+            self._note(
+                f"{len(blind)} nodes had incomplete member lists {limit_s:g} s after startup: {', '.join(blind)}"
+            )
 
     def settle(self, duration_s: float) -> None:
-        """Wait until the traffic of the start has ended."""
+        """Wait for the startup traffic to subside."""
         self._report(f"settling for {duration_s:g} s")
         self._cluster.log_reader.read_for(duration_s)
 
@@ -146,7 +148,7 @@ class Lifecycle:
                 raise ClusterBroke(f"a request to {name} failed: {error}") from None
 
     def idle(self) -> None:
-        """Measure it while nothing happens: CPU, context switches, memory, packets."""
+        """Measure the idle cluster's CPU, context switches, memory and packets."""
         self._report(f"idle for {self._scale.idle_s:g} s")
         with self.measuring_idle():
             self._cluster.log_reader.read_for(self._scale.idle_s)
@@ -179,7 +181,7 @@ class Lifecycle:
             self.result.readings["bytes"] = (carried_since.byte_count - carried.byte_count) / node_s
 
     def _split(self, key: str, values: dict[str, float]) -> Iterator[tuple[str, float]]:
-        """Return the mean over all nodes, and over those with and without HTTP where there are both."""
+        """Return the mean over all nodes and, in a mixed cluster, the means with and without HTTP."""
         yield key, mean(values.values())
         with_http = [value for name, value in values.items() if self._cluster.has_http(name)]
         if with_http:
@@ -187,7 +189,7 @@ class Lifecycle:
             yield f"{key}_off", mean(value for name, value in values.items() if not self._cluster.has_http(name))
 
     def kill(self, name: str) -> None:
-        """Kill -9; measure until the first suspicion, the first failure and the last observer's."""
+        """Kill a node, and time the first suspicion and the first and last failure verdicts."""
         cluster, events = self._cluster, self._cluster.events
         self._report(f"kill -9 of {name}")
         killed_at = cluster.kill(name)
@@ -205,13 +207,13 @@ class Lifecycle:
             self.result.readings |= {"kill_suspect": suspected_s, "kill_agree": agreed_s}
 
     def restart(self, name: str) -> None:
-        """Start the killed node again; measure until all others list it."""
+        """Restart the killed node, and measure the time until all others list it."""
         cluster, limit_s = self._cluster, self._scale.return_max_s
         self._report(f"restart of {name}")
         others = cluster.up
         started_at, listening_at = cluster.restart(name)
         if not cluster.log_reader.read_until(lambda: cluster.events.all_list(others, [name]), limit_s):
-            self._note(f"not within {limit_s:g} s after its restart: all list {name}")
+            self._note(f"not every node listed {name} within {limit_s:g} s of its restart")
         times = cluster.events.first_times(ObservedStatus.ALIVE, name, started_at)
         seen_at = max(times.values()) if len(times) == len(others) else time.monotonic()
         self.result.readings |= {"restart": max(0.0, seen_at - listening_at), "restart_exec": seen_at - started_at}
@@ -235,7 +237,7 @@ class Lifecycle:
         )
 
     def finish(self) -> None:
-        """Count the false alarms of the whole life."""
+        """Count the false alarms over all stages."""
         self.result.readings |= {
             "false_suspect": float(self._cluster.events.count_false(ObservedStatus.SUSPECT)),
             "false_failed": float(self._cluster.events.count_false(ObservedStatus.FAILED)),
@@ -259,10 +261,10 @@ class Lifecycle:
 def run_lifecycle(
     product: Product, node_count: int, stages: Collection[str], scale: ComparisonScale, rng: Random, report: Report
 ) -> LifecycleResult:
-    """Run a cluster through the stages chosen, and through those that they need before them.
+    """Run a cluster through the selected stages and their prerequisites.
 
     Raises:
-        ClusterBroke: one of its nodes ended by itself, or never listened.
+        ClusterBroke: a node exited unexpectedly or never started listening.
     """
     victim, leaver = (f"n{number}" for number in rng.sample(range(2, node_count + 1), 2))
     with open_cluster(product, node_count) as cluster:
@@ -297,7 +299,7 @@ def run_plain(product: Product, node_count: int, scale: ComparisonScale, report:
 
 
 def run_start(product: Product, node_count: int, scale: ComparisonScale, report: Report) -> LifecycleResult:
-    """Only start a cluster. Raises as `run_lifecycle`."""
+    """Measure only the startup of a cluster. Raises as `run_lifecycle`."""
     with open_cluster(product, node_count) as cluster:
         lifecycle = Lifecycle(cluster, scale, report)
         lifecycle.start()

@@ -1,4 +1,4 @@
-"""The one loop in which the output of all nodes of a cluster is read and time-stamped, the same for every product."""
+"""Read and timestamp the output of all nodes in one selector loop, in the same way for every product."""
 
 import selectors
 import socket
@@ -9,15 +9,15 @@ from shoal.benchmarks.compare.events import EventHistory, Observation
 from shoal.benchmarks.compare.products.node_process import NodeProcess
 
 POLL_S = 0.25
-"""How long the loop sleeps at most while nothing is logged."""
+"""The longest that the loop sleeps while there is no output."""
 
 
 class ClusterBroke(Exception):
-    """A node ended by itself, never listened or rejected a request; the text is one sentence."""
+    """A node exited unexpectedly, never started listening, or rejected a request."""
 
 
 class LogReader:
-    """Reads the pipes of the nodes that were added, while one of its methods runs."""
+    """Reads the output of the registered nodes during `read_until` and `read_for`."""
 
     def __init__(self, events: EventHistory, parse: Callable[[str], Observation | None]) -> None:
         self._events = events
@@ -25,11 +25,11 @@ class LogReader:
         self._selector = selectors.DefaultSelector()
 
     def add(self, node: NodeProcess) -> None:
-        """Read this node too, until it ends."""
+        """Read a node's output until it exits."""
         self._selector.register(node.fileno(), selectors.EVENT_READ, node)
 
     def remove(self, node: NodeProcess) -> None:
-        """Stop reading a node, if it is still read."""
+        """Stop reading a node's output, if it is still registered."""
         if node.fileno() in self._selector.get_map():
             self._selector.unregister(node.fileno())
 
@@ -45,10 +45,10 @@ class LogReader:
     def read_until(self, is_reached: Callable[[], bool], limit_s: float, poll_s: float = POLL_S) -> bool:
         """Read until a condition holds, or the time is up; return whether it holds.
 
-        The condition is checked after each bunch of lines, and every `poll_s` seconds.
+        The condition is checked after each batch of lines, and every `poll_s` seconds.
 
         Raises:
-            ClusterBroke: a node ended by itself.
+            ClusterBroke: a node exited unexpectedly.
         """
         end = time.monotonic() + limit_s
         while not is_reached():
@@ -59,7 +59,7 @@ class LogReader:
         return True
 
     def read_for(self, duration_s: float) -> None:
-        """Read for a time. Raises as `read_until`."""
+        """Read for a fixed duration. Raises as `read_until`."""
         self.read_until(lambda: False, duration_s)
 
     def close(self) -> None:
@@ -80,7 +80,7 @@ class LogReader:
                 self._selector.unregister(key.fd)
                 if not node.is_ending:
                     last = node.last_lines[-1].strip() if node.last_lines else "nothing"
-                    raise ClusterBroke(f"{node.name} ended by itself; its last output: {last[:300]}")
+                    raise ClusterBroke(f"{node.name} exited unexpectedly; its last output: {last[:300]}")
                 continue
             for line in lines:
                 observation = self._parse(line)

@@ -1,4 +1,4 @@
-"""The network of one cluster: private where that can be had, else free ports of this machine."""
+"""The network of one cluster: a private namespace if available, and otherwise free ports on this machine."""
 
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -18,24 +18,24 @@ class ClusterNetwork:
 
     @property
     def is_private(self) -> bool:
-        """Whether its loopback carries the cluster's packets alone."""
+        """Whether the loopback interface carries only this cluster's packets."""
         return self._network is not None
 
     def ports(self, number: int) -> tuple[int, int]:
-        """Return a node's ports, the same each time: gossip, and HTTP or RPC."""
+        """Return a node's gossip port and its HTTP or RPC port. They are stable across restarts."""
         if number not in self._ports:
             first = FIRST_PORT + 2 * number
             self._ports[number] = (first, first + 1) if self.is_private else (free_port(), free_port())
         return self._ports[number]
 
     def inside(self) -> AbstractContextManager[None]:
-        """Put the processes that are started while the block lasts into this network."""
+        """Enter this network, so that processes started in the block inherit it."""
         return self._network.inside() if self._network is not None else nullcontext()
 
 
 @contextmanager
 def open_network() -> Iterator[ClusterNetwork]:
-    """Make the network of one cluster."""
+    """Create the network for one cluster."""
     if why_no_network():
         yield ClusterNetwork(None)
         return

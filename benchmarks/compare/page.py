@@ -1,4 +1,4 @@
-"""The page: one HTML file with the tables, and where matplotlib is installed a plot for each figure."""
+"""The HTML report: tables, and a plot of each figure if matplotlib is installed."""
 
 from shoal.benchmarks.compare.comparison import Comparison
 from shoal.benchmarks.compare.plot import draw_line
@@ -10,11 +10,11 @@ from shoal.simulations.report.drawing import Plot, open_drawing
 
 
 def compose_page(comparison: Comparison) -> str:
-    """Compose the page's text."""
+    """Return the report's HTML."""
     machine, summary = comparison.machine, comparison.summary
     return render_document(
         "benchmarks/compare/page.html",
-        title="Shoal beside its peers",
+        title="Shoal compared with other products",
         about={
             "machine": machine.hardware,
             "Python": machine.python,
@@ -38,7 +38,7 @@ def compose_page(comparison: Comparison) -> str:
 
 
 def _draw_plots(comparison: Comparison) -> dict[str, Plot] | None:
-    """Draw each figure that is not 0 for all, by its title; None without matplotlib."""
+    """Plot each figure that has a nonzero value, keyed by title. Return None without matplotlib."""
     by_row: dict[str, list[Line]] = {}
     for node_count in comparison.summary.node_counts:
         for line in comparison.summary.lines(node_count):

@@ -1,4 +1,4 @@
-"""The order of a run and the size of its parts: the products take turns, so that the machine's moods hit all alike."""
+"""Plan the order of a comparison. Products alternate, so that background load affects them equally."""
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
@@ -27,12 +27,12 @@ class ComparisonOptions:
     node_counts: Sequence[int]
     """At least 3 each: one is killed, another leaves, and the first stays."""
     stages: Collection[str]
-    """Of each cycle; none: no cycles."""
+    """The stages of each lifecycle. If empty, no lifecycle is run."""
     repetitions: int
     starts: int
-    """Of the largest cluster, besides."""
+    """Additional timed starts of the largest cluster."""
     hog_s: float
-    """Under load, besides; for each product."""
+    """Additional time under CPU load, per product."""
     seed: int
 
 
@@ -45,13 +45,13 @@ class ProductTurn:
     product: Product
     node_count: int
     number: int
-    """Of the repetition, from 1."""
+    """The repetition number, starting at 1."""
     duration_s: float = 0.0
-    """Of a hog's turn."""
+    """The duration of the CPU load, for `hog` only."""
 
     @property
     def title(self) -> str:
-        """Return its name for people."""
+        """The name shown in the output."""
         what = "" if self.kind == "cycle" else f" {self.kind}"
         return f"{self.product.name}{what}, N = {self.node_count}, no. {self.number}"
 
@@ -77,7 +77,7 @@ class ProductTurn:
 
 
 def make_plan(products: Sequence[Product], selection: ComparisonOptions, scale: ComparisonScale) -> list[ProductTurn]:
-    """Return the turns: each repetition has every size, each size every product, another one first each time."""
+    """Return the clusters to run. Each repetition covers every size and product, and rotates the product order."""
     return [*_cycles(products, selection), *_starts(products, selection), *_hogs(products, selection, scale)]
 
 

@@ -1,4 +1,4 @@
-"""One figure as a plot: for each size of cluster the products side by side."""
+"""Plot one figure as a bar chart of the products, grouped by cluster size."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -14,11 +14,11 @@ WIDTH, HEIGHT = 450, 220
 """In units of the SVG, about a pixel each."""
 COLOURS = (BLUE, AMBER, GREEN, GREY)
 HALF_GROUP = 0.36
-"""Of the distance between two sizes, what the products take to each side."""
+"""Half the width of a group of bars, relative to the distance between groups."""
 
 
 def draw_line(number: int, lines: Sequence[Line], products: Sequence[str]) -> Plot:
-    """Draw one row, `lines` having one for each size; `number` keeps the ids of the page's plots apart."""
+    """Plot one row from its line for each size. `number` keeps element IDs unique within the page."""
     drawing = new_figure(HEIGHT)
     drawing.set_size_inches(WIDTH / UNITS_PER_INCH, HEIGHT / UNITS_PER_INCH)
     axes: Axes = drawing.subplots()

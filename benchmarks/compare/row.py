@@ -1,4 +1,4 @@
-"""The figures of a comparison: their titles, and the aims for the ratio of Shoal's to a peer's."""
+"""The figures of a comparison: their titles, and Shoal's targets relative to the other products."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -11,30 +11,30 @@ class Row:
     """One figure. Smaller is better, except for percentages."""
 
     key: str
-    """Of the readings: the peers', and Shoal's too unless `ours` has another."""
+    """The key of the reading. `ours` can override it for Shoal."""
     title: str
     unit: str
     stage: str
-    """With which it is measured."""
+    """The stage that measures it."""
     ours: str = ""
     at_most: Mapping[str, float] = field(default_factory=lambda: NO_LIMITS)
-    """By peer: the ratio Shoal / peer that is aimed at."""
+    """The target ratio of Shoal's figure to each other product's."""
     limit: float | None = None
     """An absolute target for Shoal: a lower bound for a percentage, otherwise an upper bound."""
     node_counts: tuple[int, ...] = ()
-    """Where the aim holds; everywhere if there is none."""
+    """The cluster sizes that the target applies to. By default, it applies to all."""
     is_count: bool = False
-    """Added up over the run, without a median; compared as numbers, for a ratio to 0 means nothing."""
+    """Counts are summed over the run and compared directly, because a ratio to 0 is undefined."""
     is_to_be_none: bool = False
-    """Of a count: Shoal's is to be 0, and not more than the peer's."""
+    """Shoal's count must be 0, and no higher than the other product's."""
     is_to_be_no_more: bool = False
-    """Of a count: Shoal's is to be not more than the peer's."""
+    """Shoal's count must be no higher than the other product's."""
     is_guarded: bool = False
     """Its ratios vary little from run to run, so `check --comparison` compares them with the baseline."""
 
     @property
     def our_key(self) -> str:
-        """Under which readings of Shoal it is found."""
+        """The key of Shoal's reading."""
         return self.ours or self.key
 
     @property
@@ -52,9 +52,9 @@ def _against(serf: float, kinship: float) -> dict[str, float]:
 
 
 ROWS = (
-    Row("start", "simultaneous start: the last one listens to all see all", "s", "start", at_most=_against(1.5, 1.0),
+    Row("start", "simultaneous start: last node listening to convergence", "s", "start", at_most=_against(1.5, 1.0),
         node_counts=(20, 50)),
-    Row("start_exec", "simultaneous start: first exec to the last one listens", "s", "start"),
+    Row("start_exec", "simultaneous start: first exec to last node listening", "s", "start"),
     Row("start_late", "starts not complete after 5 s", "", "start", is_count=True, is_to_be_none=True),
     Row("start_stuck", "starts not complete after 35 s", "", "start", is_count=True, is_to_be_none=True),
     Row("cpu", "idle CPU per node", "ms/s", "idle", at_most=_against(0.4, 1.5), is_guarded=True),
@@ -76,22 +76,22 @@ ROWS = (
     Row("kill_last", "kill -9 to the last observer, our restart grace 0", "s", "no-grace", "no_grace_last",
         {"serf": 0.05}),
     Row("kill_agree", "kill -9: first suspicion to the last observer", "s", "kill", is_guarded=True),
-    Row("restart", "restart: it listens to alive everywhere", "s", "restart"),
+    Row("restart", "restart: listening to alive everywhere", "s", "restart"),
     Row("restart_exec", "restart: exec to alive everywhere", "s", "restart"),
     Row("leave_first", "graceful leave: signal to the first observer", "s", "leave"),
-    Row("leave_last", "graceful leave: signal to all", "s", "leave", at_most=_against(0.5, 1.0)),
-    Row("false_suspect", "suspicions of nodes that were up, whole cycle", "", "start", is_count=True),
-    Row("false_failed", "verdicts on nodes that were up, whole cycle", "", "start", is_count=True,
+    Row("leave_last", "graceful leave: signal to the last observer", "s", "leave", at_most=_against(0.5, 1.0)),
+    Row("false_suspect", "healthy nodes suspected, whole cycle", "", "start", is_count=True),
+    Row("false_failed", "healthy nodes declared failed, whole cycle", "", "start", is_count=True,
         is_to_be_no_more=True),
-    Row("starts", "starts alone: the last one listens to all see all", "s", "starts", at_most=_against(1.5, 1.0),
+    Row("starts", "start only: last node listening to convergence", "s", "starts", at_most=_against(1.5, 1.0),
         node_counts=(20, 50)),
-    Row("starts_late", "starts alone: not complete after 5 s", "", "starts", is_count=True, is_to_be_none=True),
-    Row("starts_stuck", "starts alone: not complete after 35 s", "", "starts", is_count=True, is_to_be_none=True),
-    Row("hog_s", "time under a CPU hog per core", "s", "hog", is_count=True),
-    Row("hog_suspect", "under the hogs: nodes suspected", "", "hog", is_count=True),
-    Row("hog_failed", "under the hogs: nodes held failed", "", "hog", is_count=True, is_to_be_none=True),
-    Row("hog_suspect_lines", "under the hogs: suspicions, each node that logs one", "", "hog", is_count=True),
-    Row("hog_failed_lines", "under the hogs: verdicts, each node's", "", "hog", is_count=True),
+    Row("starts_late", "start only: not complete after 5 s", "", "starts", is_count=True, is_to_be_none=True),
+    Row("starts_stuck", "start only: not complete after 35 s", "", "starts", is_count=True, is_to_be_none=True),
+    Row("hog_s", "time under CPU load", "s", "hog", is_count=True),
+    Row("hog_suspect", "under CPU load: nodes suspected", "", "hog", is_count=True),
+    Row("hog_failed", "under CPU load: nodes declared failed", "", "hog", is_count=True, is_to_be_none=True),
+    Row("hog_suspect_lines", "under CPU load: suspicions logged by all nodes", "", "hog", is_count=True),
+    Row("hog_failed_lines", "under CPU load: failures logged by all nodes", "", "hog", is_count=True),
     Row("watch_cpu", "idle CPU per node, with watch connections", "ms/s", "watch"),
     Row("no_watch_cpu", "idle CPU per node, without watch connections", "ms/s", "watch"),
     Row("watch_cpu_ratio", "idle CPU, with / without watch connections", "", "watch"),
@@ -111,4 +111,4 @@ EVENTS = "events"
 NO_GRACE, WATCH = "no-grace", "watch"
 """The stages that only Shoal runs, and only when `--only` names them."""
 STARTS, HOG = "starts", "hog"
-"""The stages that are asked for by options of their own."""
+"""The stages that have their own command-line options."""

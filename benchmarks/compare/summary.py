@@ -1,4 +1,4 @@
-"""All readings of a run, summed up: medians, spreads, ratios, and whether an aim is met."""
+"""Summarize a run's readings: medians, spreads, ratios, and whether each target is met."""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -18,9 +18,9 @@ class AimResult:
     ratio: float | None
     """Shoal / peer; None for counts and absolute targets, and where the peer's is 0."""
     aim: str
-    """Such as "<= 0.8"; empty without one."""
+    """The target, such as "<= 0.8", or empty if there is none."""
     is_met: bool | None
-    """None without an aim."""
+    """None if there is no target."""
 
     def as_json(self) -> dict[str, Any]:
         return {"ratio": self.ratio, "aim": self.aim, "is_met": self.is_met}
@@ -33,7 +33,7 @@ class Line:
     row: Row
     node_count: int
     figures: Mapping[str, Figure]
-    """By product, where it was measured. Of a count, the median is the sum."""
+    """Keyed by product. For a count, the median field holds the sum."""
     samples: Mapping[str, Sequence[float]]
     aims: Mapping[str, AimResult]
     """By peer."""
@@ -67,11 +67,11 @@ class ComparisonSummary:
 
     @property
     def node_counts(self) -> list[int]:
-        """The sizes of clusters there were, the smallest first."""
+        """The measured cluster sizes, in ascending order."""
         return sorted({node_count for _, node_count in self._samples})
 
     def lines(self, node_count: int) -> list[Line]:
-        """Return the rows of which something was measured, in their order."""
+        """Return the rows that have measurements, in display order."""
         return [line for row in ROWS if (line := self._line(row, node_count)).figures]
 
     def _line(self, row: Row, node_count: int) -> Line:

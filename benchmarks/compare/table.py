@@ -1,4 +1,4 @@
-"""A run as text: a line for each turn, and the tables at the end."""
+"""Format a comparison as text: one line per cluster, then the summary tables."""
 
 from collections.abc import Mapping, Sequence
 
@@ -19,17 +19,17 @@ BRIEF = (
     ("steady_delivered", "steady {:g} %"), ("steady_p99", "p99 {:.3f} s"),
     ("burst_delivered", "burst {:g} %"), ("burst_ordered", "{:g} % in order"), ("burst_time", "in {:.1f} s"),
 )  # fmt: skip
-"""The readings that are printed as soon as a turn has ended."""
+"""The readings that are printed as soon as a cluster finishes."""
 
 
 def format_turn(title: str, readings: Mapping[str, float], notes: Sequence[str]) -> str:
-    """Format the readings of one turn in a line, and its notes in one more each."""
+    """Format a cluster's readings on one line, followed by one line per note."""
     parts = [pattern.format(readings[key]) for key, pattern in BRIEF if key in readings]
     return "\n".join([f"{title}: {', '.join(parts) or 'nothing'}", *(f"    {note}" for note in notes)])
 
 
 def format_table(node_count: int, lines: Sequence[Line], products: Sequence[str]) -> str:
-    """Lay out all rows for one size of cluster."""
+    """Format the table for one cluster size."""
     head = [f"N = {node_count}", ""]
     for product in products:
         head += [product] if product == OURS else [product, "ratio, target"]
@@ -50,7 +50,7 @@ def _cells(line: Line, products: Sequence[str]) -> list[str]:
 
 
 def format_figure(one: Figure | None, *, is_count: bool) -> str:
-    """Write a median and its spread; of a count, the sum and of how many."""
+    """Format a median and its spread, or a count's sum and number of samples."""
     if one is None:
         return "-"
     if is_count:
@@ -60,7 +60,7 @@ def format_figure(one: Figure | None, *, is_count: bool) -> str:
 
 
 def format_aim(aim: AimResult | None) -> str:
-    """Write a ratio, its aim, and whether it is met."""
+    """Format a ratio, its target, and whether the target is met."""
     if aim is None:
         return "-"
     ratio = "" if aim.ratio is None else format_number(aim.ratio)
@@ -70,7 +70,7 @@ def format_aim(aim: AimResult | None) -> str:
 
 
 def format_number(value: float) -> str:
-    """Write a number with three digits that matter."""
+    """Format a number with three significant digits."""
     if value == 0:
         return "0"
     return f"{value:.3g}" if abs(value) < 100 else f"{value:,.0f}"

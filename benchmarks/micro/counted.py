@@ -2,8 +2,8 @@
 
     python -m benchmarks.micro.counted CALLS_MAX LABEL...
 
-For each kernel it makes twice so many calls to warm up, then N, then 2 N, and marks the ends of both by a system
-call that nothing else here makes: valgrind begins a new count there.
+For each kernel, it warms up and then makes batches of N and 2N calls. It marks the batch boundaries with an otherwise
+unused system call, at which valgrind starts a new count.
 """
 
 import os
@@ -15,11 +15,11 @@ from shoal.benchmarks.micro.kernel_list import BY_LABEL
 MARK = "getsid"
 """The C function that ends a count."""
 PARTS = 3
-"""Counts that each kernel adds: what came before, N calls, 2 N calls."""
+"""Counts produced per kernel: the setup, N calls, and 2N calls."""
 
 
 def main(calls_max: int, labels: list[str]) -> None:
-    """Work."""
+    """Run the kernels named on the command line."""
     for label in labels:
         kernel = BY_LABEL[label]
         count = min(kernel.count, calls_max)

@@ -1,6 +1,6 @@
-"""Somebody who holds the cluster key, and sends a node as much at once as an input may bring.
+"""A malicious member that has the cluster key and sends a node the largest inputs allowed.
 
-All of it is real bytes: reading them, checking their signatures and the engine's answer are one turn of the node.
+The inputs are real bytes. Decoding, signature checks and the engine's response all happen in one loop iteration.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -27,21 +27,21 @@ from shoal.protocol.wire.sync import CLAIMS_MAX, CLAIMS_SIZE_MAX
 
 NO_DIGEST = bytes(16)
 ROOT = SyncRoot(NO_DIGEST, NO_DIGEST)
-"""Of a view and a keyring that nobody has."""
+"""A hash that matches no real view or keyring."""
 
 Turn = Callable[[], list[Effect]]
 
 
 @dataclass(slots=True)
 class Insider:
-    """A node that knows members and a fact of each, and one of them that means it no good."""
+    """A node that knows many members and one fact from each. One of the members is malicious."""
 
     keyring: Keyring
     authors: list[Author]
     side: SyncSide = field(init=False)
     strangers: Iterator[int] = field(init=False)
     stream: int = 0
-    """Which it opened last."""
+    """The most recently opened stream."""
 
     def __post_init__(self) -> None:
         self.side = make_side(self.keyring, self.authors[0])
@@ -52,15 +52,15 @@ class Insider:
 
     @property
     def peer(self) -> Author:
-        """Who sends all."""
+        """The member that sends every input."""
         return self.authors[1]
 
     def stranger(self) -> Author:
-        """Make an identity that the node has not met."""
+        """Create an identity that the node does not know."""
         return make_author(self.keyring, next(self.strangers))
 
     def receive_datagram(self, messages: Iterable[Message] = (), claims: Iterable[Claim] = ()) -> Turn:
-        """Handle a datagram with as much in it as fits."""
+        """Handle a datagram filled to capacity."""
         packet = Packet()
         for message in messages:
             wider = Packet((*packet.messages, message))
@@ -81,7 +81,7 @@ class Insider:
         return turn
 
     def read(self, message: StreamMessage, *before: StreamMessage) -> Turn:
-        """Handle a message of a sync that the peer opened, behind others."""
+        """Handle a message on a sync that the peer opened, after any preceding messages."""
         engine = self.side.engine
         self.stream = stream = engine.new_stream()
         engine.handle_stream_opened(0.0, stream, self.peer.id, Purpose.SYNC)
@@ -97,7 +97,7 @@ class Insider:
         return turn
 
     def sync(self, claims: Iterable[Claim]) -> Turn:
-        """Handle a sync's message with as many claims as one can have."""
+        """Handle a sync message with the maximum number of claims."""
         part: list[Claim] = []
         room = CLAIMS_SIZE_MAX
         for claim in claims:
@@ -110,29 +110,29 @@ class Insider:
     # --- what is claimed ------------------------------------------------------------------------
 
     def newcomers(self) -> Iterator[Claim]:
-        """Yield members without end."""
+        """Yield an endless sequence of new members."""
         while True:
             yield self.stranger().claim()
 
     def accusations(self) -> Iterator[Claim]:
-        """Accuse all, each member in the name of each: what one who has as many identities can sign."""
+        """Yield an accusation of every member by every member, as a Sybil attacker could."""
         for accuser in self.authors[1:]:
             for subject in self.authors[2:]:
                 if subject is not accuser:
                     yield Claim(accuser.accuse(subject.id))
 
     def revocations(self) -> Iterator[Claim]:
-        """Revoke identities that are on no list."""
+        """Yield revocations of unknown identities."""
         while True:
             yield Claim(self.revoke(self.stranger()))
 
     def facts(self) -> Iterator[Claim]:
-        """Yield the smallest facts, in the peer's name."""
+        """Yield minimal facts signed by the peer."""
         for number in count(1):
             yield Claim(self.sign(encode_fact(self.peer.id, b"%d" % number, NOW_MS, b"x")))
 
     def fill(self, owner_count: int = FACTS_TOTAL_MAX // FACTS_MAX) -> list[Author]:
-        """Fill the room for facts under some identities, and return these."""
+        """Fill the fact store to capacity, and return the identities that own the facts."""
         owners = self.authors[2 : 2 + owner_count]
         for owner in owners:
             for number in range(FACTS_TOTAL_MAX // owner_count):
@@ -141,7 +141,7 @@ class Insider:
         return owners
 
     def ends(self, *, by_watermark: bool, owner_count: int = FACTS_TOTAL_MAX // FACTS_MAX) -> Iterator[Claim]:
-        """Fill the room for facts, then end all at once, by watermarks or by putting their owners out."""
+        """Fill the fact store, then delete all facts at once with watermarks or by revoking their owners."""
         for owner in self.fill(owner_count):
             body = encode_fact(owner.id, WATERMARK_KEY, NOW_MS + 1, b"")
             yield Claim(read_as(Fact, owner.signer.sign(body) + body) if by_watermark else self.revoke(owner))

@@ -1,9 +1,9 @@
-"""Instructions per call of a kernel, which do not depend on who else uses the machine.
+"""Count the instructions per call of a kernel, which are unaffected by other load on the machine.
 
-Counted by valgrind's callgrind, not by perf: virtual machines seldom have the processor's counters (`perf stat -e
-instructions:u` says `<not supported>`), and valgrind needs neither them nor a privilege. Its counts of two
-runs agree within 1 %, seldom 3 %. One process makes N calls of a kernel and then 2 N, and the difference is
-what counts, so neither start nor preparation is in it. Hashes and keys are those of a seed.
+This uses valgrind's callgrind rather than perf. Virtual machines rarely expose hardware counters (`perf stat -e
+instructions:u` says `<not supported>`), and valgrind needs neither counters nor privileges. Two runs usually agree
+within 1%, and occasionally 3%. One process makes N calls and then 2N, and taking the difference cancels the setup cost.
+Hashes and keys are seeded.
 """
 
 import os
@@ -20,16 +20,16 @@ from shoal.benchmarks.micro.kernel import Kernel
 
 TOOL = "valgrind"
 COUNT_MAX_S = 900.0
-"""Callgrind makes Python some fifty times slower; all kernels take under a minute."""
+"""Callgrind slows Python about fiftyfold. All kernels together take under a minute."""
 CALLS_MAX = 100_000
 TINY_CALLS = 2
 KEPT_VARIABLES = ("PATH", "LD_LIBRARY_PATH")
-"""Of the environment, which lies on the stack: its size moves addresses, and hashes of objects with them."""
+"""The environment is kept minimal: it lives on the stack, so its size shifts addresses and object hashes."""
 _TOTAL = re.compile(r"^totals: (\d+)$", re.MULTILINE)
 
 
 class CountFailed(Exception):
-    """Instructions cannot be counted here; the message is one sentence."""
+    """Instructions cannot be counted on this machine. The message is a single line."""
 
 
 def is_countable() -> bool:
@@ -38,7 +38,7 @@ def is_countable() -> bool:
 
 
 def count_instructions(kernels: Sequence[Kernel], calls_max: int = CALLS_MAX) -> dict[str, float]:
-    """Return the instructions of one call, by the kernels' labels.
+    """Return the instructions per call, by kernel label.
 
     Raises:
         CountFailed: the tool is missing, or its run failed.
@@ -48,7 +48,7 @@ def count_instructions(kernels: Sequence[Kernel], calls_max: int = CALLS_MAX) ->
     with TemporaryDirectory(prefix="shoal-") as directory:
         out = Path(directory) / "out"
         _run_counted(out, [str(calls_max), *(kernel.label for kernel in kernels)])
-        # what came before the first mark is .1; the file without a number is what came after the last
+        # File .1 covers everything before the first mark, and the unnumbered file everything after the last.
         totals = [_read_total(out.with_suffix(f".{part}")) for part in range(1, PARTS * len(kernels) + 1)]
     counts = {}
     for index, kernel in enumerate(kernels):
@@ -66,16 +66,16 @@ def _run_counted(out: Path, arguments: list[str]) -> None:
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=COUNT_MAX_S, env=environ)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise CountFailed(f"{TOOL} gave no count: {error}.") from error
+        raise CountFailed(f"{TOOL} failed to count instructions: {error}.") from error
     if done.returncode != 0:
-        raise CountFailed(f"{TOOL} ended with {done.returncode}: {done.stderr[-500:].strip()}")
+        raise CountFailed(f"{TOOL} exited with {done.returncode}: {done.stderr[-500:].strip()}")
 
 
 def _read_total(part: Path) -> int:
     try:
         found = _TOTAL.search(part.read_text())
     except OSError as error:
-        raise CountFailed(f"{TOOL} wrote no {part.name}: it does not see the calls of {MARK}.") from error
+        raise CountFailed(f"{TOOL} did not write {part.name}: it did not detect the calls to {MARK}.") from error
     if found is None:
         raise CountFailed(f"{TOOL} wrote no total into {part.name}.")
     return int(found[1])

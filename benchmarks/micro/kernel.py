@@ -1,6 +1,6 @@
 """A kernel: a small piece of the node's work that is repeated exactly, for counting instructions or CPU time.
 
-Everything a kernel works on is made of a seed, so that two processes do the same work to the instruction.
+All inputs are generated from a seed, so every process executes the same instructions.
 """
 
 import gc
@@ -20,26 +20,26 @@ SEED = 20_260
 
 Call = Callable[[], object]
 Calls = Callable[[int], list[Call]]
-"""Returns so many calls, each to be made once and in order; making them is not part of the work."""
+"""Builds the given number of calls, to be made once each and in order. Building them is not measured."""
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
 class Kernel:
-    """One piece of work, with what it needs."""
+    """A workload and its setup."""
 
     name: str
     subject: str
     """The subject of `micro` that it belongs to."""
     prepare: Callable[[], Calls]
-    """Makes what is worked on; as costly as it likes."""
+    """Builds the inputs. Its cost is not measured."""
     count: int = 64
-    """Calls that are measured at once: about a millisecond of them."""
+    """Calls per measured batch, which should take about a millisecond."""
 
     @property
     def label(self) -> str:
-        """Subject and name: what a baseline calls it."""
+        """The subject and name, used as the key in a baseline."""
         return f"{self.subject}: {self.name}"
 
 
@@ -49,19 +49,19 @@ def again(call: Call) -> Calls:
 
 
 def each(make: Callable[[], T], call: Callable[[T], object]) -> Calls:
-    """Call with something fresh each time."""
+    """Pass a fresh input to each call."""
     return lambda count: [partial(call, make()) for _ in range(count)]
 
 
 def seeded_authors(count: int) -> tuple[Keyring, list[Author]]:
-    """Make a cluster and its members, the same in every process."""
+    """Create a cluster and its members deterministically."""
     entropy = Random(SEED).randbytes
     keyring = make_keyring(entropy)
     return keyring, make_authors(keyring, count, entropy)
 
 
 def make_calls(calls: list[Call]) -> None:
-    """Make them all, in order, the garbage collector kept out."""
+    """Make the calls in order, with the garbage collector disabled."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:

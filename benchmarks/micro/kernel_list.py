@@ -1,4 +1,4 @@
-"""Every kernel, the reference first: what a baseline holds, and what has its instructions counted."""
+"""The list of kernels whose costs are stored in a baseline, starting with the reference."""
 
 import hashlib
 import struct
@@ -25,14 +25,14 @@ from shoal.protocol.wire.message import Claim, Packet, Ping
 from shoal.protocol.wire.packet import decode_packet, encode_packet
 
 TEXT_SIZE = 200
-"""Bytes: a record."""
+"""The size of a member record, in bytes."""
 ROOM = 1_300
 SLOW_COUNT = 3
 REFERENCE_ROUNDS = 100
 
 
 def _reference() -> Calls:
-    """Run what no change of this project can make slower: dicts, tuples and bytes in Python, and libsodium."""
+    """Run a workload that is independent of Shoal's code: Python dicts, tuples and bytes, and libsodium."""
     public_key, secret_key = crypto_sign_seed_keypair(bytes(32))
     text = bytes(TEXT_SIZE)
 
@@ -137,7 +137,7 @@ def _fill(broadcast_count: int) -> Calls:
 
 
 def _sync(differences: int) -> Calls:
-    """Sync two lists; where differences are wanted, both sides first receive half of them, from their authors."""
+    """Sync two member lists. Each side first receives half of any requested differences."""
     keyring, authors = seeded_authors(TARGET_MEMBERS)
     claims = [author.claim() for author in authors]
     one, other = sides = (make_side(keyring, authors[0]), make_side(keyring, authors[1]))
@@ -179,6 +179,6 @@ KERNELS = (
     Kernel("1,000 members, equal views", "sync", partial(_sync, 0), SLOW_COUNT),
     Kernel(f"1,000 members, {DIFFERENCE_COUNT} differences", "sync", partial(_sync, DIFFERENCE_COUNT), SLOW_COUNT),
 )
-"""A sync of 10,000 is left out: making two such lists takes a minute where instructions are counted."""
+"""A sync of 10,000 members is omitted, because building the two lists takes a minute under valgrind."""
 
 BY_LABEL = {kernel.label: kernel for kernel in KERNELS}

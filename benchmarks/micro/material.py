@@ -1,4 +1,4 @@
-"""What the subjects work on: real identities, one cluster, and signed statements."""
+"""Inputs for the microbenchmarks: real identities, a cluster, and signed statements."""
 
 import os
 from collections.abc import Callable
@@ -24,7 +24,7 @@ from shoal.protocol.wire.statement import (
 NOW_MS = 1_700_000_000_000
 INCARNATION = NOW_MS
 TAGS = {"dc": "dc1", "region": "global"}
-"""What every node's record has."""
+"""Included in every node's record."""
 
 Entropy = Callable[[int], bytes]
 
@@ -42,7 +42,7 @@ class Author:
 
     @property
     def id(self) -> MemberId:
-        """Whose statements these are."""
+        """The author's node ID."""
         return self.identity.id
 
     def record(self, incarnation: int = INCARNATION, *, has_left: bool = False) -> Record:
@@ -76,7 +76,7 @@ class Author:
 
 
 def make_keyring(entropy: Entropy = os.urandom) -> Keyring:
-    """Make a cluster."""
+    """Create the keyring of a new cluster."""
     return Keyring.generate(NOW_MS, entropy)
 
 
@@ -88,15 +88,15 @@ def make_author(keyring: Keyring, index: int, entropy: Entropy = os.urandom) -> 
 
 
 def make_authors(keyring: Keyring, count: int, entropy: Entropy = os.urandom) -> list[Author]:
-    """Make so many members."""
+    """Create the given number of members."""
     return [make_author(keyring, index, entropy) for index in range(count)]
 
 
 def read_as(kind: type[S], raw: bytes) -> S:
-    """Read a statement of one kind.
+    """Decode a statement of the expected type.
 
     Raises:
-        TypeError: it is of another.
+        TypeError: the statement has a different type.
     """
     statement = decode_statement(raw)
     if not isinstance(statement, kind):

@@ -1,4 +1,4 @@
-"""A member played by a benchmark: it sends sealed datagrams over a plain socket, and answers pings."""
+"""A stub member that sends sealed datagrams over a plain socket and acks pings."""
 
 import os
 import socket
@@ -16,7 +16,7 @@ from shoal.protocol.wire.statement import Record
 
 READ_SIZE = 2_048
 PING_NUMBER = 4_000_000_000
-"""Beyond what the node is likely to draw; it only has to come back."""
+"""Unlikely to collide with the node's own values. It only needs to be echoed back."""
 
 
 class PlayedMember:

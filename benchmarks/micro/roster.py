@@ -1,4 +1,4 @@
-"""An engine with a list of any size, outside any process: nothing is sent and no time passes."""
+"""A standalone engine with a member list of any size. Nothing is sent, and no time passes."""
 
 from collections.abc import Sequence
 from random import Random

@@ -1,7 +1,7 @@
-"""How much is measured, and how a call is timed.
+"""The size of a microbenchmark run, and functions for timing calls.
 
-Times are CPU seconds of the calling thread unless a subject says otherwise: on a machine that others
-use too they vary far less than time on the wall.
+Times are the calling thread's CPU time unless a subject says otherwise. On a shared machine, that varies far less than
+wall-clock time.
 """
 
 import gc
@@ -13,7 +13,7 @@ from typing import TypeVar
 from shoal.benchmarks.figure import Figure, figure
 
 EACH_COUNT = 16
-"""Calls per sample where each needs something made for it."""
+"""Calls per sample when each call needs a fresh input."""
 
 T = TypeVar("T")
 
@@ -25,35 +25,35 @@ class Scale:
     repetitions: int
     """Samples per figure; the median is reported."""
     batch_s: float
-    """CPU seconds per sample that a call is repeated for."""
+    """The CPU seconds to spend on each sample."""
     datagram_batches: int
     """Batches of 64 datagrams per figure of the receive path."""
     sync_sizes: tuple[int, ...]
     flood_s: float
     idle_nodes: int
     idle_settle_s: float
-    """Until a cluster counts as idle: its gossip ends, and after 10 s Trio's idle threads."""
+    """The wait before a cluster counts as idle. Gossip must stop, and Trio's idle threads exit after 10 s."""
     idle_s: float
     up_nodes: tuple[int, ...]
     """Sizes of clusters that `shoal up` starts."""
     http_rounds: int
-    """Times that both routes of the HTTP comparison are loaded, in turn."""
+    """The number of rounds in which the two HTTP routes are loaded alternately."""
     http_s: float
     """Seconds of load per route and round."""
 
     @classmethod
     def full(cls) -> "Scale":
-        """Return what figures are reported with."""
+        """Return the sizes used for published figures."""
         return cls(15, 0.02, 300, (1_000, 10_000), 60.0, 20, 15.0, 30.0, (20, 50), 5, 3.0)
 
     @classmethod
     def tiny(cls) -> "Scale":
-        """Return what shows in some seconds that everything runs; its figures are worth nothing."""
+        """Return the sizes for a smoke test of a few seconds. Its figures are meaningless."""
         return cls(3, 0.0005, 4, (60, 120), 1.0, 3, 0.5, 2.5, (3,), 1, 0.4)
 
 
 def time_call(name: str, call: Callable[[], object], scale: Scale, *, at_most: float | None = None) -> Figure:
-    """Return the CPU time of a call in microseconds: each sample is a batch of as many as fill `batch_s`."""
+    """Return the CPU time per call in microseconds. Each sample repeats the call for `batch_s`."""
     call()
     count = _calibrate(call, scale.batch_s)
     samples = []
@@ -83,7 +83,7 @@ def _time_batch(call: Callable[[], object], count: int) -> float:
 
 
 def time_each(name: str, make: Callable[[], T], call: Callable[[T], object], scale: Scale) -> Figure:
-    """Return the CPU time in microseconds of a call that uses up an object of `make`; making it is not counted."""
+    """Return the CPU microseconds of a call that consumes an object from `make`, which is not timed."""
     call(make())
     samples = []
     for _ in range(scale.repetitions):

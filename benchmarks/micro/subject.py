@@ -1,4 +1,4 @@
-"""What is measured: every subject by name, with its module, imported only when it is run."""
+"""The list of subjects. Each subject's module is imported only when it runs."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ class Subject:
     about: str
 
     def run(self, scale: Scale) -> Iterator[Figure]:
-        """Measure; figures come as they are ready."""
+        """Yield the subject's figures as they are measured."""
         measure: Run = import_module(f"shoal.benchmarks.micro.subjects.{self.module}").measure
         return measure(scale)
 

@@ -27,9 +27,9 @@ TINY_REAL_SIZES, TINY_SIMULATED_SIZES = (3, 4), (20, 40)
 LEAST = 3
 REAL_MOST = 500
 SIMULATED_MOST = 16_384
-"""As many as one engine admits."""
+"""The engine's member limit."""
 SETTLE_MAX_S = 3_600.0
-"""What is not quiet after an hour will not be."""
+"""A cluster that has not settled after an hour never will."""
 FAILED, INTERRUPTED = 1, 130
 
 Sizes = tuple[int, ...]
@@ -95,7 +95,7 @@ def command(
 
 
 def _measure(source: Source, nodes: int, extent: Extent) -> Generator[Point, None, None]:
-    """Return a size's points as they come; where it does not fit, or fails, report the reason and stop."""
+    """Yield the points for one size. If the cluster does not fit or fails, report the reason and stop."""
     progress = Progress(f"{nodes:,} {'processes' if source == 'real' else 'simulated nodes'}")
     need_mib = real_need_mib(nodes) if source == "real" else simulated_need_mib(nodes)
     if refusal := explain_refusal("they", need_mib, free_memory_mib()):
@@ -129,5 +129,5 @@ def _write_page(path: Path, growth: Growth, machine: Machine, load: str) -> None
 
 
 def _load() -> str:
-    """Return the load average of the last minute: beside other work round trips jitter, and figures suffer."""
+    """Return the one-minute load average. Background load adds jitter that distorts the figures."""
     return f"{os.getloadavg()[0]:.2f}"

@@ -1,12 +1,13 @@
-"""The theory of a cluster of n members: the values that measured curves are compared with.
+"""Theoretical values for a cluster of n members, for comparison with the measured curves.
 
     first suspicion   e/(e-1) probe intervals in the limit (SWIM, section 3.1)
     verdict           and alpha * max(1, log10 n) probe intervals, Lifeguard's shortest suspicion
     dissemination     2 ln n / fan-out rounds of gossip (SWIM, section 4.1)
     idle              a ping and an ack per member and probe interval, a sync per member and ten sync periods
 
-Times are seconds on average over many deaths or changes; one alone may take twice as long, or next to nothing. The
-detection times are those of plain SWIM. Watch connections beat them for a process that exits, not for a silent host.
+Times are in seconds, averaged over many crashes or changes. A single sample can be near zero or twice the mean. The
+detection times are those of plain SWIM. Watch connections beat them for a process that exits, but not for a silent
+host.
 """
 
 from math import log
@@ -21,11 +22,11 @@ from shoal.protocol.wire.packet import encode_packet
 DATAGRAM_HEADERS_SIZE = 28
 """IPv4 and UDP."""
 SEGMENT_HEADERS_SIZE = 52
-"""IPv4 and TCP with its time stamps."""
+"""IPv4 and TCP headers, with the timestamp option."""
 SYNC_SEGMENTS = 18
-"""From SYN to the last ACK, both ways, of a sync that finds equal views: counted on Linux's loopback."""
+"""Segments in both directions, from SYN to the last ACK, in a sync of identical views on Linux loopback."""
 SYNC_PAYLOAD_SIZE = 779
-"""Both ways, handshake included, however many members there are: `python -m benchmarks micro --only sync`."""
+"""Both directions, including the handshake, at any cluster size. See `python -m benchmarks micro --only sync`."""
 SYNC_SIZE = SYNC_PAYLOAD_SIZE + SYNC_SEGMENTS * SEGMENT_HEADERS_SIZE
 
 _LARGEST_PING = Packet((Ping(2**32 - 1),))
@@ -34,15 +35,15 @@ _LARGEST_ACK = Packet((Ack(2**32 - 1, 2**64 - 1),))
 
 
 def datagram_size(packet: Packet) -> int:
-    """Return the bytes of a sealed datagram, from its IP header on."""
+    """Return the size of a sealed datagram, including IP and UDP headers."""
     return DATAGRAM_HEADERS_SIZE + SEALED_OVERHEAD + len(encode_packet(packet))
 
 
 def first_suspicion_s(nodes: int, settings: Settings) -> float:
     """Return the expected time from a member's death until another accuses it.
 
-    In one interval each of the n - 1 others probes one of its n - 1 at random, so that the dead member is probed with
-    the share 1 - (1 - 1/(n-1))^(n-1), which falls to 1 - 1/e as n grows.
+    In each interval, each of the n - 1 other members probes one of its n - 1 peers at random. The dead member is
+    therefore probed with probability 1 - (1 - 1/(n-1))^(n-1), which falls to 1 - 1/e as n grows.
     """
     others = nodes - 1
     asked_share = 1.0 - (1.0 - 1.0 / others) ** others
@@ -50,10 +51,11 @@ def first_suspicion_s(nodes: int, settings: Settings) -> float:
 
 
 def dissemination_s(nodes: int, settings: Settings) -> float:
-    """Return the expected time until all of n members know of a change.
+    """Return the expected time for a change to reach all n members.
 
-    SWIM's epidemic: with b contacts per member and round, all but n^(2 - b * lambda) know of it after lambda * ln n
-    rounds. That is one member where lambda is 2 / b; b is gossip's fan-out, and probes carry broadcasts beside it.
+    In SWIM's epidemic model with b contacts per member per round, all but n^(2 - b * lambda) members are informed after
+    lambda * ln n rounds. That leaves one member when lambda = 2 / b. Here b is the gossip fan-out, although probes also
+    carry broadcasts.
     """
     return settings.gossip_interval_s * 2.0 * log(nodes) / settings.gossip_fanout
 
@@ -65,21 +67,21 @@ def first_verdict_s(nodes: int, settings: Settings) -> float:
 
 
 def last_verdict_s(nodes: int, settings: Settings) -> float:
-    """Return the expected time until the last of them does: each waits from when it received the accusation on."""
+    """Return the expected time until the last verdict. Each timeout starts when the accusation arrives."""
     return first_verdict_s(nodes, settings) + dissemination_s(nodes, settings)
 
 
 def idle_syncs_per_s(nodes: int, settings: Settings) -> float:
-    """Return how many syncs a member begins in a second while all agree: of ten slow syncs one goes through."""
+    """Return the syncs that an idle member starts per second. Only one in ten slow syncs runs while views agree."""
     return 1.0 / ((AGREED_SKIPS_MAX + 1) * sync_period_s(settings.sync_interval_s, nodes))
 
 
 def idle_bytes_per_s(nodes: int, settings: Settings) -> float:
-    """Return what a member sends in a second while nothing changes, from the IP header on."""
+    """Return the bytes that an idle member sends per second, including IP headers."""
     probe_size = datagram_size(_LARGEST_PING) + datagram_size(_LARGEST_ACK)
     return probe_size / settings.probe_interval_s + SYNC_SIZE * idle_syncs_per_s(nodes, settings)
 
 
 def idle_packets_per_s(nodes: int, settings: Settings) -> float:
-    """Return how many packets those are: datagrams, and the segments of syncs."""
+    """Return the datagrams and TCP segments that an idle member sends per second."""
     return 2.0 / settings.probe_interval_s + SYNC_SEGMENTS * idle_syncs_per_s(nodes, settings)

@@ -1,37 +1,37 @@
-"""Whether so many nodes fit in the free memory; checked before any of them is started."""
+"""Check that a cluster fits in the available memory before starting it."""
 
 from pathlib import Path
 
 PROCESS_MIB = 30.0
-"""A node without HTTP; its pages are shared with the others, but nobody promises how many."""
+"""A node without HTTP. Some pages are shared between nodes, but the estimate cannot rely on that."""
 SIMULATOR_MIB = 30.0
 SIMULATED_NODE_MIB = 0.13
-"""Engine, rings, timers and what broadcasts leave behind; the rest its census shares."""
+"""The engine, rings, timers and broadcast state. Everything else is in the shared view."""
 RESERVE_SHARE = 0.1
-"""Of the free memory, left to others."""
+"""The fraction of available memory reserved for other processes."""
 _MEMINFO = Path("/proc/meminfo")
 _GROUP = Path("/sys/fs/cgroup")
 
 
 def real_need_mib(nodes: int) -> float:
-    """Return about how much memory so many processes take."""
+    """Estimate the memory needed by a cluster of real processes."""
     return nodes * PROCESS_MIB
 
 
 def simulated_need_mib(nodes: int) -> float:
-    """Return about how much memory a simulated cluster takes."""
+    """Estimate the memory needed by a simulated cluster."""
     return SIMULATOR_MIB + nodes * SIMULATED_NODE_MIB
 
 
 def explain_refusal(what: str, need_mib: float, free_mib: float | None) -> str:
-    """Return in a sentence why something does not fit; empty if it does, or if the free memory is not known."""
+    """Return why a cluster does not fit, or an empty string if it fits or the available memory is unknown."""
     if free_mib is None or need_mib <= free_mib * (1.0 - RESERVE_SHARE):
         return ""
-    return f"{what} need about {need_mib:,.0f} MiB and {free_mib:,.0f} MiB are free, a tenth of it for others: left out"
+    return f"skipped: {what} need about {need_mib:,.0f} MiB, but {free_mib:,.0f} MiB are free and 10% is reserved"
 
 
 def free_memory_mib() -> float | None:
-    """Return how much memory new processes may take, by the system and by the control group; None if not known."""
+    """Return the memory available under the system and cgroup limits, or None if it is unknown."""
     try:
         free = decode_available_mib(_MEMINFO.read_text())
     except (OSError, LookupError):
@@ -40,10 +40,10 @@ def free_memory_mib() -> float | None:
 
 
 def decode_available_mib(text: str) -> float:
-    """Return the available memory in a /proc/meminfo.
+    """Parse the available memory from /proc/meminfo.
 
     Raises:
-        LookupError: it is not in it.
+        LookupError: the field is missing.
     """
     for line in text.splitlines():
         name, _, rest = line.partition(":")
@@ -58,4 +58,4 @@ def _group_room_mib() -> list[float]:
         used = int((_GROUP / "memory.current").read_text())
         return [] if limit == "max" else [(int(limit) - used) / 2**20]
     except (OSError, ValueError):
-        return []  # no control groups of version 2, or none for this process
+        return []  # this process is not in a v2 cgroup

@@ -1,4 +1,4 @@
-"""The HTML page: each curve as a plot and a table, in one file that needs nothing else."""
+"""The self-contained HTML report, with a plot and a table for each curve."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -14,9 +14,9 @@ TITLE = "Cost and detection time by cluster size"
 
 
 def write_page(path: Path, growth: Growth, about: Mapping[str, str]) -> str:
-    """Write the page; return what is missing on it and why, or nothing: without matplotlib it has tables only.
+    """Write the report. Return a warning if it lacks plots because matplotlib is missing, or an empty string.
 
-    `about` is what was measured on, in the order it is shown.
+    `about` describes the test environment, in display order.
 
     Raises:
         InvalidRequest: the file cannot be written.

@@ -1,4 +1,4 @@
-"""A curve as a plot: what was measured, real and simulated, over the number of nodes, and the formula's line."""
+"""Plot a curve's real and simulated measurements against cluster size, along with its formula."""
 
 from math import exp, log
 from typing import TYPE_CHECKING
@@ -13,13 +13,13 @@ if TYPE_CHECKING:
 HEIGHT = 300
 LINE_POINTS = 120
 LOG_FROM = 50.0
-"""From this ratio of the largest to the smallest value on only a logarithmic axis shows both."""
+"""Use a logarithmic axis if the ratio of the largest value to the smallest exceeds this."""
 AIR = 1.25
 LOOKS: dict[Source, tuple[str, str]] = {"real": (BLUE, "o"), "simulated": (AMBER, "s")}
 
 
 def draw_curve(growth: Growth, curve: Curve) -> Plot:
-    """Draw a curve of which something was measured; inside `open_drawing`."""
+    """Draw a curve that has at least one point. Call this inside `open_drawing`."""
     rows = growth.rows(curve)
     drawing = new_figure(HEIGHT)
     axes = drawing.subplots()
@@ -45,7 +45,7 @@ def _draw_measured(axes: "Axes", source: Source, rows: list[QuantityRow]) -> Non
 
 
 def _draw_formula(axes: "Axes", growth: Growth, curve: Curve, rows: list[QuantityRow]) -> None:
-    """Draw one line where the formula has a number, and one for each source where it has only a shape."""
+    """Draw one line for an absolute formula, or one per source if theory predicts only the shape."""
     spans: list[tuple[Source, list[int]]] = [
         (source, [row.point.nodes for row in rows if row.point.source == source]) for source in LOOKS
     ]
@@ -59,7 +59,7 @@ def _draw_formula(axes: "Axes", growth: Growth, curve: Curve, rows: list[Quantit
 
 
 def _between(low: int, high: int) -> list[int]:
-    """Return whole numbers from low to high, evenly on a logarithmic axis."""
+    """Return integers from `low` to `high`, evenly spaced on a logarithmic axis."""
     step = (log(high) - log(low)) / LINE_POINTS
     return sorted({round(exp(log(low) + step * index)) for index in range(LINE_POINTS + 1)})
 

@@ -1,4 +1,4 @@
-"""The curves: what is measured at each size of the cluster, how much of it, and the formula beside it."""
+"""The quantities measured at each cluster size, with their sample counts and formulas."""
 
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
@@ -18,32 +18,32 @@ class Extent:
     """Seconds and repetitions at each size; the simulator's idle time is always one sync period of its cluster."""
 
     settle_s: float
-    """Until a cluster counts as idle: its gossip ends, after 10 s Trio's idle threads do, and within two sync intervals
-    the syncs of members that met while the cluster grew."""
+    """The wait before a cluster counts as idle. Gossip must stop, Trio's idle threads exit after 10 s, and the syncs
+    triggered by the cluster's growth finish within two sync intervals."""
     idle_s: float
     changes: int
     kills: int
-    """At least one member in two outlives them."""
+    """Capped so that at least half of the members survive."""
 
     @classmethod
     def full(cls) -> "Extent":
-        """Return what figures are reported with."""
+        """Return the sizes used for published figures."""
         return cls(60.0, 30.0, 5, 3)
 
     @classmethod
     def tiny(cls) -> "Extent":
-        """Return what shows in half a minute that everything runs; its figures mean nothing."""
+        """Return the sizes for a 30-second smoke test. Its figures are meaningless."""
         return cls(0.5, 2.5, 1, 1)
 
     def kills_of(self, nodes: int) -> int:
-        """Return how many of so many members are killed, one after the other."""
+        """Return how many members to kill, one at a time, in a cluster of this size."""
         return min(self.kills, max(1, nodes // 5))
 
 
 Found = tuple[str, Figure]
-"""A curve's key, and what was measured for it."""
+"""A curve's key and one measurement."""
 Founds = Generator[Found, None, None]
-"""As they come; closed, it ends what it started."""
+"""Yields measurements as they are made. Closing the generator stops its processes."""
 Formula = Callable[[int, Settings], float]
 
 
@@ -57,9 +57,9 @@ class Curve:
     formula_text: str
     """The formula in words and symbols."""
     formula: Formula | None = None
-    """None: theory has no number, only how it grows. Then the smallest size of its source sets the level."""
+    """None if theory predicts only the shape. The smallest cluster of each source then calibrates the curve."""
     falls: bool = False
-    """Where there is no formula: whether the level falls with 1/n, or stays."""
+    """Without a formula, whether the expected value falls as 1/n or stays constant."""
 
     def expected(self, nodes: int, least: "Point | None") -> float:
         """Return the formula's value at a size; `least` is the measured point of the smallest size."""
@@ -82,18 +82,18 @@ class Point:
 
 @dataclass(frozen=True, slots=True)
 class QuantityRow:
-    """A point beside the formula's value there."""
+    """A measured point and its expected value."""
 
     point: Point
     expected: float
 
     @property
     def ratio(self) -> float:
-        """Measured through expected."""
+        """The measured value divided by the expected value."""
         return self.point.figure.median / self.expected if self.expected else nan
 
     def as_json(self) -> dict[str, object]:
-        """Return it for a machine to read; there are no infinities in it."""
+        """Return the row as JSON data, without non-finite numbers."""
         point = self.point
         return {
             "source": point.source,
@@ -105,29 +105,29 @@ class QuantityRow:
 
 
 CURVES = (
-    Curve("cpu", "CPU of an idle node, HTTP off", "ms/s", "constant, at the level of the fewest nodes"),
-    Curve("rss", "RSS of a node, HTTP off", "MiB", "constant, at the level of the fewest nodes"),
-    Curve("pss", "PSS of a node, HTTP off", "MiB", "constant, at the level of the fewest nodes"),
-    Curve("simulator-cpu", "the simulator's CPU per idle node", "ms/s", "constant, at the level of the fewest nodes"),
+    Curve("cpu", "CPU of an idle node, HTTP off", "ms/s", "constant, calibrated to the smallest cluster"),
+    Curve("rss", "RSS of a node, HTTP off", "MiB", "constant, calibrated to the smallest cluster"),
+    Curve("pss", "PSS of a node, HTTP off", "MiB", "constant, calibrated to the smallest cluster"),
+    Curve("simulator-cpu", "the simulator's CPU per idle node", "ms/s", "constant, calibrated to the smallest cluster"),
     Curve(
         "simulator-memory",
         "the simulator's memory per node and known member",
         "B",
-        "as 1/n, from the level of the fewest nodes: members share records",
+        "1/n, calibrated to the smallest cluster: members share records",
         falls=True,
     ),
     Curve(
         "bytes",
         "sent by an idle node, IP headers included",
         "B/s",
-        "constant: a ping and an ack per probe interval; and a sync per ten sync periods",
+        "constant: a ping and an ack per probe interval, plus a sync per ten sync periods",
         formula.idle_bytes_per_s,
     ),
     Curve(
         "packets",
         "packets sent by an idle node",
         "1/s",
-        "constant: 2 datagrams per probe interval; and a sync's segments per ten sync periods",
+        "constant: 2 datagrams per probe interval, plus a sync's segments per ten sync periods",
         formula.idle_packets_per_s,
     ),
     Curve(
@@ -154,7 +154,7 @@ CURVES = (
     ),
     Curve(
         "change",
-        "a change of tags to all",
+        "tag change to the last observer",
         "s",
         "dissemination: 2 ln n / fan-out * gossip interval",
         formula.dissemination_s,
@@ -164,13 +164,13 @@ BY_KEY = {curve.key: curve for curve in CURVES}
 
 
 class Growth:
-    """All that was measured so far."""
+    """The measurements so far."""
 
     def __init__(self) -> None:
         self.points: list[Point] = []
 
     def add(self, point: Point) -> QuantityRow:
-        """Add a point; sizes of one source come in growing order."""
+        """Add a point. The sizes of each source must be added in ascending order."""
         self.points.append(point)
         return self._row(point)
 
@@ -179,11 +179,11 @@ class Growth:
         return [self._row(point) for point in self._points(curve, "real") + self._points(curve, "simulated")]
 
     def least(self, curve: Curve, source: Source) -> Point | None:
-        """Return the point of the smallest size; None where nothing was measured."""
+        """Return the point for the smallest cluster, or None if nothing was measured."""
         return next(iter(self._points(curve, source)), None)
 
     def as_json(self) -> dict[str, object]:
-        """Return every curve by its key, also those without a point."""
+        """Return every curve by key, including empty ones."""
         return {
             curve.key: {
                 "title": curve.title,

@@ -1,10 +1,10 @@
-"""A cluster of real processes: what idle members cost, how a change spreads, how a death is detected.
+"""Measure idle cost, propagation time and failure detection in a cluster of real processes.
 
-Only the first agent serves HTTP, as the way to change its tags: the HTTP stack adds the same memory to a process
-whatever the cluster's size. All times are from the agents' logs, which have one clock.
+Only the first agent serves HTTP, so that its tags can be changed. The HTTP stack adds the same amount of memory at any
+cluster size. All times come from the agents' logs, which share a clock.
 
-Measure on a machine with nothing else to do: long waits for a core move coordinates until members have found each other
-near, and a moved coordinate is published to all.
+Run this on an otherwise idle machine. Scheduling delays move the network coordinates until they converge, and each
+moved coordinate is gossiped to all members.
 """
 
 import math
@@ -28,7 +28,7 @@ from shoal.simulations.processes.private_network import PrivateNetwork, why_no_n
 from shoal.up.agent_log import LogEntry
 
 BATCH = 10
-"""Started together; more only wait for each other's imports."""
+"""Agents started together. More would only compete for the CPU while importing."""
 BATCH_WORK_MAX = 500
 """New agents times running agents, each of which handles every join. Larger bursts saturate a small machine: probes
 time out, and gossiping the suspicions keeps it overloaded."""
@@ -37,27 +37,27 @@ BUSY_SHARE_MAX = 0.5
 BUSY_WINDOW_S = 0.5
 BUSY_WAIT_MAX_S = 15.0
 POLL_S = 0.1
-"""Times come from the logs, so a look may be late."""
+"""Times come from the logs, so slow polling does not affect them."""
 KNOWN_MAX_S = 60.0
 MAX_PER_NODE_S = 0.5
-"""Each that starts is work for all that are there."""
+"""Each joining agent creates work for every running one."""
 QUIET_S = 3.0
-"""Between two changes, until broadcasts of the first have ended."""
+"""The pause between changes, which lets the previous broadcasts finish."""
 START_S = 0.9
 """Wall time per agent on two cores, including the pauses between batches."""
 PATIENCE = 4.0
-"""Times the formula's value, and then some seconds: what takes longer is reported as missing."""
+"""The timeout is a multiple of the formula's value plus a few seconds. Slower events count as missing."""
 PATIENCE_S = 20.0
 
 
 class RealCluster:
-    """Agents that run, and those that were killed."""
+    """The running and killed agents of one cluster."""
 
     def __init__(self, cluster: Cluster, nodes: int, progress: Progress) -> None:
-        """Start all agents; return when all list each other.
+        """Start all agents, and wait for convergence.
 
         Raises:
-            ExpectationFailed: they do not within half a second per node and a minute, or one has ended.
+            ExpectationFailed: an agent exited, or convergence took over a minute plus 0.5 s per node.
         """
         self.cluster, self._progress = cluster, progress
         self._start(nodes)
@@ -97,7 +97,7 @@ class RealCluster:
                 return
 
     def _wait_all(self, what: str, is_ready: Callable[[AgentProcess], bool], least_s: float, nodes: int) -> float:
-        """Wait until all agents are ready, `least_s` and half a second per node at most; return the seconds it took."""
+        """Wait up to `least_s` plus 0.5 s per node for all agents to be ready. Return the elapsed seconds."""
         began = time.monotonic()
         while True:
             agents = self.cluster.agents
@@ -112,7 +112,7 @@ class RealCluster:
     # --- events ---------------------------------------------------------------------------------
 
     def wait_logged(self, event: str, name: str, since: float, longest_s: float) -> list[float]:
-        """Wait until all others have logged an event about a member; return the seconds of each that did in time."""
+        """Wait for the other agents to log an event about a member. Return the delays of those that did."""
         observers = [agent for agent in self.running if agent.name != name]
         until = time.monotonic() + longest_s
         while True:
@@ -122,17 +122,17 @@ class RealCluster:
             time.sleep(POLL_S)
 
     def change_tags(self, value: str) -> float:
-        """Set another tag at the witness; return the unix time just before.
+        """Change a tag on the witness, and return the Unix time just before the request.
 
         Raises:
-            ClientError: it does not answer, or refuses.
+            ClientError: the request failed.
         """
         since = _log_time()
         self.witness.client().send("PUT", "/v1/cluster/tags", body={"set": {"turn": value}})
         return since
 
     def false_times(self, event: str) -> list[float]:
-        """Return the unix time of each event that an agent logged about a member that still runs."""
+        """Return the Unix time of each event logged about a member that is still running."""
         running = {agent.name for agent in self.running}
         return [_time_of(entry) for agent in self.running for entry in agent.logged(event) if entry["name"] in running]
 
@@ -151,7 +151,7 @@ def _time_of(entry: LogEntry) -> float:
 
 
 def measure(nodes: int, extent: Extent, progress: Progress) -> Founds:
-    """Run a cluster of at least 3 agents and return figures as they come; all is ended when this ends.
+    """Run a cluster of at least 3 agents and yield its figures. The agents stop when the generator ends.
 
     Raises:
         ExpectationFailed, OSError: the cluster did not start, or an agent failed.
@@ -171,19 +171,16 @@ def measure(nodes: int, extent: Extent, progress: Progress) -> Founds:
 
 
 def _count_false(cluster: RealCluster, grown_at: float) -> str:
-    """Return how often members that ran were suspected, in a sentence; empty if never."""
+    """Describe the false suspicions, or return an empty string if there were none."""
     times, failed = cluster.false_times("member-suspect"), len(cluster.false_times("member-failed"))
     early = sum(at < grown_at for at in times)
     if not times and not failed:
         return ""
-    return (
-        f"suspicions of members that ran: {early:,} while the cluster grew, {len(times) - early:,} later; "
-        f"verdicts on them: {failed:,}"
-    )
+    return f"false suspicions: {early:,} during startup, {len(times) - early:,} later; false failures: {failed:,}"
 
 
 def _idle(cluster: RealCluster, for_s: float, progress: Progress, *, is_counted: bool) -> Founds:
-    """Watch for some seconds in which nothing happens; reading what a process has used costs it nothing."""
+    """Measure the idle cluster. Reading a process's counters adds nothing to its usage."""
     progress.report(f"idle for {for_s:g} s")
     quiet = cluster.cluster.agents[1:]
     read = partial(read_carried, quiet[0].pid) if is_counted else partial(_read_own, cluster.witness)
@@ -195,7 +192,7 @@ def _idle(cluster: RealCluster, for_s: float, progress: Progress, *, is_counted:
     yield "rss", figure("rss", "MiB", [rss for rss, _ in memory])
     yield "pss", figure("pss", "MiB", [pss for _, pss in memory])
     senders = len(cluster.running) if is_counted else 1
-    note = "" if is_counted else "datagrams of n1 alone, by its own counters"
+    note = "" if is_counted else "only n1's datagrams, from its own counters"
     for key, unit, count in (
         ("bytes", "B/s", sent_after.byte_count - sent.byte_count),
         ("packets", "1/s", sent_after.packet_count - sent.packet_count),
@@ -260,17 +257,17 @@ def _stamped(agent: AgentProcess) -> tuple[float, Used]:
 
 
 def _log_time() -> float:
-    """Return the unix time as logs do, which cut the microseconds off."""
+    """Return the Unix time, truncated to the precision of the logs."""
     return math.floor(time.time() * 1000) / 1000
 
 
 def _read_own(agent: AgentProcess) -> Carried:
-    """Return an agent's own counters of datagrams, with the headers they have on the way."""
+    """Return an agent's own datagram counters, with the IP and UDP headers added."""
     packets = int(agent.metric("shoal_datagrams_total", direction="out"))
     return Carried(packets, int(agent.metric("shoal_bytes_total", direction="out")) + DATAGRAM_HEADERS_SIZE * packets)
 
 
 def estimate_s(nodes: int, extent: Extent) -> float:
-    """Return about how long a size takes: starts, the idle time, each change and each kill with the quiet after it."""
+    """Estimate the run time for one size: startup, idle time, and each change and kill with its pause."""
     kills = extent.kills_of(nodes) * (last_verdict_s(nodes, SETTINGS) + QUIET_S)
     return START_S * nodes + 5.0 + extent.settle_s + extent.idle_s + extent.changes * (1.0 + QUIET_S) + kills

@@ -1,8 +1,8 @@
 """A cluster in the simulator: the same engine, in virtual time, thousands of members in one process.
 
-All know each other from one shared view. Coordinates are off: a cluster that starts gossips each member's first one to
-all, n facts at n members, which is a cost of its start (at 1,000 members 20 times the idle bytes for a minute, and 800
-bytes for each node and member) and hides what an idle cluster costs.
+All members start from one shared view. Coordinates are disabled, because a new cluster gossips every member's first
+coordinate to all the others, which would mask the idle cost. At 1,000 members, that takes 20 times the idle traffic for
+a minute, and 800 bytes per node per member.
 """
 
 import gc
@@ -33,7 +33,7 @@ from shoal.simulations.world.object_transport import ObjectTransport
 
 SEED = 1
 TYPICAL_S, LONGEST_S = 0.0008, 0.02
-"""One-way delays, as the simulator's own experiments have them."""
+"""One-way delays, the same as in the simulator's experiments."""
 FRAME_OVERHEAD = 21
 """Length, type and tag of one frame."""
 HANDSHAKE_SIZE = 672
@@ -41,7 +41,7 @@ HANDSHAKE_SIZE = 672
 SETTLE_S = 5.0
 """Watch connections open within the first second."""
 QUIET_S = 5.0
-"""Between two changes, until broadcasts of the first have ended."""
+"""The pause between changes, which lets the previous broadcasts finish."""
 STEP_S = 1.0
 _STATM = Path("/proc/self/statm")
 PATIENCE = 4.0
@@ -49,14 +49,14 @@ PATIENCE_S = 20.0
 
 
 class WireCounter:
-    """A watcher that measures what is sent, from the IP header on."""
+    """A watcher that counts outgoing traffic, including IP headers."""
 
     def __init__(self) -> None:
         self.bytes = 0
         self.packets = 0
 
     def see_step(self, step: Step) -> None:
-        """Measure a step's datagrams and streams; a stream's segments are those of a sync that finds equal views."""
+        """Count a step's datagrams and streams. Each stream counts as many segments as a sync of identical views."""
         for effect in step.effects:
             if type(effect) is Send:
                 self.packets += 1
@@ -68,11 +68,11 @@ class WireCounter:
                 self.bytes += HANDSHAKE_SIZE + SYNC_SEGMENTS * SEGMENT_HEADERS_SIZE
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Ignore it."""
+        """Ignore world events."""
 
 
 class Notices:
-    """A watcher that stores when each node published a change of one member."""
+    """A watcher that records when each node reports a change to one member."""
 
     def __init__(self) -> None:
         self._subject: MemberId | None = None
@@ -80,12 +80,12 @@ class Notices:
         self.false_suspicions = 0
 
     def begin(self, subject: Node) -> None:
-        """Forget, and listen for another member from now on."""
+        """Clear the recorded times and start watching another member."""
         self._subject = subject.id
         self._at = {}
 
     def times(self, kind: ChangeKind) -> list[float]:
-        """Return when each of the others first published such a change."""
+        """Return when each observer first reported this kind of change."""
         return list(self._at.get(kind, {}).values())
 
     def see_step(self, step: Step) -> None:
@@ -100,11 +100,11 @@ class Notices:
                 self.false_suspicions += 1
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Ignore it."""
+        """Ignore world events."""
 
 
 class SimulatedCluster:
-    """A settled world."""
+    """A simulated cluster that has converged."""
 
     def __init__(self, nodes: int, progress: Progress, settings: Settings = SETTINGS) -> None:
         self.world = World(
@@ -119,14 +119,14 @@ class SimulatedCluster:
         self.run(SETTLE_S, "settling")
 
     def run(self, for_s: float, what: str) -> None:
-        """Run for some virtual seconds, and report how many are left."""
+        """Run for the given virtual time, reporting progress."""
         end = self.world.now + for_s
         while (left_s := end - self.world.now) > 1e-9:
             self.world.run(min(STEP_S, left_s))
             self._progress.report_sometimes(f"{what}: {max(0.0, end - self.world.now):.0f} of {for_s:g} virtual s left")
 
     def wait_noticed(self, notices: Notices, kind: ChangeKind, observers: int, longest_s: float) -> list[float]:
-        """Run until so many have published a change; return when each did, fewer when time is up."""
+        """Run until enough observers have reported a change, or until the timeout. Return their times."""
         end = self.world.now + longest_s
         while len(times := notices.times(kind)) < observers and self.world.now < end:
             self.world.run(STEP_S)
@@ -135,10 +135,10 @@ class SimulatedCluster:
 
 
 def measure(nodes: int, extent: Extent, progress: Progress) -> Founds:
-    """Simulate a cluster in this process and return figures as they come.
+    """Simulate a cluster in this process, and yield its figures.
 
-    A sync period of idle time, the first half not measured; then the changes and the kills. The kills are then
-    repeated in a new cluster with no restart grace.
+    The cluster idles for one sync period, of which the second half is measured. The changes and kills follow. The kills
+    are then repeated in a new cluster with no restart grace.
     """
     bytes_before = _resident_bytes()
     cluster = SimulatedCluster(nodes, progress)
@@ -171,7 +171,7 @@ def _cpu(cluster: SimulatedCluster, for_s: float) -> Found:
 
 
 def _wire(cluster: SimulatedCluster, for_s: float) -> Founds:
-    """Measure what is sent from half a sync period on: each node's first sync falls anywhere in the period after."""
+    """Measure traffic after half a sync period, since the nodes' first syncs are spread over the next period."""
     wire = WireCounter()
     cluster.world.watch(wire, routine=True)
     cluster.run(for_s, "idle, every datagram measured")

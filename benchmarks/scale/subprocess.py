@@ -1,6 +1,6 @@
-"""A simulated cluster in another process: the memory it takes is the cluster's, and none is left for the next.
+"""Simulate a cluster in a child process, so that its memory is measured in isolation and freed afterward.
 
-`python -m benchmarks.scale.subprocess` writes a line of JSON for each figure. It ends with the process that started it.
+`python -m benchmarks.scale.subprocess` writes a line of JSON for each figure. It exits when its parent does.
 """
 
 import json
@@ -20,27 +20,27 @@ from shoal.protocol.swim.sync.streams import sync_period_s
 from shoal.simulations.processes.child import start_child
 
 IDLE_S = 60e-6
-"""What a virtual second of an idle node takes to compute, with its datagrams measured."""
+"""The time to simulate one second of an idle node, including measuring its datagrams."""
 EVENT_S = 1.2e-3
-"""The same of one change or death, per node, among 1,000: each gossips each broadcast some twenty times. Larger worlds
-do not fit the processor's caches: of 10,000 each takes three times as long, so it is estimated by the square root."""
+"""The time per node to simulate one change or crash among 1,000 nodes, each of which gossips it about 20 times. Larger
+clusters overflow the CPU caches and take three times as long at 10,000, so this is scaled by a square root."""
 LIMIT_S = 60.0
 LIMIT_PER_ESTIMATE = 10.0
-"""A run that takes so much longer than estimated is ended by a signal."""
+"""A run that exceeds its estimate by this factor is killed by a signal."""
 
 
 def estimate_s(nodes: int, extent: Extent) -> float:
-    """Return about how long a size takes to compute."""
+    """Estimate the run time for one size."""
     events = extent.changes + 2 * extent.kills_of(nodes)
     idle_s = sync_period_s(SETTINGS.sync_interval_s, nodes) + events * 2 * QUIET_S
     return nodes * (idle_s * IDLE_S + events * EVENT_S * sqrt(nodes / 1_000)) + 1.0
 
 
 def measure_apart(nodes: int, extent: Extent) -> Founds:
-    """Run `measure` in another process, which ends with this one, and after ten times the estimate at the latest.
+    """Run `measure` in a child process, which exits with this one or after ten times the estimated time.
 
     Raises:
-        RuntimeError: it did not complete.
+        RuntimeError: the simulation did not complete.
     """
     command = [sys.executable, "-m", "shoal.benchmarks.scale.subprocess", json.dumps([nodes, asdict(extent)])]
     with start_child(command, subprocess.PIPE) as process:
@@ -52,11 +52,11 @@ def measure_apart(nodes: int, extent: Extent) -> Founds:
             process.kill()
             raise
     if process.returncode:
-        raise RuntimeError(f"the simulation of {nodes:,} nodes ended with {process.returncode}")
+        raise RuntimeError(f"the simulation of {nodes:,} nodes exited with {process.returncode}")
 
 
 def decode_figure(found: dict[str, Any]) -> Figure:
-    """Read a figure as `asdict` gave it."""
+    """Rebuild a figure from the output of `asdict`."""
     return Figure(**found)
 
 
@@ -66,7 +66,7 @@ def main(arguments: list[str]) -> int:
     given: Any = json.loads(arguments[0])
     nodes, extent = int(given[0]), Extent(**given[1])
     limit_s = LIMIT_S + LIMIT_PER_ESTIMATE * estimate_s(nodes, extent)
-    signal.alarm(int(limit_s))  # nothing handles it: it ends the process
+    signal.alarm(int(limit_s))  # there is no handler, so this kills the process
     for key, found in measure(nodes, extent, Progress(f"{nodes:,} simulated nodes")):
         print(json.dumps([key, asdict(found)]), flush=True)
     return 0

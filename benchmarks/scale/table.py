@@ -1,4 +1,4 @@
-"""The curves as text: a line per size, with the formula's value and the ratio beside what was measured."""
+"""Format the curves as text: one line per size, with the measured value, the expected value and their ratio."""
 
 from collections.abc import Sequence
 
@@ -9,7 +9,7 @@ HEADINGS = ("", "nodes", "measured", "spread", "formula", "ratio")
 
 
 def format_growth(growth: Growth) -> str:
-    """Lay out all curves of which anything was measured."""
+    """Format every curve that has measurements."""
     parts = []
     for curve in CURVES:
         if rows := growth.rows(curve):
@@ -18,7 +18,7 @@ def format_growth(growth: Growth) -> str:
 
 
 def format_row(row: QuantityRow) -> str:
-    """Format one point in a line, as it comes."""
+    """Format one point as a line of progress output."""
     point = row.point
     line = f"{point.source:<9} N = {point.nodes:<6,} {point.curve.title:<46} {figure(point.figure.median):>9}"
     return f"{line} {point.curve.unit:<5} formula {figure(row.expected):>9}, ratio {ratio_text(row)}"
@@ -32,7 +32,7 @@ def cells(row: QuantityRow) -> tuple[str, ...]:
 
 
 def ratio_text(row: QuantityRow) -> str:
-    """Write measured through formula."""
+    """Format the ratio of the measured value to the expected value."""
     return "-" if row.ratio != row.ratio else f"{row.ratio:.2f}"
 
 

@@ -1,9 +1,8 @@
-"""Many runs: every scenario with every seed, on all cores of one machine or on the workers of a Dask cluster.
+"""Campaigns run every scenario with every seed, on local cores or on a Dask cluster.
 
-Reading order: `trial` (one run, and its result even where it raises), `pool` (who computes trials, and how results are
-put in order), `process_pool` (worker processes of this machine), `dask_pool` (many machines), `tally` (sums over
-results) and `campaign`, which joins them. `result_file` reads what it wrote. Results do not depend on who computed
-them.
+Reading order: `trial` (one run), `pool` (the executor interface and result ordering), `process_pool` (local workers),
+`dask_pool` (remote workers), `tally` (totals), and `campaign`, which ties them together. `result_file` reads saved
+results. Results do not depend on which worker computed them.
 """
 
 from shoal.simulations.campaign.campaign import Campaign, open_pool

@@ -1,4 +1,4 @@
-"""A campaign: which runs it has, and its results written down as they come."""
+"""Enumerate the runs of a campaign, and save their results as they arrive."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
@@ -18,29 +18,29 @@ from shoal.simulations.scenario import Scenario
 
 @dataclass(frozen=True, slots=True)
 class Campaign:
-    """Each of some scenarios with each of some seeds, with messages as objects, sealed, or both ways."""
+    """Every combination of the given scenarios and seeds, with messages passed as objects, sealed, or both."""
 
     scenarios: Sequence[Scenario]
     seeds: Sequence[int]
     encode: bool | None = None
-    """True for sealed messages alone, False for objects alone, None for a run of each."""
+    """True for sealed messages only, False for objects only, None for one run of each."""
     keep_timelines: bool = False
     nodes: int | None = None
-    """For every run; None where each draws its own."""
+    """The cluster size of every run, or None to let each seed choose."""
 
     @property
     def size(self) -> int:
-        """How many runs it has."""
+        """The number of runs."""
         return len(self.seeds) * sum(len(self.ways(scenario)) for scenario in self.scenarios)
 
     def ways(self, scenario: Scenario) -> tuple[bool, ...]:
-        """Return how a scenario's messages travel in the runs of one seed: False as objects, True sealed."""
+        """Return the message modes to run a scenario in: False for objects, True for sealed."""
         if scenario.needs_seals:
             return (True,)
         return (False, True) if self.encode is None else (self.encode,)
 
     def trials(self) -> Iterator[Trial]:
-        """Return its runs: all scenarios with the first seed, then with the next, so that none waits for long."""
+        """Yield the runs seed by seed, so that every scenario is exercised early."""
         for seed in self.seeds:
             for scenario in self.scenarios:
                 nodes = scenario.size(seed) if self.nodes is None else self.nodes
@@ -48,28 +48,28 @@ class Campaign:
                     yield Trial(scenario.name, seed, nodes, encode, self.keep_timelines)
 
     def add_done(self, results: Iterable[Result], tally: Tally) -> int:
-        """Add the results of an earlier process, which was cut off; return how many there are.
+        """Add the results of an interrupted campaign, and return their number.
 
-        The last that held is run once more, for its digest shows whether the code is still the same.
+        The last passing run is repeated, because its digest shows whether the code has changed.
 
         Raises:
-            InvalidRequest: they are not the first of this campaign, or of other code.
+            InvalidRequest: the results are not a prefix of this campaign, or come from different code.
         """
         count, last = 0, None
         for count, (result, trial) in enumerate(zip(results, self.trials(), strict=False), 1):
             if (result.scenario, result.seed, result.encode) != (trial.scenario, trial.seed, trial.encode):
-                raise InvalidRequest(f"run {count} there is {result.command!r}, and here {trial.command!r}")
+                raise InvalidRequest(f"run {count} is {result.command!r}, expected {trial.command!r}")
             tally.add(result)
             if not result.violations:
                 last = result, trial
         if last is not None and run_trial(last[1]).digest != last[0].digest:
-            raise InvalidRequest(f"the results are from different code: {last[0].command!r} now has another digest")
+            raise InvalidRequest(f"the results are from different code: the digest of {last[0].command!r} has changed")
         return count
 
     def carry_out(self, pool: Pool, tally: Tally, out: BinaryIO | None = None, done: int = 0) -> Iterator[Result]:
-        """Return each result, in order, once it is in the tally and written to `out` as a line of JSON.
+        """Yield each result in order, after adding it to the tally and writing it to `out` as a line of JSON.
 
-        The first `done` runs are left out.
+        The first `done` runs are skipped.
 
         Raises:
             InvalidRequest: `out` cannot be written.
@@ -83,7 +83,7 @@ class Campaign:
 
 
 def _write_line(out: BinaryIO, line: bytes) -> None:
-    """Write a result so that it is there whatever happens next."""
+    """Write and flush a result, so that it survives an interruption."""
     try:
         out.write(line + b"\n")
         out.flush()
@@ -92,7 +92,7 @@ def _write_line(out: BinaryIO, line: bytes) -> None:
 
 
 def open_pool(jobs: int, scheduler: str = "") -> AbstractContextManager[Pool]:
-    """Return what computes: a Dask cluster where there is a scheduler, else processes, with 0 jobs this one.
+    """Return a Dask pool if a scheduler is given, and otherwise a local pool. 0 jobs runs in this process.
 
     Raises:
         InvalidRequest: the scheduler cannot be used.

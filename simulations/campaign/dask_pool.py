@@ -1,4 +1,4 @@
-"""The workers of a Dask cluster: many machines, each with Shoal installed. An optional extra of the project."""
+"""Run trials on a Dask cluster. Needs the optional `dask` extra, and Shoal installed on every worker."""
 
 import logging
 import re
@@ -14,28 +14,28 @@ from shoal.simulations.campaign.trial import LOST, Trial, describe, failed_resul
 MISSING = "a scheduler needs dask.distributed: pip install 'shoal[dask]'"
 ADDRESS = re.compile(r"(?:tcp|tls)://[^/\s]+:\d{1,5}")
 CONNECT_S = 10
-"""How long the scheduler may take to answer, and after that how long the first worker to be there."""
+"""The timeout for connecting to the scheduler, and then again for the first worker to appear."""
 IN_FLIGHT_PER_THREAD = 4
-"""Runs handed out for each thread of each worker: a run takes longer than the way to the next machine."""
+"""Runs in flight per worker thread. A few suffice, because a run takes longer than a network round trip."""
 IN_FLIGHT_LEAST = 8
 COUNT_PERIOD_S = 5.0
-"""How often it is asked how many workers there are: they come and go."""
+"""How often to refresh the worker count, since workers come and go."""
 
 
 class DaskPool:
-    """Hands runs to whatever workers the scheduler has; those that come later get some too."""
+    """Submits runs to the scheduler's workers, including those that join later."""
 
     def __init__(self, address: str) -> None:
-        """Connect.
+        """Connect to the scheduler.
 
         Raises:
-            InvalidRequest: distributed is not installed, nobody answers there, or no worker comes.
+            InvalidRequest: distributed is not installed, or the scheduler is unreachable or has no workers.
         """
         try:
-            distributed: Any = import_module("distributed")  # it has no types, and may be missing
+            distributed: Any = import_module("distributed")  # untyped and optional
         except ImportError:
             raise InvalidRequest(MISSING) from None
-        logging.getLogger("distributed").setLevel(logging.CRITICAL)  # failures are reported as refusals
+        logging.getLogger("distributed").setLevel(logging.CRITICAL)  # failures raise InvalidRequest instead
         self._client = _connect(distributed, address)
         try:
             self._client.wait_for_workers(1, timeout=CONNECT_S)
@@ -48,7 +48,7 @@ class DaskPool:
 
     @property
     def in_flight_max(self) -> int:
-        """A few for each thread of each worker there is."""
+        """A few runs per worker thread."""
         now = time.monotonic()
         if now - self._counted_at >= COUNT_PERIOD_S:
             self._counted_at = now
@@ -60,7 +60,7 @@ class DaskPool:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Cancel what is not done, and leave the cluster as it was."""
+        """Cancel the unfinished runs and disconnect, leaving the cluster running."""
         with suppress(OSError, TimeoutError):
             self._client.cancel(list(self._done.futures), force=True)
         self._client.close()
@@ -72,7 +72,7 @@ class DaskPool:
         self._done.add(future)
 
     def collect(self) -> list[Placed]:
-        """Wait for results; a run whose worker died again and again, or was refused, is lost."""
+        """Wait for results. A run is lost if it was rejected or if its workers kept dying."""
         return [self._take(future) for future in self._done.next_batch(block=True)]
 
     def _take(self, future: Any) -> Placed:
@@ -80,7 +80,7 @@ class DaskPool:
         if future.status == "finished":
             return place, future.result()
         error = future.exception() if future.status == "error" else None
-        text = f"the cluster did not run it: {describe(error) if error else future.status}"
+        text = f"the Dask cluster did not complete the run: {describe(error) if error else future.status}"
         return place, failed_result(trial, LOST, text)
 
 
@@ -88,9 +88,9 @@ def _connect(distributed: Any, address: str) -> Any:
     """Connect a client.
 
     Raises:
-        InvalidRequest: it cannot be.
+        InvalidRequest: the address is invalid or unreachable.
     """
-    if ADDRESS.fullmatch(address) is None:  # a client made with it would hang as it is thrown away
+    if ADDRESS.fullmatch(address) is None:  # a client with a malformed address hangs when it is discarded
         raise InvalidRequest(f"{address!r} is not a scheduler address such as tcp://10.0.0.1:8786")
     try:
         return distributed.Client(address, timeout=CONNECT_S, set_as_default=False)

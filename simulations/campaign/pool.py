@@ -1,4 +1,4 @@
-"""What carries trials out, and how results come back in the order of the trials."""
+"""The interface of a trial executor, and the reordering of its results."""
 
 from collections.abc import Iterable, Iterator
 from typing import Protocol
@@ -7,29 +7,29 @@ from shoal.simulations.campaign.trial import Trial, run_trial
 from shoal.simulations.result import Result
 
 AHEAD_FACTOR = 16
-"""How many runs may be done before one that is not, in multiples of those in flight. Their results are kept in memory
-meanwhile, so that a campaign's file has the order of its trials on whichever machine they ran."""
+"""How far the campaign may run ahead of its oldest unfinished trial, as a multiple of the trials in flight. The results
+are buffered in memory, so that the results file is in trial order wherever the trials ran."""
 
 Placed = tuple[int, Result]
-"""A trial's place in the campaign, and its result."""
+"""A trial's index in the campaign, and its result."""
 
 
 class Pool(Protocol):
-    """Computes trials somewhere."""
+    """An executor of trials."""
 
     @property
     def in_flight_max(self) -> int:
         """How many trials may be submitted and not yet collected."""
 
     def submit(self, place: int, trial: Trial) -> None:
-        """Hand a trial out."""
+        """Submit a trial."""
 
     def collect(self) -> list[Placed]:
         """Wait until at least one submitted trial is done; return all that are."""
 
 
 class InProcessPool:
-    """One trial after the other, in this process."""
+    """Runs trials sequentially in this process."""
 
     in_flight_max = 1
 
@@ -43,18 +43,18 @@ class InProcessPool:
         """Do nothing."""
 
     def submit(self, place: int, trial: Trial) -> None:
-        """Keep it until `collect`."""
+        """Queue the trial until `collect` is called."""
         self._waiting.append((place, trial))
 
     def collect(self) -> list[Placed]:
-        """Compute what was submitted."""
+        """Run the queued trials."""
         done = [(place, run_trial(trial)) for place, trial in self._waiting]
         self._waiting.clear()
         return done
 
 
 def stream_results(pool: Pool, trials: Iterable[Trial]) -> Iterator[Result]:
-    """Return the results in the order of the trials, each as soon as it and all before it are done."""
+    """Yield the results in trial order, each as soon as it and its predecessors are done."""
     following = enumerate(trials)
     ready: dict[int, Result] = {}
     in_flight = submitted = given = 0

@@ -1,4 +1,4 @@
-"""Worker processes of this machine. If one dies, the runs that were under way are done again, each alone."""
+"""Run trials in local worker processes. If a worker dies, each trial in flight is retried in isolation."""
 
 import gc
 import re
@@ -16,26 +16,26 @@ from shoal.simulations.result import Result
 
 MISSING = "worker processes need loky: pip install 'shoal[simulations]', or use --jobs 0"
 HANDED_OUT_PER_WORKER = 3
-"""One that is computed, one that waits so that no worker does, and one more while this process writes."""
+"""One running, one queued to keep the worker busy, and a spare for while this process writes results."""
 EXITS = re.compile(r"\{(\w+)")
-"""The end of a worker in loky's message: "... exit codes of the workers are {SIGKILL(-9)}"."""
+"""Matches the exit status in loky's message: "... exit codes of the workers are {SIGKILL(-9)}"."""
 ALLOCATIONS = 50_000
-"""Objects between two searches for garbage in circles, 700 by default: a tenth of a run's time went there."""
+"""Allocations between garbage collections. At the default of 700, collection takes a tenth of a run's time."""
 IDLE_S = 60.0
-"""A worker without work ends after this time, so that none stays if the campaign's own process is killed."""
+"""Idle workers exit after this time, so that none is left behind if the campaign is killed."""
 
 
 class ProcessPool:
-    """Runs trials in processes of loky."""
+    """Runs trials in loky worker processes."""
 
     def __init__(self, jobs: int) -> None:
-        """Start no process yet.
+        """Create the pool. Workers start on first use.
 
         Raises:
             InvalidRequest: loky is not installed.
         """
         try:
-            self._loky: Any = import_module("loky")  # it has no types, and may be missing
+            self._loky: Any = import_module("loky")  # untyped and optional
         except ImportError:
             raise InvalidRequest(MISSING) from None
         self._jobs = jobs
@@ -47,18 +47,18 @@ class ProcessPool:
 
     @property
     def in_flight_max(self) -> int:
-        """A few for each worker."""
+        """A few runs per worker."""
         return self._jobs * HANDED_OUT_PER_WORKER
 
     def __enter__(self) -> "ProcessPool":
         return self
 
     def __exit__(self, *_: object) -> None:
-        """End the workers, also during a run."""
+        """Stop the workers, even in the middle of a run."""
         self._executor.shutdown(kill_workers=True)
 
     def submit(self, place: int, trial: Trial) -> None:
-        """Submit a trial; where a worker has died since the last one, it runs again with those under way."""
+        """Submit a trial. If a worker has died meanwhile, the trial is retried along with those in flight."""
         future: Future[Result]
         try:
             with _interrupts_blocked():
@@ -69,14 +69,14 @@ class ProcessPool:
         self._trials[future] = place, trial
 
     def collect(self) -> list[Placed]:
-        """Wait for results; if a worker died, of all that were submitted."""
+        """Wait for at least one result, or for all of them if a worker died."""
         done = wait(self._trials, return_when=FIRST_COMPLETED).done
         if any(isinstance(future.exception(), self._loky.process_executor.BrokenProcessPool) for future in done):
             return self._collect_broken()
         return [(self._trials.pop(future)[0], future.result()) for future in done]
 
     def _collect_broken(self) -> list[Placed]:
-        """Return the result of each submitted trial, run again if it has none; then go on with new workers."""
+        """Return the results of all submitted trials, retrying the unfinished ones, and replace the workers."""
         trials, self._trials = self._trials, {}
         self._executor.shutdown(kill_workers=True)
         placed = [
@@ -87,7 +87,7 @@ class ProcessPool:
         return placed
 
     def _run_alone(self, trial: Trial) -> Result:
-        """Return the result of a trial that is the only one of its process; LOST if that process dies, too."""
+        """Run a trial in a dedicated process. The result is LOST if that process also dies."""
         executor = self._open(1)
         try:
             with _interrupts_blocked():
@@ -95,9 +95,7 @@ class ProcessPool:
             return future.result()
         except self._loky.process_executor.BrokenProcessPool as error:
             exits = EXITS.search(str(error))
-            return failed_result(
-                trial, LOST, f"the process that ran this died ({exits[1] if exits else 'unknown why'})"
-            )
+            return failed_result(trial, LOST, f"the worker process died ({exits[1] if exits else 'cause unknown'})")
         finally:
             executor.shutdown(kill_workers=True)
 
@@ -108,7 +106,7 @@ def _collect_rarely() -> None:
 
 @contextmanager
 def _interrupts_blocked() -> Iterator[None]:
-    """Start processes that ignore Ctrl-C: the campaign's own process handles it, and ends them."""
+    """Make the workers started in this block ignore Ctrl-C. The main process handles it and stops them."""
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
         yield

@@ -1,4 +1,4 @@
-"""Results as a campaign writes them: one JSON object a line."""
+"""Read a campaign's results file, which has one JSON object per line."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,9 +10,9 @@ from shoal.simulations.result import Result
 
 
 def read_results(path: Path) -> list[Result]:
-    """Read the results in a file, in its order; empty lines are passed over.
+    """Read the results in file order, skipping blank lines.
 
-    Raises InvalidRequest where the file cannot be read, and with the line's number where a line is no result.
+    Raises InvalidRequest if the file is unreadable or a line is invalid. The message includes the line number.
     """
     return list(iterate_results(path))
 

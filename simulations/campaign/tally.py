@@ -1,4 +1,4 @@
-"""Sums over a campaign: for each scenario, the first violations, and one digest over all results."""
+"""The totals of a campaign: counts per scenario, the first violations, and a digest of all results."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -9,13 +9,12 @@ from shoal.simulations.result import Result
 from shoal.simulations.scenario import Scenario
 
 SHOWN_MAX = 20
-"""Violated runs that are shown, each with its command, and as many vacuous ones: more would push the table off the
-screen."""
+"""The number of failed runs, and of vacuous runs, to show. More would push the table off the screen."""
 
 
 @dataclass(slots=True)
 class ScenarioTally:
-    """One scenario's sums, of the runs whose messages travelled in one way."""
+    """The totals for one scenario in one message mode."""
 
     scenario: Scenario
     encode: bool
@@ -23,15 +22,15 @@ class ScenarioTally:
     violated: int = 0
     """Runs with at least one violation."""
     vacuous: int = 0
-    """Runs without one that did not come to what the scenario is there for."""
+    """Passing runs that never exercised what the scenario is meant to test."""
     counts: Counter[str] = field(default_factory=Counter)
     virtual_s: float = 0.0
     wall_s: float = 0.0
     events: int = 0
     first_found_s: list[float] = field(default_factory=list)
-    """Of each run in which a member died: how long until the first observer held it failed."""
+    """For each run in which a member died, the time until the first observer declared it failed."""
     all_found_s: list[float] = field(default_factory=list)
-    """Of the same: until the last did."""
+    """For the same runs, the time until the last observer did."""
 
     def add(self, result: Result) -> None:
         """Add a run."""
@@ -49,23 +48,23 @@ class ScenarioTally:
 
     @property
     def reached(self) -> dict[str, int]:
-        """What the scenario must reach in each run, and how often it did in all."""
+        """The totals of the counters that every run of the scenario must reach."""
         return {name: self.counts[name] for name in self.scenario.reached}
 
     def unreached(self, result: Result) -> tuple[str, ...]:
-        """Return which counts of `Scenario.reached` are 0 in a run; none of a run with violations."""
+        """Return the counters in `Scenario.reached` that stayed at 0. Runs with violations are exempt."""
         if result.violations:
             return ()
         return tuple(name for name in self.scenario.reached if not result.counts.get(name))
 
 
 class Tally:
-    """All scenarios' sums."""
+    """The totals for all scenarios."""
 
     def __init__(self, scenarios: Sequence[Scenario]) -> None:
         self._scenarios = {scenario.name: scenario for scenario in scenarios}
         self.rows: dict[tuple[str, bool], ScenarioTally] = {}
-        """By scenario and whether its messages were sealed, in the order of the first run of each."""
+        """Keyed by scenario and message mode, in order of first appearance."""
         self.shown: list[Result] = []
         """The first runs with violations."""
         self.vacuous_shown: list[tuple[Result, tuple[str, ...]]] = []
@@ -73,7 +72,7 @@ class Tally:
         self._hash = blake2b(digest_size=16)
 
     def add(self, result: Result) -> None:
-        """Add a run, in the order of the campaign."""
+        """Add a run. Runs must be added in campaign order."""
         key = (result.scenario, result.encode)
         row = self.rows.get(key)
         if row is None:
@@ -99,10 +98,10 @@ class Tally:
 
     @property
     def vacuous(self) -> int:
-        """Runs that proved nothing so far."""
+        """Vacuous runs so far."""
         return sum(row.vacuous for row in self.rows.values())
 
     @property
     def digest(self) -> str:
-        """32 hex letters over the digests of all runs, in order: the same on every machine."""
+        """A hash of all run digests in order, as 32 hex digits. It is the same on every machine."""
         return self._hash.hexdigest()

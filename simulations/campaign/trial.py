@@ -1,4 +1,4 @@
-"""One run of a campaign: named by scenario and seed, and a result whatever becomes of it."""
+"""One run of a campaign, identified by scenario and seed. It produces a result even if it raises."""
 
 import time
 import traceback
@@ -12,11 +12,11 @@ from shoal.simulations.run import Run
 from shoal.simulations.scenarios import SCENARIOS
 
 EXCEPTION = "exception"
-"""The checker's name where a run ended with an exception."""
+"""The checker name reported when a run raises an exception."""
 LOST = "lost"
-"""The checker's name where the process that computed a run died."""
+"""The checker name reported when a run's worker process dies."""
 TEXT_LENGTH_MAX = 300
-"""Of an exception's message: some quote their whole input."""
+"""Exception messages are truncated to this length, because some quote their whole input."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,21 +28,21 @@ class Trial:
     nodes: int
     encode: bool = False
     keep_timeline: bool = False
-    """Whether the timeline and the curve of views are wanted of a run without violations too."""
+    """Whether to keep the timeline and view sizes even if the run passes."""
 
     @property
     def command(self) -> str:
-        """The command that replays it, where no plan could be drawn."""
+        """The replay command to report if no plan could be generated."""
         encode = " --encode" if self.encode else ""
         return f"{PROGRAM} run {self.scenario} --nodes {self.nodes} --seed {self.seed}{encode}"
 
 
 def run_trial(trial: Trial) -> Result:
-    """Draw the plan and carry it out; an exception is a violation of this run."""
+    """Generate the plan and run it. An exception counts as a violation."""
     began = time.perf_counter()
     try:
         result = _run(trial)
-    except Exception as error:  # a run that cannot even begin must not end the campaign
+    except Exception as error:  # a run that fails to start must not abort the campaign
         return failed_result(trial, EXCEPTION, describe(error), time.perf_counter() - began)
     return result if result.violations or trial.keep_timeline else replace(result, timeline=(), views=())
 
@@ -58,18 +58,18 @@ def _run(trial: Trial) -> Result:
 
 
 def carry_out(run: Run, command: str) -> Result:
-    """Carry a run out; an exception is a violation in its result, beside all that was recorded until then."""
+    """Execute a run. An exception is added as a violation to the results recorded so far."""
     began = time.perf_counter()
     try:
         return run.carry_out(command)
-    except Exception as error:  # whatever a broken engine raises is what the run found
+    except Exception as error:  # an exception from the engine is a finding
         violation = Violation(EXCEPTION, run.world.now, "", describe(error))
         violations = [*run.watch.violations, violation]
         return run.result(violations, time.perf_counter() - began, command)
 
 
 def describe(error: BaseException) -> str:
-    """Return in a sentence what was raised, and where: the innermost frame, its file relative to the repository."""
+    """Describe an exception and its innermost frame in one line, with the path relative to the repository."""
     words = " ".join(str(error).split())[:TEXT_LENGTH_MAX]
     raised = f"{type(error).__name__}: {words}" if words else type(error).__name__
     frames = traceback.extract_tb(error.__traceback__)
@@ -81,7 +81,7 @@ def describe(error: BaseException) -> str:
 
 
 def failed_result(trial: Trial, checker: str, text: str, wall_s: float = 0.0) -> Result:
-    """Return the result of a run of which nothing is known but that it failed."""
+    """Return a placeholder result for a run that failed without producing one."""
     return Result(
         scenario=trial.scenario,
         seed=trial.seed,

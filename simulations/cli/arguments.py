@@ -1,4 +1,4 @@
-"""What users ask for: scenarios by name, ranges of seeds, options, stored plans; and what may be wrong with it."""
+"""Parse and validate scenario names, seed ranges, options and saved plans."""
 
 from collections.abc import Sequence
 from math import isfinite
@@ -14,18 +14,18 @@ from shoal.simulations.scenario import Scenario
 from shoal.simulations.scenarios import SCENARIOS
 
 NODES_MAX = 20_000
-"""Of one run: at twice the largest that is measured, one process's memory is at its end."""
+"""Twice the largest benchmarked cluster, which is about all that fits in one process's memory."""
 SEEDS_MAX = 1_000_000
-"""Of one campaign: a week of two cores with one scenario."""
+"""The limit per campaign: about a week on two cores for one scenario."""
 PLAN_SIZE_MAX = 16 * 1024 * 1024
-"""Bytes; a stored plan has some thousands."""
+"""In bytes. A typical plan takes a few thousand."""
 
 
 def find_scenario(name: str) -> Scenario:
-    """Return the scenario with a name.
+    """Look up a scenario by name.
 
     Raises:
-        InvalidRequest: there is none; the nearest is named.
+        InvalidRequest: the name is unknown. The message suggests the closest match.
     """
     scenario = SCENARIOS.get(name)
     if scenario is None:
@@ -34,10 +34,10 @@ def find_scenario(name: str) -> Scenario:
 
 
 def choose_scenarios(names: str) -> list[Scenario]:
-    """Return the scenarios in a list parted by commas, each once; all where it is empty.
+    """Return the distinct scenarios in a comma-separated list, or all scenarios if the list is empty.
 
     Raises:
-        InvalidRequest: one is unknown.
+        InvalidRequest: a name is unknown.
     """
     if not names.strip():
         return list(SCENARIOS.values())
@@ -46,15 +46,15 @@ def choose_scenarios(names: str) -> list[Scenario]:
 
 
 def parse_seeds(text: str) -> Sequence[int]:
-    """Read `A..B`, both included, a single seed, or several of these parted by commas; each seed counts once.
+    """Parse comma-separated seeds and inclusive ranges `A..B`, dropping duplicates.
 
     Raises:
-        InvalidRequest: something else, or too many.
+        InvalidRequest: the syntax is invalid, or there are too many seeds.
     """
     parts = [_parse_range(part) for part in text.split(",")]
     count = sum(map(len, parts))
     if count > SEEDS_MAX:
-        raise InvalidRequest(f"{count} seeds are too many; the limit is {SEEDS_MAX}")
+        raise InvalidRequest(f"too many seeds: {count} (the limit is {SEEDS_MAX})")
     return tuple(dict.fromkeys(seed for part in parts for seed in part))
 
 
@@ -73,10 +73,10 @@ def _parse_range(text: str) -> range:
 
 
 def parse_options(pairs: Sequence[str]) -> dict[str, str]:
-    """Read the pairs of `--set`.
+    """Parse the name=value pairs of `--set`.
 
     Raises:
-        InvalidRequest: one has no name or no value.
+        InvalidRequest: a pair lacks a name or a value.
     """
     options: dict[str, str] = {}
     for pair in pairs:
@@ -88,7 +88,7 @@ def parse_options(pairs: Sequence[str]) -> dict[str, str]:
 
 
 def draw_plan(scenario: Scenario, seed: int, nodes: int | None, options: dict[str, str]) -> Plan:
-    """Draw the plan of a run; without a number of nodes it has as many as in a campaign.
+    """Generate the plan of a run. The cluster size defaults to the one that a campaign would use.
 
     Raises:
         InvalidRequest: too few or too many nodes, or an option that the scenario does not have.
@@ -99,35 +99,35 @@ def draw_plan(scenario: Scenario, seed: int, nodes: int | None, options: dict[st
         return scenario.plan(seed, count, options)
     except InvalidRequest:
         raise
-    except (IndexError, ValueError):  # it draws more different nodes than there are
+    except (IndexError, ValueError):  # the scenario samples more nodes than exist
         raise InvalidRequest(f"{count} nodes are too few for {scenario.name}") from None
 
 
 def check_nodes(count: int) -> None:
-    """Refuse what no run can have.
+    """Validate a cluster size.
 
     Raises:
-        InvalidRequest: fewer than 1, or more than one process bears.
+        InvalidRequest: the size is not between 1 and `NODES_MAX`.
     """
     if not 1 <= count <= NODES_MAX:
         raise InvalidRequest(f"a run must have 1 to {NODES_MAX} nodes, not {count}")
 
 
 def check_duration(duration: float) -> None:
-    """Refuse a duration that does not end.
+    """Validate a duration.
 
     Raises:
-        InvalidRequest: it is none.
+        InvalidRequest: the duration is negative or not finite.
     """
     if not isfinite(duration) or duration < 0:
         raise InvalidRequest(f"the duration must be 0 or more virtual seconds, not {duration:g}")
 
 
 def read_plan(file: Path, scenario: Scenario) -> Plan:
-    """Read a stored plan of a scenario.
+    """Read a saved plan.
 
     Raises:
-        InvalidRequest: it cannot be read, is no plan, or is another scenario's.
+        InvalidRequest: the file is unreadable, invalid, or belongs to another scenario.
     """
     try:
         with file.open("rb") as stored:
@@ -149,10 +149,10 @@ def read_plan(file: Path, scenario: Scenario) -> Plan:
 
 
 def write_file(file: Path, content: bytes) -> None:
-    """Write a file as a whole.
+    """Write a text file.
 
     Raises:
-        InvalidRequest: it cannot be written.
+        InvalidRequest: the file cannot be written.
     """
     try:
         file.write_bytes(content)

@@ -1,4 +1,4 @@
-"""The command that compares what engines do with what they did: behaviour."""
+"""The `behaviour` command: compare the engine's behavior with saved hashes."""
 
 import click
 

@@ -1,4 +1,4 @@
-"""The command that runs scenarios with many seeds: campaign."""
+"""The `campaign` command: run scenarios over many seeds."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -23,7 +23,7 @@ from shoal.simulations.replay import local_command
 JOBS_MAX = 256
 HOUR_S = 3_600
 WAYS = ("objects", "sealed")
-"""How messages travel, as tables and summaries have it."""
+"""The labels of the message modes in tables and summaries."""
 
 
 @click.command("campaign", short_help="Run scenarios over many seeds in parallel.")
@@ -112,10 +112,10 @@ def _carry_out(campaign: Campaign, tally: Tally, jobs: int, scheduler: str, out:
 
 
 def _take_done(campaign: Campaign, tally: Tally, file: Path) -> int:
-    """Count what an earlier process has written; a line that it did not finish is cut off.
+    """Tally the results of an interrupted campaign, and truncate an incomplete last line.
 
     Raises:
-        InvalidRequest: the file is of another campaign, or cannot be read or written.
+        InvalidRequest: the file belongs to another campaign, or cannot be read or written.
     """
     try:
         if not file.exists():
@@ -131,7 +131,7 @@ def _take_done(campaign: Campaign, tally: Tally, file: Path) -> int:
 
 
 def _end_of_lines(held: BinaryIO) -> int:
-    """Return where the last whole line ends."""
+    """Return the offset just past the last complete line."""
     end = 0
     for line in held:
         if line.endswith(b"\n"):

@@ -1,4 +1,4 @@
-"""`python -m shoal.simulations list`: the scenarios, what they promise, and their options."""
+"""The `list` command: show the scenarios, their checks and their options."""
 
 from typing import Any
 

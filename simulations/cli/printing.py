@@ -1,4 +1,4 @@
-"""How results are printed: as lines for people, as one object for programs."""
+"""Print results as text or as JSON."""
 
 from collections.abc import Iterable
 
@@ -11,10 +11,10 @@ from shoal.simulations.replay import local_command
 from shoal.simulations.result import Result, Violation
 
 VIOLATIONS_SHOWN = 20
-"""Of one run: the first explains; `--json` has them all."""
+"""The limit per run. The first violation usually explains the rest, and `--json` lists them all."""
 COUNTS_PER_LINE = 5
 COUNTS_WIDTH = 71
-"""Columns of a line of counts: with its heading it fits a terminal of 80."""
+"""The width of a line of counters, so that it fits in 80 columns with its heading."""
 
 
 def violation_line(violation: Violation) -> str:
@@ -44,7 +44,7 @@ def print_result(result: Result) -> None:
 
 
 def print_violations(result: Result) -> None:
-    """Print what was violated, or that all held."""
+    """Print the violations, or say that there were none."""
     if not result.violations:
         click.secho("no violations", fg="green")
         return

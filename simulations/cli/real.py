@@ -1,4 +1,4 @@
-"""The command that holds real processes to the same promises: real."""
+"""The `real` command: run a scenario against real agent processes."""
 
 import click
 

@@ -1,4 +1,4 @@
-"""The command that writes a page with plots: report."""
+"""The `report` command: write an HTML report with plots."""
 
 import shlex
 from collections.abc import Sequence
@@ -85,7 +85,7 @@ def _parse_run(text: str) -> tuple[str, int]:
 
 
 def _run(scenarios: list[Scenario], seeds: Sequence[int], jobs: int) -> list[Result]:
-    """Carry out a campaign that keeps its timelines."""
+    """Run a campaign, keeping the timeline of every run."""
     campaign = Campaign(scenarios, seeds, encode=False, keep_timelines=True)
     with open_pool(jobs) as pool, progress(MofNCompleteColumn()) as bar:
         task = bar.add_task("runs", total=campaign.size)

@@ -1,4 +1,4 @@
-"""The top command: which commands there are, and what becomes of their failures."""
+"""The top-level command group and its error handling."""
 
 import os
 import sys
@@ -37,7 +37,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     ),
     "real": ("shoal.simulations.cli.real:command", "Run a scenario against real agent processes."),
 }
-"""Name, where the command is, and its line in `--help`; nothing is imported for that page."""
+"""The name, import path and summary of each command, so that `--help` needs no imports."""
 
 HELP = """Test Shoal's engine against simulated faults, in virtual time.
 
@@ -57,7 +57,7 @@ success, 1 an invariant was violated, 2 usage error, 130 interrupted.
 
 
 class Mistake(click.ClickException):
-    """A user asked for what there is not; one sentence on stderr, exit code 2."""
+    """A usage error: prints one line to stderr and exits with 2."""
 
     exit_code = EXIT_USAGE
 
@@ -66,7 +66,7 @@ class Mistake(click.ClickException):
 
 
 class SimulationCommands(LazyGroup):
-    """The commands of `python -m shoal.simulations`; what a user got wrong is one sentence."""
+    """The commands of `python -m shoal.simulations`. Usage errors are reported in one line."""
 
     table = COMMANDS
 
@@ -90,7 +90,7 @@ class SimulationCommands(LazyGroup):
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
 )
 def simulations() -> None:
-    """The group of commands; `HELP` is its help."""
+    """The command group. Its help text is `HELP`."""
 
 
 def start(arguments: Sequence[str] | None = None) -> NoReturn:
@@ -100,5 +100,5 @@ def start(arguments: Sequence[str] | None = None) -> NoReturn:
     except KeyboardInterrupt:
         sys.exit(EXIT_INTERRUPTED)
     except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # else the flush at exit complains again
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # or the flush at exit would fail too
         sys.exit(EXIT_VIOLATED)

@@ -1,4 +1,4 @@
-"""The command that runs one scenario once: run."""
+"""The `run` command: run one scenario once."""
 
 import sys
 from collections.abc import Callable, Iterator
@@ -49,10 +49,10 @@ def command(ctx: click.Context, order: RunOptions, as_json: bool, trace_file: st
 
 
 def _carry_out(order: RunOptions, trace_file: str | None, checkers: tuple[type[Checker], ...]) -> Result:
-    """Run a plan with a progress bar, and with a trace where one is wanted.
+    """Run a plan with a progress bar and an optional trace.
 
     Raises:
-        InvalidRequest: the plan has settings that do not exist, or the trace cannot be written.
+        InvalidRequest: the plan has unknown settings, or the trace cannot be written.
     """
     plan, scenario, line = order.plan, order.scenario, order.line
     with _progress(f"{scenario.name}, seed {plan.seed}") as report_progress:
@@ -75,7 +75,7 @@ def _carry_out(order: RunOptions, trace_file: str | None, checkers: tuple[type[C
 def _prepare(make: Callable[[], R]) -> R:
     try:
         return make()
-    except (TypeError, ValueError) as error:  # settings come from a stored plan by name
+    except (TypeError, ValueError) as error:  # a saved plan can contain arbitrary settings
         raise InvalidRequest(f"the plan cannot be run: {error}") from None
 
 

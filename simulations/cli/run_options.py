@@ -1,4 +1,4 @@
-"""The run that a command line asks for: a scenario's plan, drawn or stored, with options applied."""
+"""Turn command-line options into a plan, either generated or loaded from a file."""
 
 import functools
 from collections.abc import Callable
@@ -28,7 +28,7 @@ SEED = 1
 
 @dataclass(frozen=True, slots=True)
 class RunOptions:
-    """One run, and the command that asks for it."""
+    """A run, and the command line that reproduces it."""
 
     scenario: Scenario
     plan: Plan
@@ -36,7 +36,7 @@ class RunOptions:
 
 
 def order_command(function: Callable[..., None]) -> Callable[..., None]:
-    """Add SCENARIO and the options that decide its plan to a command, whose function gets them as `order`."""
+    """Add SCENARIO and the plan options to a command. The callback receives them as `order`."""
 
     @click.argument("scenario_name", metavar="SCENARIO")
     @click.option("--nodes", type=int, metavar="N", help="Initial cluster size (default: chosen by the seed).")
@@ -67,16 +67,16 @@ def order_command(function: Callable[..., None]) -> Callable[..., None]:
 
 
 def place_order(name: str, wanted: dict[str, Any], options: dict[str, str], plan_file: Path | None) -> RunOptions:
-    """Draw or read the plan, and change in it what is `wanted` (fields of a plan; None for what is to stay).
+    """Generate or load the plan, and override the fields in `wanted` that are not None.
 
     Raises:
-        InvalidRequest: an unknown scenario or option, numbers out of range, a file that is no plan of it.
+        InvalidRequest: a scenario or option is unknown, a number is out of range, or the plan file is invalid.
     """
     scenario = find_scenario(name)
     changes = {field: value for field, value in wanted.items() if value is not None}
     if plan_file is None:
         drawn = draw_plan(scenario, changes.pop("seed", SEED), changes.pop("nodes", None), options)
-        plan = _change(drawn, changes)  # the scenario decides how many nodes there are: it may need fewer
+        plan = _change(drawn, changes)  # the scenario may use fewer nodes than requested
         return RunOptions(scenario, plan, replay_command(plan, scenario))
     if options:
         raise InvalidRequest("--set cannot be combined with --plan: a saved plan is already generated")

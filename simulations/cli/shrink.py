@@ -1,4 +1,4 @@
-"""`python -m shoal.simulations shrink`: a smaller plan that still fails."""
+"""The `shrink` command: find a smaller plan that still fails."""
 
 from pathlib import Path
 
@@ -74,7 +74,7 @@ def _shrink(plan: Plan, scenario: Scenario, kind: str, attempts: int) -> Shrunk:
 
 
 def fails_alike(scenario: Scenario, kind: str) -> Fails:
-    """Return a function that tells whether a plan violates the same law as the first did."""
+    """Return a predicate that tests whether a plan violates the same invariant as the original."""
 
     def fails(plan: Plan) -> bool:
         return any(kind_of(violation) == kind for violation in _carry_out(plan, scenario, "").violations)

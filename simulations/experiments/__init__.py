@@ -1,1 +1,1 @@
-"""Experiments of papers, and of the project, with the production engine: each in a file, its command in another."""
+"""Experiments on the production engine, most of them from papers. Each has a module and a separate command."""

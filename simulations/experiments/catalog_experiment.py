@@ -1,4 +1,4 @@
-"""The cost of the facts that members publish: bytes while nothing changes, and how soon a change is known to all."""
+"""Measure the cost of published facts: idle traffic, and the propagation time of changes."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from shoal.simulations.world.object_transport import ObjectTransport
 FRAME_OVERHEAD = 21
 """Length, type and tag of one frame."""
 HANDSHAKE_SIZE = 470
-"""What either side sends until its first message, about: hello, proof and verdict."""
+"""The approximate bytes that each side sends in the handshake: hello, proof and verdict."""
 SPREAD_LONGEST_S = 120.0
 POLL_S = 0.05
 REPEATS = 5
@@ -22,31 +22,31 @@ CHURN_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Costs:
-    """One cluster's costs. Times are virtual seconds; None: not within two minutes."""
+    """One cluster's costs. Times are in virtual seconds, or None after a timeout of two minutes."""
 
     nodes: int
     facts_each: int
     value_size: int
     loss: float
     filled_s: float | None
-    """Until all facts that all members published at one moment were known to all."""
+    """Propagation time when all members publish all their facts at once."""
     quiet_s: float | None
-    """After that, until nobody gossiped them any more."""
+    """Additional time until gossip about those facts stops."""
     tail_bytes: float
-    """Bytes sent by one node in a second meanwhile, though all knew it."""
+    """Bytes per second per node during that redundant gossip."""
     idle_bytes: float
-    """Bytes sent by one node in a second, datagrams and streams, while nothing changes."""
+    """Bytes per second per idle node, including datagrams and streams."""
     one_change_s: tuple[float | None, ...]
-    """Until one changed fact was known to all, a few times."""
+    """Several samples of the propagation time of one change."""
     many: int
     many_changes_s: float | None
-    """Until so many changes at one moment, each at another fact, were known to all."""
+    """Propagation time of simultaneous changes to different facts."""
     one_large_s: float | None
-    """Until a fact that no datagram holds was known to all, while nothing else changed."""
+    """Propagation time of a fact too large for a datagram, in an idle cluster."""
     churn_bytes: float
-    """Bytes sent by one node in a second, while the cluster changes one small fact each second."""
+    """Bytes per second per node, while the cluster changes one small fact each second."""
     large_in_churn_s: float | None
-    """Until one that no datagram holds was known to all meanwhile."""
+    """Propagation time of a fact too large for a datagram, during that churn."""
 
 
 class _ByteCounter:
@@ -56,7 +56,7 @@ class _ByteCounter:
         self.bytes = 0
 
     def see_step(self, step: Step) -> None:
-        """Count what is sent."""
+        """Count the bytes sent."""
         for effect in step.effects:
             if type(effect) is Send:
                 self.bytes += packet_size(effect.packet)
@@ -66,7 +66,7 @@ class _ByteCounter:
                 self.bytes += 2 * HANDSHAKE_SIZE
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Ignore it."""
+        """Ignore world events."""
 
 
 class CatalogExperiment:
@@ -88,7 +88,7 @@ class CatalogExperiment:
         self.world.put_fact(node, b"service/%d" % number, value.ljust(size or self.value_size, b"."))
 
     def spread_s(self) -> float | None:
-        """Run until all hold the same; return how long that took."""
+        """Run until all nodes have the same facts, and return the elapsed time."""
         return self.world.run_until(self._is_known, SPREAD_LONGEST_S, POLL_S)
 
     def _is_known(self) -> bool:
@@ -101,13 +101,13 @@ class CatalogExperiment:
         )
 
     def idle_bytes(self, for_s: float) -> float:
-        """Measure a time in which nothing changes: bytes sent per node and second."""
+        """Return the bytes sent per second by an idle node."""
         before = self.counter.bytes
         self.world.run(for_s)
         return (self.counter.bytes - before) / len(self.nodes) / for_s
 
     def churn_bytes(self, for_s: float) -> float:
-        """Measure a time in which one fact changes each second, at one node after the other."""
+        """Measure the traffic while the nodes take turns changing one fact per second."""
         before = self.counter.bytes
         for second in range(int(for_s)):
             self.change(self.nodes[second % len(self.nodes)], 0)
@@ -115,7 +115,7 @@ class CatalogExperiment:
         return (self.counter.bytes - before) / len(self.nodes) / int(for_s)
 
     def large_in_churn_s(self) -> float | None:
-        """Change small facts at one node after the other, and publish a large one; return how long that takes."""
+        """Return the propagation time of a large fact while the nodes take turns changing small ones."""
         key, ends_at = b"service/large", self.world.now + SPREAD_LONGEST_S
         owner = self.nodes[0]
         value = b"large".ljust(2_500, b".")
@@ -138,7 +138,7 @@ class CatalogExperiment:
 def measure(
     nodes: int, facts_each: int, value_size: int, loss: float, many: int, seed: int, report: Callable[[str], None]
 ) -> Costs:
-    """Carry it out: fill, idle, one change, many, one large, one large in a churn."""
+    """Run every step: fill, idle, one change, many changes, and a large fact without and with churn."""
     catalog = CatalogExperiment(nodes, facts_each, value_size, loss, seed)
     catalog.world.run(5.0)
     for node in catalog.nodes:
@@ -172,7 +172,7 @@ def measure(
         report("a churn")
         churn_bytes = catalog.churn_bytes(CHURN_S)
         catalog.quiet_s()
-        report("one large in a churn")
+        report("one large fact during churn")
         churn_s = catalog.large_in_churn_s()
     return Costs(
         nodes=nodes,

@@ -1,4 +1,4 @@
-"""`python -m simulations lifeguard`: the configurations over the ladder, as a table beside the paper's."""
+"""The `lifeguard` command: run each configuration over the parameter grid, and compare with the paper."""
 
 import json
 from collections.abc import Sequence
@@ -35,7 +35,7 @@ NORMAL_95 = 1.96
 
 @dataclass(frozen=True, slots=True)
 class LadderRow:
-    """One configuration over the whole ladder."""
+    """The totals of one configuration over the whole parameter grid."""
 
     configuration: str
     false_alarms: int
@@ -43,7 +43,7 @@ class LadderRow:
     datagrams: int
     bytes: int
     false_share: float | None
-    """Of the FP of SWIM alone; None where that is 0."""
+    """FP relative to plain SWIM, or None if plain SWIM had none."""
     healthy_share: float | None
     healthy_interval: tuple[float, float] | None
     """95 % interval of the FP- share, with the cells as the independent samples."""
@@ -54,7 +54,7 @@ class LadderRow:
 
 
 def add_up(outcomes: Sequence[CellResult], order: Sequence[str]) -> list[LadderRow]:
-    """Return a row for each configuration, in the given order; the first is what the others are compared with."""
+    """Return one row per configuration, in order. The first configuration is the baseline."""
     by_name = {name: [outcome for outcome in outcomes if outcome.configuration == name] for name in order}
     first = by_name[order[0]]
     return [_row(name, by_name[name], first) for name in order if by_name[name]]
@@ -148,7 +148,7 @@ def command(
 def make_tasks(
     ladder: list[Cell], anomaly: Anomaly, nodes: int, alpha: int, beta: int, seed: int, lasts_s: float
 ) -> list[Task]:
-    """Return what the workers compute: every cell under every configuration, with the same troubles."""
+    """Return a task for every cell and configuration. All configurations get the same anomalies."""
     return [
         Task(cell, configuration.name, anomaly, nodes, alpha, beta, seed, lasts_s)
         for cell in ladder

@@ -1,4 +1,4 @@
-"""Lifeguard's experiment (arXiv 1707.00788, section 5) with the production engine: configurations, ladder, one cell."""
+"""The Lifeguard paper's interval experiment (arXiv 1707.00788, section 5), run on the production engine."""
 
 from dataclasses import dataclass, replace
 from random import Random
@@ -15,18 +15,18 @@ from shoal.simulations.world.object_transport import ObjectTransport
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """Which parts are on."""
+    """The failure detector features to enable."""
 
     name: str
     lha_probe: bool = False
     lha_suspicion: bool = False
     buddy: bool = False
     extensions: bool = False
-    """Shoal's extensions: the final probe, and a stream as a probe's last try."""
+    """Shoal's extensions: the final probe, and the fallback to TCP at the end of a probe."""
     corroborate: bool = False
     """Shoal's extension: a member that receives an accusation probes the suspect itself."""
     piggyback_probe: bool = False
-    """Shoal's extension: a member that is pinged begins its own probe of the interval at once."""
+    """Shoal's extension: a member that receives a ping starts its own probe for that interval immediately."""
     watch: bool = False
     """Shoal's extension: idle connections whose close reveals that a process has exited."""
 
@@ -61,26 +61,26 @@ CONFIGURATIONS = (
     CORROBORATE,
     SHOAL,
 )
-"""The paper's five, and Lifeguard with Shoal's extensions, one after the other."""
+"""The paper's five configurations, then Lifeguard with Shoal's extensions added one at a time."""
 BY_NAME = {configuration.name: configuration for configuration in CONFIGURATIONS}
 
 
 CONCURRENT = (1, 4, 8, 12, 16, 20, 24, 28, 32)
-"""C, the paper's: members troubled at the same moments."""
+"""The paper's C: the number of concurrent anomalies."""
 BLOCKED_MS = tuple(128 * 2**step for step in range(9))
-"""D, 128 ms to 32.768 s: how long each trouble lasts."""
+"""D, 128 ms to 32.768 s: the duration of each anomaly."""
 FREE_MS = tuple(4**step for step in range(8))
-"""I, 1 ms to 16.384 s: how long they are well between two troubles."""
+"""I, 1 ms to 16.384 s: the interval between anomalies."""
 
 THIN_CONCURRENT = (8, 24)
 THIN_BLOCKED_MS = (2_048, 8_192, 16_384, 32_768)
-"""Nothing shorter than the shortest suspicion (10.5 s at alpha 5) makes SWIM err more than rarely."""
+"""Anomalies shorter than the minimum suspicion timeout (10.5 s at alpha 5) rarely cause false positives."""
 THIN_FREE_MS = (16, 1_024, 16_384)
 
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """One rung: C members blocked for D and free for I, again and again."""
+    """One parameter combination: C members are repeatedly blocked for D and released for I."""
 
     concurrent: int
     blocked_ms: int
@@ -94,7 +94,7 @@ def full_ladder(repetitions: int) -> list[Cell]:
 
 
 def thin_ladder(repetitions: int) -> list[Cell]:
-    """Return 24 of its cells, with the short troubles left out that add next to nothing."""
+    """Return 24 cells of the grid, omitting the short anomalies, which contribute almost nothing."""
     return _grid(THIN_CONCURRENT, THIN_BLOCKED_MS, THIN_FREE_MS, repetitions)
 
 
@@ -103,19 +103,19 @@ def _grid(concurrent: tuple[int, ...], blocked: tuple[int, ...], free: tuple[int
 
 
 Anomaly = Literal["blocked", "stalled"]
-"""`blocked`: messages are held up while timers run (the paper's). `stalled`: the whole process is stopped."""
+"""`blocked` delays messages while timers keep running, as in the paper. `stalled` stops the whole process."""
 
 MESSAGE_SIZE = 12
 """A ping has 7 bytes, an ack 16, a nack 7, a ping-req 29."""
 WARM_S = 15.0
-"""Seconds until the first trouble, as in the paper."""
+"""Seconds until the first anomaly, as in the paper."""
 LASTS_S = 120.0
-"""The paper's shortest; troubles that begin before this are carried to their end."""
+"""The paper's minimum duration. Anomalies that start before this time run to completion."""
 
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """What one worker computes."""
+    """One unit of work for a worker."""
 
     cell: Cell
     configuration: str
@@ -134,15 +134,15 @@ class CellResult:
     configuration: str
     cell: Cell
     false_alarms: int
-    """FP: failures of members that are well, at any observer. A member that is held up for longer than its suspicion
-    has failed as far as others can know; the paper measures how soon that is detected."""
+    """FP: failure events about healthy members, at any observer. A member blocked for longer than its suspicion timeout
+    is indistinguishable from a failed one, so the paper measures its detection time instead."""
     healthy_false_alarms: int
-    """FP-: those at observers that are well themselves."""
+    """FP-: the false positives at healthy observers."""
     true_alarms: int
-    """Failure events about troubled members."""
+    """Failure events about members with anomalies."""
     datagrams: int
     bytes: int
-    """Of these datagrams, seals included, as the codec would make them (to a few bytes)."""
+    """The encoded and sealed size of these datagrams, accurate to a few bytes each."""
 
 
 class _Counter:
@@ -156,7 +156,7 @@ class _Counter:
         self.bytes = 0
 
     def see_step(self, step: Step) -> None:
-        """Count the failures and the bytes of a step; nobody dies in this world."""
+        """Count the failure events and bytes of a step. No member actually dies in this experiment."""
         for effect in step.effects:
             if isinstance(effect, Send):
                 self.bytes += packet_size(effect.packet)
@@ -168,16 +168,16 @@ class _Counter:
                 self.healthy_false_alarms += step.node.id not in self._troubled_ids
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Ignore it."""
+        """Ignore world events."""
 
 
 def packet_size(packet: Packet) -> int:
-    """Return about how many bytes a sealed datagram with this packet has."""
+    """Estimate the size of a packet as a sealed datagram, in bytes."""
     return SEALED_OVERHEAD + MESSAGE_SIZE * len(packet.messages) + sum(encoded_claim_size(c) for c in packet.claims)
 
 
 def run_cell(task: Task) -> CellResult:
-    """Run one cell: settle, trouble C members together again and again, count."""
+    """Let the cluster settle, inject repeated anomalies into C members, and count the failure events."""
     cell = task.cell
     seed = f"{task.seed} {cell.concurrent} {cell.blocked_ms} {cell.free_ms} {cell.repetition} {task.anomaly}"
     world = World(

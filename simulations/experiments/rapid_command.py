@@ -1,4 +1,4 @@
-"""`python -m simulations rapid`: Rapid's set-ups, each measured as its authors did."""
+"""The `rapid` command: run the experiments of the Rapid paper, with the paper's metrics."""
 
 import json
 from dataclasses import asdict
@@ -37,7 +37,7 @@ def command(
 
 
 def run_task(task: Task) -> Findings:
-    """Run one in a worker."""
+    """Run one experiment in a worker."""
     name, nodes, seed, lasts_s = task
     return run_setup(SETUPS[name], nodes, seed, lasts_s)
 

@@ -1,4 +1,4 @@
-"""Rapid's experiments (USENIX ATC 2018, section 7) with the production engine: four set-ups, and what is measured."""
+"""The Rapid paper's four experiments (USENIX ATC 2018, section 7), run on the production engine."""
 
 import time
 from collections.abc import Callable
@@ -16,9 +16,9 @@ from shoal.simulations.world.object_transport import ObjectTransport
 FAULTY_SHARE = 0.01
 """One process in a hundred: 10 of 1,000."""
 FAULT_AT_S = 30.0
-"""Virtual seconds of peace before it."""
+"""Virtual seconds before the fault starts."""
 FLIP_S = 20.0
-"""On and off, each."""
+"""The length of each on and off phase."""
 LOSS_SHARE = 0.8
 
 
@@ -29,13 +29,13 @@ class Setup:
     name: str
     summary: str
     nodes: int
-    """As many as in Rapid's paper."""
+    """The cluster size used in the paper."""
     lasts_s: float
     faults: Callable[[tuple[int, ...], float], tuple[Fault, ...]] | None
-    """What is done to the faulty ones, for how long; None for a bootstrap."""
+    """Builds the fault for the given nodes and duration. None for the bootstrap experiment."""
 
     def faulty(self, world: World) -> tuple[int, ...]:
-        """Draw who is faulty."""
+        """Choose the faulty nodes at random."""
         count = max(1, round(FAULTY_SHARE * len(world.nodes)))
         return tuple(sorted(world.rng.sample(range(1, len(world.nodes)), count)))
 
@@ -56,16 +56,16 @@ def _loss(faulty: tuple[int, ...], lasts_s: float) -> tuple[Fault, ...]:
 SETUPS: dict[str, Setup] = {
     setup.name: setup
     for setup in (
-        Setup("bootstrap", "all start within a second and join through one seed", 2_000, 300.0, None),
-        Setup("crash", "1 % end at the same moment", 1_000, 120.0, _crash),
-        Setup("flip_flop", "1 % receive nothing, 20 s of each 40 s", 1_000, 300.0, _flip_flop),
-        Setup("loss", "1 % lose 80 % of what they send", 1_000, 300.0, _loss),
+        Setup("bootstrap", "all nodes start within a second and join through one seed", 2_000, 300.0, None),
+        Setup("crash", "1% of nodes crash simultaneously", 1_000, 120.0, _crash),
+        Setup("flip_flop", "1% of nodes receive nothing for 20 s out of every 40 s", 1_000, 300.0, _flip_flop),
+        Setup("loss", "1% of nodes lose 80% of outgoing packets", 1_000, 300.0, _loss),
     )
 }
 
 
 START_WITHIN_S = 1.0
-"""All processes of a bootstrap start within this."""
+"""In the bootstrap experiment, all processes start within this window."""
 SAMPLE_S = 1.0
 
 
@@ -79,32 +79,32 @@ class Findings:
     seed: int
     digest: str
     complete_s: float | None
-    """Bootstrap: since the last start, until all held all alive; None if that was not within the time."""
+    """Bootstrap: time from the last start until every node sees all others alive, or None on timeout."""
     first_seen_s: float | None
-    """Crash: since the fault, until the first healthy observer held the first faulty member failed."""
+    """Crash: time from the fault until a healthy observer first declares a faulty member failed."""
     all_seen_s: float | None
-    """Since the fault, until every healthy observer held every faulty member failed, if ever."""
+    """Time from the fault until every healthy observer has declared every faulty member failed, if ever."""
     healthy_removed: int
-    """Failures of healthy members at healthy observers: none is allowed."""
+    """Healthy members declared failed by healthy observers. This must be 0."""
     faulty_removed: int
-    """Failures of faulty members at healthy observers."""
+    """Faulty members declared failed by healthy observers."""
     faulty_returned: int
-    """Returns of faulty members at healthy observers."""
+    """Recoveries of faulty members seen by healthy observers."""
     removed_by_faulty: int
-    """Failures of healthy members at faulty observers."""
+    """Healthy members declared failed by faulty observers."""
     view_sizes_seen: int
     """Different view sizes at healthy observers over the whole run (Rapid's measure of stability)."""
     bytes_sent_mean: float
-    """Bytes per second and healthy member, mean over members."""
+    """Mean bytes per second per healthy member."""
     bytes_sent_max: float
-    """Of the member that sent most."""
+    """Bytes per second of the busiest member."""
     virtual_s: float
     wall_s: float
     events: int
 
 
 class _Observer:
-    """A watcher that counts."""
+    """A watcher that collects the experiment's metrics."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -116,7 +116,7 @@ class _Observer:
         self.bytes: dict[int, int] = {}
 
     def see_step(self, step: Step) -> None:
-        """Count failures, returns and bytes."""
+        """Count failures, recoveries and bytes."""
         node = step.node
         for effect in step.effects:
             if isinstance(effect, Send):
@@ -142,11 +142,11 @@ class _Observer:
             self.sizes.add(node.engine.membership.live_count)
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Ignore it."""
+        """Ignore world events."""
 
 
 def run_setup(setup: Setup, nodes: int, seed: int, lasts_s: float) -> Findings:
-    """Carry one set-up out with a number of nodes."""
+    """Run one experiment at the given cluster size."""
     began = time.perf_counter()
     world = World(seed, Settings.lan(), latency=Latency.tail(0.0008, 0.02), transport=ObjectTransport)
     observer = _Observer(world)
@@ -190,7 +190,7 @@ def _bootstrap(world: World, nodes: int, longest_s: float) -> float | None:
 
 
 def is_complete(world: World, nodes: int) -> bool:
-    """Return whether all hold all alive."""
+    """Return whether every node sees all others alive."""
     return all(node.engine.membership.live_count == nodes for node in world.nodes)
 
 

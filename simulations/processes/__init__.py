@@ -1,12 +1,11 @@
-"""Scenarios over real processes: what the simulator promises of the engine, seen by HTTP on real agents.
+"""Scenarios that check the simulator's guarantees against real agent processes, over HTTP.
 
-Reading order: `scenario` (what one is, and its environment), then any of `kill_and_return`, `rolling_restart`,
-`partition_heal`, `lossy_network`, `connection_resets`, `paused_process`, `full_disk`; `checker` (what must hold),
-`run_log` (what is printed), and `run`, which joins all.
+Reading order: `scenario` (the definition and its environment), then any of `kill_and_return`, `rolling_restart`,
+`partition_heal`, `lossy_network`, `connection_resets`, `paused_process`, `full_disk`; `checker` (the invariants),
+`run_log` (the output), and `run`, which ties them together.
 
-The library that starts real agents also serves `benchmarks` and the tests: `cluster`, `agent_process` (which
-extends `shoal.up.child`), `child` (any program that ends with its parent), `port_block`, `network` and
-`private_network`, `disk`.
+The benchmarks and tests also use the modules that start agents: `cluster`, `agent_process` (which extends
+`shoal.up.child`), `child` (other child processes), `port_block`, `network`, `private_network` and `disk`.
 """
 
 from shoal.simulations.processes.run import (

@@ -1,7 +1,7 @@
-"""A real `shoal agent` as a scenario or a test drives it: its process, its log, its HTTP, and the command line.
+"""Drive a real `shoal agent` from a scenario or test: its process, log, HTTP API and command line.
 
-What is started here ends with this process, however that ends. On Linux it is forked from a process that has imported
-everything (`shoal.up.fork_server`): a start costs a thirtieth of the time.
+Agents exit when this process does, even if it is killed. On Linux they are forked from a preloaded process
+(`shoal.up.fork_server`), which makes startup about 30 times faster.
 """
 
 import re
@@ -25,50 +25,50 @@ from shoal.up.fork_server import COMMAND
 from shoal.up.forked_process import CAN_FORK
 
 START_TIMEOUT_S = 60.0
-"""Until an agent listens: a second on an idle machine, more on one that runs other tests."""
+"""The startup timeout. Startup takes a second on an idle machine, and longer alongside other tests."""
 END_TIMEOUT_S = 10.0
 """A leave takes at most 5 s."""
 SEEN_TIMEOUT_S = 15.0
-"""Until all agents show what no promise has a time for."""
+"""The timeout for convergence when no specific time bound applies."""
 ANSWER_POLL_S = 0.005
-"""While a first answer is measured."""
+"""The polling interval while timing the first response."""
 OFF = "off"
-"""In place of an address: HTTP is not served."""
+"""Pass this instead of an address to disable HTTP."""
 POLL_S = 0.05
-"""Between two looks. An answer costs an agent a millisecond: twenty looks a second are a fiftieth of a core."""
+"""The polling interval. At a millisecond per response, 20 polls per second cost an agent 2% of a core."""
 
 EnterNetwork = Callable[[], AbstractContextManager[object]]
-"""A network to be in: where there are namespaces, an agent is started in one and asked from another."""
+"""Enters a network namespace. An agent may be started in one namespace and queried from another."""
 
 
 class ExpectationFailed(Exception):
-    """What was waited for did not come, or what was to stay did not; the text is one sentence."""
+    """A wait timed out, or a condition stopped holding. The message is a single line."""
 
 
 def wait_until(what: str, condition: Callable[[], object], timeout_s: float = SEEN_TIMEOUT_S) -> float:
-    """Check a condition again and again until it holds; return the seconds it took.
+    """Poll until a condition holds, and return the elapsed seconds.
 
     Raises:
-        ExpectationFailed: the time is up; the message names `what`.
+        ExpectationFailed: the wait timed out. The message includes `what`.
     """
     begun = time.monotonic()
     while not condition():
         if time.monotonic() - begun > timeout_s:
-            raise ExpectationFailed(f"not within {timeout_s:g} s: {what}")
+            raise ExpectationFailed(f"timed out after {timeout_s:g} s waiting until {what}")
         time.sleep(POLL_S)
     return time.monotonic() - begun
 
 
 def hold_for(duration_s: float, what: str, condition: Callable[[], object]) -> None:
-    """Check again and again, for a time, that something stays so.
+    """Poll a condition to check that it holds for the whole duration.
 
     Raises:
-        ExpectationFailed: it did not; it names `what`.
+        ExpectationFailed: the condition became false. The message includes `what`.
     """
     until = time.monotonic() + duration_s
     while time.monotonic() < until:
         if not condition():
-            raise ExpectationFailed(f"did not stay so for {duration_s:g} s: {what}")
+            raise ExpectationFailed(f"condition did not hold for {duration_s:g} s: {what}")
         time.sleep(POLL_S)
 
 
@@ -79,26 +79,26 @@ class AgentProcess(ChildAgent):
     bind: str = field(default_factory=free_address)
     http_bind: str = field(default_factory=free_address)
     run_in: EnterNetwork = nullcontext
-    """Where its process is started."""
+    """The network that the agent runs in."""
     ask_from: EnterNetwork = nullcontext
-    """From where it is asked."""
+    """The network that requests are sent from."""
     launcher: tuple[str, ...] = ()
-    """What stands before its command: a program that replaces itself by it, as `ip netns exec` does."""
+    """A command prefix that execs the agent, such as `ip netns exec`."""
     terminal: IO[bytes] | None = None
-    """Gets standard error in place of a file: the agent then takes a person to be watching."""
+    """Receives stderr instead of a file, so that the agent behaves as it does interactively."""
     started_at: float = 0.0
-    """On the monotonic clock, just before the present process was started."""
+    """The monotonic time just before the current process was started."""
 
     # --- life -----------------------------------------------------------------------------------
 
     @property
     def data_dir(self) -> Path:
-        """Where its state is."""
+        """The agent's data directory."""
         return self.directory / f"{self.name}-data"
 
     @property
     def log_path(self) -> Path:
-        """The JSON logs of its processes, one after the other."""
+        """The JSON log, which is appended to across restarts."""
         return self.directory / f"{self.name}.log"
 
     @property
@@ -124,46 +124,48 @@ class AgentProcess(ChildAgent):
 
         def listens() -> bool:
             if self.ended and not self.poll_listening():
-                raise ExpectationFailed(f"{self.name} ended before it listened: {self.last_words()}")
+                raise ExpectationFailed(f"{self.name} exited before it started listening: {self.last_words()}")
             return self.poll_listening()
 
         wait_until(f"{self.name} listens", listens, START_TIMEOUT_S)
 
     def wait_end(self, timeout_s: float = END_TIMEOUT_S) -> int:
-        """Wait for the process's end; its exit code, negative for a signal.
+        """Wait for the process to exit. Return its exit code, which is negative for a signal.
 
         Raises:
-            ExpectationFailed: it runs on.
+            ExpectationFailed: the process is still running after the timeout.
         """
         assert self.process is not None
         try:
             return self.process.wait(timeout_s)
         except subprocess.TimeoutExpired:
-            raise ExpectationFailed(f"{self.name} runs on after {timeout_s:g} s: {self.last_words()}") from None
+            raise ExpectationFailed(
+                f"{self.name} is still running after {timeout_s:g} s: {self.last_words()}"
+            ) from None
 
     def rss_kib(self) -> int:
         """Return the process's resident memory."""
         found = re.search(r"VmRSS:\s+(\d+) kB", Path(f"/proc/{self.pid}/status").read_text())
         if found is None:
-            raise ExpectationFailed(f"{self.name} has no memory: it is a zombie")
+            raise ExpectationFailed(f"cannot read the memory usage of {self.name}: the process is a zombie")
         return int(found[1])
 
     # --- output -----------------------------------------------------------------------------------
 
     def log(self) -> list[LogEntry]:
-        """Return all entries of its latest process."""
+        """Return the log entries since the last start."""
         return self._log.latest()
 
     def history(self, event: str = "") -> list[LogEntry]:
-        """Return the entries of all its processes, of one event or of all, the former processes' first."""
+        """Return the log entries across all restarts, oldest first, optionally filtered by event."""
         return [entry for entry in self._log.all() if not event or entry.get("event") == event]
 
     def logged(self, event: str, **fields: object) -> list[LogEntry]:
-        """Return the latest process's entries of an event in which these fields have these values."""
+        """Return the log entries since the last start that match an event and the given fields."""
         return [entry for entry in self.log() if entry.get("event") == event and fields.items() <= entry.items()]
 
     def messages(self) -> str:
-        """Return the log's plain sentences, one a line."""
+        """Return the log messages, one per line."""
         return "\n".join(str(entry["message"]) for entry in self.log() if "message" in entry)
 
     def stderr(self) -> str:
@@ -171,14 +173,14 @@ class AgentProcess(ChildAgent):
         return self.stderr_path.read_text(errors="replace")
 
     def last_words(self) -> str:
-        """Return the end of both."""
+        """Return the tail of the log and of stderr."""
         return f"{self.log_path.read_text(errors='replace')[-600:]} {self.stderr()[-600:]}"
 
     # --- asking ---------------------------------------------------------------------------------
 
     @property
     def id(self) -> str:
-        """26 letters."""
+        """The node ID, 26 characters long."""
         return str(self.listening["id"])
 
     @property
@@ -186,10 +188,10 @@ class AgentProcess(ChildAgent):
         return self.http_bind != OFF
 
     def wait_answer(self, path: str) -> float:
-        """Wait for the first answer over HTTP, whatever its status; return the seconds since the process was started.
+        """Wait for the first HTTP response of any status, and return the seconds since the process started.
 
         Raises:
-            ExpectationFailed: none came, or the process ended.
+            ExpectationFailed: the wait timed out, or the process exited.
         """
         client = Client(f"http://{self.http_bind}")
         while True:
@@ -197,17 +199,17 @@ class AgentProcess(ChildAgent):
                 client.exchange("GET", path)
             except ClientError as error:
                 if self.ended or time.monotonic() - self.started_at > START_TIMEOUT_S:
-                    raise ExpectationFailed(f"{self.name} does not answer: {error}; {self.last_words()}") from None
+                    raise ExpectationFailed(f"{self.name} is not responding: {error}; {self.last_words()}") from None
                 time.sleep(ANSWER_POLL_S)
             else:
                 return time.monotonic() - self.started_at
 
     def client(self, token: str | None = None) -> Client:
-        """Return a client with the admin token, or another."""
+        """Return an HTTP client, which uses the admin token by default."""
         return Client(self.url, self.token if token is None else token)
 
     def ask(self, method: str, path: str, params: dict[str, str] | None = None, body: Any = None) -> Response:
-        """Make a request with the admin token; any status is an answer."""
+        """Send a request with the admin token. Error statuses do not raise."""
         with self.ask_from():
             return self.client().exchange(method, path, params or {}, body, timeout_s=35)
 
@@ -221,18 +223,18 @@ class AgentProcess(ChildAgent):
         return {row["name"]: row for row in self.get("/v1/cluster/members")["members"]}
 
     def view(self) -> dict[str, dict[str, Any]]:
-        """Return its members by name; nothing while it does not answer."""
+        """Return the members by name, or an empty dict if the agent does not respond."""
         try:
             return self.rows()
         except ClientError:
             return {}
 
     def statuses(self) -> dict[str, str]:
-        """Return each member's status by name; nothing while it does not answer."""
+        """Return each member's status by name, or an empty dict if the agent does not respond."""
         return {name: str(row["status"]) for name, row in self.view().items()}
 
     def sees(self, name: str, *statuses: str) -> bool:
-        """Return whether it shows a member in one of some statuses; "" stands for not at all."""
+        """Return whether the agent lists a member with one of the statuses. "" means not listed."""
         held = self.statuses()
         return bool(held) and held.get(name, "") in statuses
 
@@ -242,7 +244,7 @@ class AgentProcess(ChildAgent):
             return self.client().call("GET", "/metrics").body.decode()
 
     def metric(self, name: str, **labels: str) -> float:
-        """Return one figure of /metrics; 0 where it is not there."""
+        """Return the value of a metric, or 0 if it is absent."""
         wanted = {f'{key}="{value}"' for key, value in labels.items()}
         for line in self.metrics().splitlines():
             found = re.fullmatch(rf"{name}(?:\{{(.*)\}})? (\S+)", line)
@@ -255,14 +257,14 @@ class AgentProcess(ChildAgent):
         return self.metric("shoal_datagrams_dropped_total", reason=reason)
 
     def shoal(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Run a `shoal` command against it."""
+        """Run a `shoal` command against this agent."""
         words = (*arguments, "--http", self.url, "--data-dir", str(self.data_dir))
         with self.ask_from():
             return run_shoal(*words, is_forked=CAN_FORK and self.ask_from is nullcontext)
 
 
 def run_shoal(*arguments: str, timeout_s: float = 40.0, is_forked: bool = CAN_FORK) -> subprocess.CompletedProcess[str]:
-    """Run a `shoal` command to its end."""
+    """Run a `shoal` command to completion."""
     with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
         process = start_shoal(None if is_forked else COMMAND, arguments, output, errors, child_environ())
         try:

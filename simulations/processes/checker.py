@@ -1,6 +1,6 @@
-"""What must hold of real agents: each checker returns one finding for each breach in what was fetched.
+"""Invariants for real agents. Each checker returns one finding per violation.
 
-They are pure: views and logs are passed in as they were read, so that a test can invent any.
+The checkers are pure functions of views and logs, so tests can pass in synthetic ones.
 """
 
 from collections import Counter
@@ -9,16 +9,16 @@ from dataclasses import dataclass
 from typing import Any
 
 Row = Mapping[str, Any]
-"""One member, as /v1/cluster/members has it."""
+"""One member, as returned by /v1/cluster/members."""
 View = Mapping[str, Row]
-"""One agent's members by name; empty while it does not answer."""
+"""One agent's members by name. Empty if the agent did not respond."""
 Views = Mapping[str, View]
-"""By the agent that was asked."""
+"""Keyed by agent name."""
 Statuses = Mapping[str, str]
 Entry = Mapping[str, Any]
 """One line of a JSON log."""
 Logs = Mapping[str, Iterable[Entry]]
-"""By the agent that wrote it."""
+"""Keyed by agent name."""
 
 ACCUSING_EVENTS = ("member-suspect", "member-failed")
 DIALECT_WORD = {"suspect": "alive"}
@@ -27,38 +27,38 @@ DIALECT_WORD = {"suspect": "alive"}
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A promise that was not kept, as one checker sees it."""
+    """A violation found by a checker."""
 
     checker: str
     node: str
-    """Where it was seen."""
+    """The agent at which it was observed."""
     text: str
 
 
 def status_differs(views: Views, wanted: Mapping[str, Statuses]) -> list[Finding]:
-    """Find agents that show a member in another status than wanted of them."""
+    """Find agents that list a member with an unexpected status."""
     found = []
     for node, statuses in wanted.items():
         view = views.get(node, {})
         if not view:
-            found.append(Finding("status", node, f"{node} does not answer by HTTP"))
+            found.append(Finding("status", node, f"{node} does not respond over HTTP"))
             continue
         for name, status in statuses.items():
-            shown = view[name]["status"] if name in view else "not at all"
+            shown = view[name]["status"] if name in view else "missing"
             if shown != status:
-                found.append(Finding("status", node, f"{node} shows {name} {shown}, and not {status}"))
+                found.append(Finding("status", node, f"{node} shows {name} as {shown}, expected {status}"))
     return found
 
 
 def views_differ(views: Views) -> list[Finding]:
-    """Find agents whose list is not the first one's: the same ids, addresses, statuses, incarnations and tags."""
+    """Find agents that disagree with the first about IDs, addresses, statuses, incarnations or tags."""
     (first, reference), *others = ((node, _facts(view)) for node, view in views.items())
     found = []
     for node, facts in others:
         for name in sorted(reference.keys() | facts.keys()):
             if reference.get(name) != facts.get(name):
                 here, there = _shown(facts.get(name)), _shown(reference.get(name))
-                found.append(Finding("one_view", node, f"{name} is {here} at {node}, and {there} at {first}"))
+                found.append(Finding("one_view", node, f"{name} is {here} at {node}, but {there} at {first}"))
     return found
 
 
@@ -72,15 +72,15 @@ def _shown(facts: tuple[Any, ...] | None) -> str:
 
 
 def dialects_differ(node: str, view: View, nomad: Mapping[str, Any]) -> list[Finding]:
-    """Find members that Nomad's route shows otherwise than the native one."""
+    """Find members whose status differs between the Nomad API and the native API."""
     native = {name: DIALECT_WORD.get(row["status"], row["status"]) for name, row in view.items()}
     other = {row["Name"].rpartition(".")[0]: row["Status"] for row in nomad["Members"]}
     return [
         Finding(
             "dialects",
             node,
-            f"{node} shows {name} {native.get(name, 'not at all')} by its own route and "
-            f"{other.get(name, 'not at all')} by Nomad's",
+            f"{node} shows {name} as {native.get(name, 'missing')} in the native API "
+            f"but {other.get(name, 'missing')} in the Nomad API",
         )
         for name in sorted(native.keys() | other.keys())
         if native.get(name) != other.get(name)
@@ -88,9 +88,9 @@ def dialects_differ(node: str, view: View, nomad: Mapping[str, Any]) -> list[Fin
 
 
 def wrongly_failed(logs: Logs, may_fail: Callable[[str, str], bool]) -> list[Finding]:
-    """Find verdicts in the logs that nothing justified; `may_fail` takes the observer's name and the subject's."""
+    """Find false failure verdicts in the logs. `may_fail(observer, subject)` says which are expected."""
     return [
-        Finding("wrongly_failed", node, f"{node} held {entry['name']} failed, which was up and reachable")
+        Finding("wrongly_failed", node, f"{node} declared {entry['name']} failed although it was up and reachable")
         for node, entries in logs.items()
         for entry in entries
         if entry.get("event") == "member-failed" and not may_fail(node, entry["name"])
@@ -98,7 +98,7 @@ def wrongly_failed(logs: Logs, may_fail: Callable[[str, str], bool]) -> list[Fin
 
 
 def accusations_by(logs: Logs, accuser: str, accuser_id: str) -> Counter[tuple[str, str]]:
-    """Count by (event, subject) what one member has accused others of: by every log, and its own verdicts."""
+    """Count one member's accusations in all logs, and its own verdicts, by (event, subject)."""
     return Counter(
         (entry["event"], entry["name"])
         for node, entries in logs.items()
@@ -109,15 +109,15 @@ def accusations_by(logs: Logs, accuser: str, accuser_id: str) -> Counter[tuple[s
 
 
 def accused_others(now: Counter[tuple[str, str]], known: Counter[tuple[str, str]], accuser: str) -> list[Finding]:
-    """Return the members that one has accused beyond those in `known`."""
+    """Find the accusations by a member that are not in `known`."""
     return [
-        Finding("accuses_nobody", accuser, f"{accuser} accused {subject} on waking ({event})")
+        Finding("accuses_nobody", accuser, f"{accuser} accused {subject} after resuming ({event})")
         for event, subject in sorted(now - known)
     ]
 
 
 def other_self(views: Views, before: Row) -> list[Finding]:
-    """Find agents at which a member did not return as itself: the same id, and a higher incarnation."""
+    """Find agents that do not list a restarted member with the same ID and a higher incarnation."""
     name = before["name"]
     found = []
     for node, view in views.items():
@@ -138,7 +138,7 @@ def bindings(view: View) -> dict[str, tuple[str, str]]:
 
 
 def binding_moved(views: Views, before: Mapping[str, tuple[str, str]]) -> list[Finding]:
-    """Return the names that have another id or address than before, or are gone, or new."""
+    """Find the names that were added, removed, or bound to a different ID or address."""
     found = []
     for node, view in views.items():
         now = bindings(view)
@@ -150,11 +150,9 @@ def binding_moved(views: Views, before: Mapping[str, tuple[str, str]]) -> list[F
 
 
 def tags_differ(views: Views, name: str, wanted: Mapping[str, str]) -> list[Finding]:
-    """Find agents that show other tags of a member than those that were answered 200."""
+    """Find agents at which a member's tags differ from the last acknowledged update."""
     return [
-        Finding(
-            "tags_kept", node, f"{node} shows {name} with tags {_tags(view, name)}; answered 200 was {dict(wanted)}"
-        )
+        Finding("tags_kept", node, f"{node} shows {name} with tags {_tags(view, name)}, expected {dict(wanted)}")
         for node, view in views.items()
         if _tags(view, name) != wanted
     ]

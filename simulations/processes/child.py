@@ -1,4 +1,4 @@
-"""Programs started as children of this process: what they inherit, and that all are taken down with it."""
+"""Start child processes with a clean environment, and stop them when this process exits."""
 
 import os
 import signal
@@ -11,8 +11,8 @@ from typing import IO, NoReturn
 from shoal.node.process import parent_death
 
 FOREIGN_VARIABLES = ("SHOAL_", "PYTHON")
-"""Prefixes of what no child inherits: settings of another agent, and switches such as the one that keeps bytecode from
-being stored, with which each start would compile everything anew."""
+"""Prefixes of the variables that children do not inherit: another agent's settings, and interpreter options such as
+PYTHONDONTWRITEBYTECODE, which would make every start recompile everything."""
 
 
 def child_environ() -> dict[str, str]:
@@ -27,7 +27,7 @@ def start_child(
     stderr: int | IO[bytes] | None = None,
     environ: Mapping[str, str] | None = None,
 ) -> subprocess.Popen[bytes]:
-    """Start a program without input, in another process group: Ctrl-C reaches this process alone."""
+    """Start a program with no stdin, in its own process group so that Ctrl-C reaches only this process."""
     return subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, env=environ or child_environ(), process_group=0
     )
@@ -35,7 +35,7 @@ def start_child(
 
 @contextmanager
 def signals_interrupt() -> Iterator[None]:
-    """Raise KeyboardInterrupt on SIGTERM and SIGHUP too, so that what the block started is taken down."""
+    """Raise KeyboardInterrupt on SIGTERM and SIGHUP too, so that the block's cleanup runs."""
 
     def interrupt(_number: int, _frame: FrameType | None) -> NoReturn:
         raise KeyboardInterrupt

@@ -1,4 +1,4 @@
-"""Agents with one key file, and what all of them show of each other."""
+"""Start a cluster of real agents, and inspect their views of each other."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -19,25 +19,25 @@ from shoal.up.forked_process import CAN_FORK
 
 @dataclass(slots=True)
 class Cluster:
-    """Agents with one key file; the first is the seed of the others."""
+    """Agents that share a key file. The others join through the first."""
 
     directory: Path
     options: tuple[str, ...] = ("--profile", "local")
     agents: list[AgentProcess] = field(default_factory=list)
     others: list[AgentProcess] = field(default_factory=list)
-    """Started by `other`: taken down with the rest, and in nobody's count."""
+    """Agents created by `other`. They are stopped with the cluster, but are not expected to be members."""
     is_forked: bool = CAN_FORK
-    """Of each agent that is made; False for what is measured."""
+    """Whether new agents are forked. Benchmarks set this to False."""
 
     def __post_init__(self) -> None:
-        """Make the key file."""
+        """Create the key file."""
         self.directory.mkdir(parents=True, exist_ok=True)
         if not self.key_file.exists():
             write_key_file(self.key_file)
 
     @property
     def key_file(self) -> Path:
-        """The cluster's."""
+        """The path of the shared key file."""
         return self.directory / "cluster.key"
 
     @property
@@ -46,18 +46,18 @@ class Cluster:
         return self.agents[0]
 
     def agent(self, name: str) -> AgentProcess:
-        """Find an agent."""
+        """Look up an agent by name."""
         return next(agent for agent in (*self.agents, *self.others) if agent.name == name)
 
     def make(self, name: str, *options: str) -> AgentProcess:
-        """Prepare an agent of this cluster that counts as one of it."""
+        """Add an agent to the cluster without starting it."""
         given = ("--key-file", str(self.key_file), *self.options, *options)
         agent = AgentProcess(name, self.directory, given, is_forked=self.is_forked)
         self.agents.append(agent)
         return agent
 
     def spawn(self, *, has_http: bool = True) -> AgentProcess:
-        """Start the next of n1, n2 and so on, which joins through the first; do not wait for it."""
+        """Start the next agent (n1, n2, ...) without waiting for it. It joins through the first."""
         agent = self.make(f"n{len(self.agents) + 1}")
         if not has_http:
             agent.http_bind = OFF
@@ -65,20 +65,20 @@ class Cluster:
         return agent
 
     def other(self, name: str, *options: str, key_file: Path | None = None) -> AgentProcess:
-        """Prepare an agent that is not counted: a stranger, a newcomer of one test."""
+        """Create an agent that is not expected to be a member, such as an outsider or a temporary node."""
         given = ("--key-file", str(key_file or self.key_file), *self.options, *options)
         agent = AgentProcess(name, self.directory, given)
         self.others.append(agent)
         return agent
 
     def start(self, count: int) -> None:
-        """Start n1 and then the others at once; return when all see all."""
+        """Start n1 and then the others concurrently, and wait for the cluster to converge."""
         for number in range(1, count + 1):
             self.make(f"n{number}")
         self.start_made()
 
     def start_made(self) -> None:
-        """Start the seed and then the others at once; return when all see all."""
+        """Start the seed and then the others concurrently, and wait for the cluster to converge."""
         self.seed.start()
         for agent in self.agents[1:]:
             agent.spawn(join=[self.seed.gossip])
@@ -94,10 +94,10 @@ class Cluster:
         def all_alive() -> bool:
             return all(wanted.items() <= agent.statuses().items() for agent in asked)
 
-        return wait_until(f"all show {', '.join(wanted)} alive", all_alive, timeout_s)
+        return wait_until(f"all agents show {', '.join(wanted)} alive", all_alive, timeout_s)
 
     def wait_seen(self, name: str, *statuses: str, timeout_s: float = SEEN_TIMEOUT_S) -> float:
-        """Wait until every running agent but `name` shows it in one of some statuses ("": not at all)."""
+        """Wait until every other running agent lists `name` with one of the statuses. "" means not listed."""
         seers = [agent for agent in self.agents if agent.name != name and not agent.ended]
         return wait_until(
             f"{name} is {' or '.join(statuses) or 'gone'} on {', '.join(agent.name for agent in seers)}",
@@ -106,7 +106,7 @@ class Cluster:
         )
 
     def views(self, *names: str) -> dict[str, dict[str, dict[str, Any]]]:
-        """Return what the named agents (all that run, if none is) list; nothing for one that does not answer."""
+        """Return the views of the named agents (default: all running). An unresponsive agent's view is empty."""
         asked = [self.agent(name) for name in names] or [agent for agent in self.agents if not agent.ended]
         return {agent.name: agent.view() for agent in asked}
 
@@ -115,7 +115,7 @@ class Cluster:
         return {agent.name: agent.history() for agent in self.agents}
 
     def accusations(self) -> list[dict[str, Any]]:
-        """Return every log entry in which somebody became suspect or failed."""
+        """Return every log entry in which a member became suspect or failed."""
         return [
             entry | {"seen_by": agent.name}
             for agent in self.agents
@@ -124,24 +124,24 @@ class Cluster:
         ]
 
     def check_running(self) -> None:
-        """Check that no agent has ended.
+        """Check that no agent has exited.
 
         Raises:
-            ExpectationFailed: one has; with the end of its log.
+            ExpectationFailed: an agent has exited. The message includes the tail of its log.
         """
         for agent in self.agents:
             if agent.ended:
                 raise ExpectationFailed(f"{agent.name} ended: {agent.last_words()}")
 
     def take_down(self) -> None:
-        """Kill what still runs."""
+        """Kill the agents that are still running."""
         for agent in (*self.agents, *self.others):
             agent.kill()
 
 
 @contextmanager
 def running_cluster(directory: Path, count: int, *options: str) -> Iterator[Cluster]:
-    """Run a cluster of so many agents for as long as the block lasts."""
+    """Run a cluster of the given size for the duration of the block."""
     cluster = Cluster(directory, ("--profile", "local", *options))
     try:
         cluster.start(count)
@@ -152,7 +152,7 @@ def running_cluster(directory: Path, count: int, *options: str) -> Iterator[Clus
 
 @contextmanager
 def measured_cluster(directory: Path) -> Iterator[Cluster]:
-    """Open a cluster without agents, whose agents run as an operator's do: the lan profile, and no forks."""
+    """Open an empty cluster whose agents run as in production: with the lan profile, and not forked."""
     cluster = Cluster(directory, ("--profile", "lan"), is_forked=False)
     try:
         yield cluster

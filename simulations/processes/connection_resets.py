@@ -1,7 +1,7 @@
 """Every TCP connection between the members is reset several times a second, as by a faulty NAT or proxy.
 
-What must hold: nobody is declared failed, and all list the same members afterward. A run in which no watch connection
-was reset has shown nothing, and fails.
+Checks that no member is declared failed, and that all member lists agree afterward. A run in which no watch connection
+was reset is vacuous, and fails.
 """
 
 import time
@@ -29,7 +29,7 @@ def play(environment: Environment) -> None:
     run_log.check("the agents noticed the resets", [] if closed else [vacuous])
     environment.expect_all_alive(HEALED_WITHIN_S)
     environment.expect_one_view()
-    environment.check_nobody_failed("nobody was declared failed")
+    environment.check_nobody_failed("no member was declared failed")
 
 
 def _count_closed_watches(agent: AgentProcess) -> int:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 CHUNK_SIZES = (65_536, 4_096, 1)
-"""Down to the last byte: SQLite asks for a page at a time."""
+"""Decreasing write sizes fill the disk completely, since SQLite needs only a page at a time."""
 FILLER = "filler"
 
 
@@ -15,21 +15,21 @@ class SmallDisk:
     """A tmpfs mounted at a directory; `take_down` unmounts it."""
 
     def __init__(self, path: Path, size_kib: int) -> None:
-        """Mount it.
+        """Mount the tmpfs.
 
         Raises:
-            OSError: the kernel or mount refuses.
+            OSError: the mount failed.
         """
         self.path = path
         path.mkdir(mode=0o700, parents=True)
         _run("mount", "-t", "tmpfs", "-o", f"size={size_kib}k,mode=0700", "tmpfs", str(path))
 
     def fill(self) -> int:
-        """Write until not one more byte fits; how many bytes fitted."""
+        """Fill the disk completely, and return the number of bytes written."""
         written = 0
         with (self.path / FILLER).open("ab", buffering=0) as filler:
             for size in CHUNK_SIZES:
-                with suppress(OSError):  # full, which is the end of each round
+                with suppress(OSError):  # each round ends when the disk is full
                     while True:
                         written += filler.write(bytes(size))
         return written
@@ -39,12 +39,12 @@ class SmallDisk:
         (self.path / FILLER).unlink(missing_ok=True)
 
     def take_down(self) -> None:
-        """Unmount it, at once even where a process still has a file open."""
+        """Unmount the disk immediately, even if a process still has a file open."""
         subprocess.run(["umount", "-l", str(self.path)], check=False, capture_output=True)
 
 
 def why_not(directory: Path) -> str:
-    """Return why no disk can be mounted here; empty if one can. Leaves nothing in `directory`."""
+    """Return why a disk cannot be mounted, or an empty string if it can. Leaves nothing in `directory`."""
     if not hasattr(os, "geteuid") or os.geteuid() != 0:
         return "a separate disk needs root"
     if shutil.which("mount") is None or shutil.which("umount") is None:
@@ -52,7 +52,7 @@ def why_not(directory: Path) -> str:
     try:
         disk = SmallDisk(directory / "probe", 64)
     except OSError as error:
-        return f"the kernel mounts no tmpfs here: {error}"
+        return f"cannot mount a tmpfs: {error}"
     else:
         disk.take_down()
     finally:

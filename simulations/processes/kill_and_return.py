@@ -1,14 +1,14 @@
-"""A member is killed (kill -9), is held failed by all others, and returns as itself from its data directory.
+"""A member is killed with SIGKILL, declared failed, and restarted from its data directory.
 
-What must hold: all others find it; once it is started again all show it alive, with the id it had and a higher
-incarnation; nobody else is ever held failed; in the end all list the same.
+Checks that all other members detect the failure, and later see the member alive with the same ID and a higher
+incarnation. No other member may be declared failed, and all member lists must agree at the end.
 """
 
 from shoal.simulations.processes.scenario import RETURNED_WITHIN_S, Environment, RealScenario
 
 
 def play(environment: Environment) -> None:
-    """Kill one, and start it again."""
+    """Kill one agent and restart it."""
     environment.start_cluster()
     victim = environment.draw()
     before = victim.rows()[victim.name]
@@ -18,11 +18,11 @@ def play(environment: Environment) -> None:
     environment.expect_status(victim, "failed", environment.failed_within_s)
 
     victim.start()
-    environment.run_log.add_step(f"{victim.name} started again, without --join")
+    environment.run_log.add_step(f"{victim.name} restarted without --join")
     environment.expect_status(victim, "alive", RETURNED_WITHIN_S)
     environment.expect_same_self(before, RETURNED_WITHIN_S)
     environment.expect_one_view()
-    environment.check_nobody_failed(f"nobody but {victim.name} was ever held failed", victim)
+    environment.check_nobody_failed(f"no member except {victim.name} was declared failed", victim)
 
 
-SCENARIO = RealScenario("kill_and_return", "kill -9 one, wait until it is failed, start it again", play)
+SCENARIO = RealScenario("kill_and_return", "kill -9 an agent, wait until it is declared failed, and restart it", play)

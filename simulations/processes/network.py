@@ -1,6 +1,6 @@
-"""Network namespaces on one switch, with rules that cut the wire or lose packets. Needs root, ip and nft.
+"""Network namespaces on a virtual switch, with partitions and packet loss. Needs root, ip and nft.
 
-A program that asks the hosts is on the switch; packets between it and them are never cut and never lost.
+Clients query the hosts from the switch's namespace. Faults never affect that traffic.
 """
 
 import itertools
@@ -15,10 +15,10 @@ from pathlib import Path
 from shoal.simulations.processes.private_network import inside_namespace
 
 SUBNET = "10.213.77"
-"""Seen inside the namespaces only."""
+"""Visible only inside the namespaces."""
 ASKER = f"{SUBNET}.254"
 NAMES = Path("/etc/netns")
-"""Where `ip netns exec` finds a namespace's own files of /etc."""
+"""Where `ip netns exec` looks for per-namespace overrides of /etc."""
 _numbers = itertools.count(1)
 
 
@@ -26,10 +26,10 @@ class NamespaceNetwork:
     """A switch in one namespace, and a namespace for each host."""
 
     def __init__(self, host_count: int) -> None:
-        """Make the namespaces; `take_down` removes them.
+        """Create the namespaces. `take_down` removes them.
 
         Raises:
-            OSError: the kernel or the tools refuse.
+            OSError: the namespaces cannot be created.
         """
         self._prefix = f"shoal-{os.getpid()}-{next(_numbers)}"
         self.switch = f"{self._prefix}-switch"
@@ -56,7 +56,7 @@ class NamespaceNetwork:
             self._inside(host, "ip", "link", "set", "eth0", "up")
 
     def cut(self, ones: Sequence[int], others: Sequence[int], protocol: str = "") -> None:
-        """Drop what goes between two groups of hosts (numbers from 1); `protocol` "udp" drops that alone."""
+        """Drop traffic between two groups of hosts, numbered from 1. `protocol="udp"` drops only UDP."""
         for number in ones:
             for other in others:
                 for chain, end in (("input", "saddr"), ("output", "daddr")):
@@ -68,14 +68,14 @@ class NamespaceNetwork:
                     """)  # fmt: skip
 
     def lease(self, number: int, address: str) -> None:
-        """Return a host this address in place of the one it has, with the way out through it, as DHCP does."""
+        """Replace a host's address and default route, as a new DHCP lease would."""
         host = self.hosts[number - 1]
         self._inside(host, "ip", "addr", "flush", "dev", "eth0")
         self._inside(host, "ip", "addr", "add", f"{address}/24", "dev", "eth0")
         self._inside(host, "ip", "route", "add", "default", "via", ASKER)
 
     def lose(self, percent: int) -> None:
-        """Lose this share of the packets that each host gets from the others, at random."""
+        """Randomly drop this percentage of the packets that each host receives from the others."""
         for host in self.hosts:
             self._inside(host, "nft", f"""
                 add table ip loss
@@ -85,20 +85,20 @@ class NamespaceNetwork:
             """)  # fmt: skip
 
     def lost(self) -> int:
-        """Return how many packets `lose` has taken so far."""
+        """Return how many packets `lose` has dropped so far."""
         return sum(_packets(self._inside(host, "nft", "-j", "list", "ruleset")) for host in self.hosts)
 
     def heal(self) -> None:
-        """Remove every cut and loss."""
+        """Remove all partitions and packet loss."""
         for host in self.hosts:
             self._inside(host, "nft", "flush ruleset")
 
     def launcher(self, number: int) -> tuple[str, ...]:
-        """Return what stands before a command that is to run on a host, and find the names of `write_names` there."""
+        """Return the prefix that runs a command on a host, where it can resolve the names from `write_names`."""
         return ("ip", "netns", "exec", self.hosts[number - 1])
 
     def write_names(self, name: str, numbers: Sequence[int]) -> None:
-        """Resolve a name to some hosts, on all of them; processes that run already see the change, too."""
+        """Make a name resolve to the given hosts in every namespace, including for running processes."""
         text = "127.0.0.1 localhost\n" + "".join(f"{address_of(number)} {name}\n" for number in numbers)
         for host in self.hosts:
             directory = NAMES / host
@@ -106,7 +106,7 @@ class NamespaceNetwork:
             (directory / "hosts").write_text(text)
 
     def take_down(self) -> None:
-        """Remove the namespaces, with all that is in them."""
+        """Remove the namespaces and their contents."""
         for name in (*self.hosts, self.switch):
             subprocess.run(["ip", "netns", "del", name], check=False, capture_output=True)
             shutil.rmtree(NAMES / name, ignore_errors=True)
@@ -122,13 +122,13 @@ def address_of(number: int) -> str:
 
 @contextmanager
 def inside(name: str) -> Iterator[None]:
-    """Put this thread into a named namespace, for the sockets it makes and the processes it starts."""
+    """Move this thread into a named namespace, which its new sockets and child processes inherit."""
     with Path(f"/run/netns/{name}").open("rb") as namespace, inside_namespace(namespace.fileno()):
         yield
 
 
 def why_not() -> str:
-    """Return why networks cannot be made here; empty if they can."""
+    """Return why namespaces cannot be created, or an empty string if they can."""
     if not hasattr(os, "geteuid") or os.geteuid() != 0:
         return "network namespaces need root"
     missing = [tool for tool in ("ip", "nft") if shutil.which(tool) is None]
@@ -139,7 +139,7 @@ def why_not() -> str:
         network = NamespaceNetwork(1)
         network.cut([1], [2])
     except OSError as error:
-        return f"the kernel makes no network namespaces with rules here: {error}"
+        return f"cannot create network namespaces with nftables rules: {error}"
     finally:
         if network is not None:
             network.take_down()

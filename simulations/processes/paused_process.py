@@ -1,7 +1,7 @@
-"""A process is stopped (SIGSTOP) and goes on later: for 0.7 s first, and then for 20 s.
+"""A process is paused with SIGSTOP, first for 0.7 s and then for 20 s.
 
-What must hold: on waking it accuses nobody. The short pause fails nobody; in the long one the others hold it failed,
-and nobody else; within 5 s of waking all show all alive.
+Checks that it accuses no member when it resumes. The short pause must cause no failure, and during the long one only
+the paused member is declared failed. All members must see each other alive within 5 s of resuming.
 """
 
 import signal
@@ -12,13 +12,13 @@ from shoal.simulations.processes.checker import accusations_by, accused_others
 from shoal.simulations.processes.scenario import HEALED_WITHIN_S, WOKEN_WITHIN_S, Environment, RealScenario
 
 SHORT_S = 0.7
-"""Longer than a probe's timeout, shorter than any suspicion."""
+"""Longer than the probe timeout, but shorter than any suspicion timeout."""
 WATCHED_S = 4.0
-"""After waking: what was overdue has become an accusation, or has not, within one suspicion."""
+"""How long to watch after resuming. Overdue timers would cause an accusation within one suspicion timeout."""
 
 
 def play(environment: Environment) -> None:
-    """Stop one, twice."""
+    """Pause one agent twice."""
     environment.start_cluster()
     paused = environment.draw()
 
@@ -26,7 +26,7 @@ def play(environment: Environment) -> None:
     _pause(environment, paused, SHORT_S)
     environment.run_log.rest(WATCHED_S, f"{paused.name} is watched")
     _check_accusations(environment, paused, known)
-    environment.check_nobody_failed("nobody was held failed")
+    environment.check_nobody_failed("no member was declared failed")
 
     known = _accusations(environment, paused)
     _pause(environment, paused, environment.duration_s)
@@ -34,7 +34,7 @@ def play(environment: Environment) -> None:
     environment.expect_all_alive(within_s)
     environment.run_log.rest(WATCHED_S, f"{paused.name} is watched")
     _check_accusations(environment, paused, known)
-    environment.check_nobody_failed(f"nobody but {paused.name} was ever held failed", paused)
+    environment.check_nobody_failed(f"no member except {paused.name} was declared failed", paused)
     environment.expect_one_view()
 
 
@@ -48,7 +48,7 @@ def _pause(environment: Environment, paused: AgentProcess, duration_s: float) ->
         environment.run_log.rest(duration_s - (environment.run_log.now - stopped_at), f"{paused.name} is stopped")
     finally:
         paused.send_signal(signal.SIGCONT)
-    environment.run_log.add_step(f"{paused.name} goes on after {environment.run_log.now - stopped_at:.1f} s")
+    environment.run_log.add_step(f"{paused.name} resumed after {environment.run_log.now - stopped_at:.1f} s")
 
 
 def _accusations(environment: Environment, paused: AgentProcess) -> Counter[tuple[str, str]]:
@@ -61,5 +61,5 @@ def _check_accusations(environment: Environment, paused: AgentProcess, known: Co
 
 
 SCENARIO = RealScenario(
-    "paused_process", "SIGSTOP for 0.7 s and for 20 s; it accuses nobody on waking", play, duration_s=20.0
+    "paused_process", "pause an agent for 0.7 s and for 20 s; it accuses no member on resuming", play, duration_s=20.0
 )

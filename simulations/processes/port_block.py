@@ -1,8 +1,8 @@
-"""Ports that agents keep over a restart, though other runs on this machine start and end agents at the same time.
+"""Reserve ports that agents can keep across restarts, even while other runs share the machine.
 
-A port that the system chose (port 0) is free for others as soon as its agent is down: the next run's agent, or any
-client's connection, may have it when the agent comes back. So each process that starts agents reserves a block of
-ports, below those that the system chooses from, for as long as it lives; in each network namespace another one.
+An ephemeral port (port 0) is released when its agent stops, so another agent or an outgoing connection may take it
+before the restart. Each process that starts agents therefore reserves a block of ports below the ephemeral range for
+its lifetime, one block per network namespace.
 """
 
 import socket
@@ -14,19 +14,19 @@ from pathlib import Path
 
 FIRST_PORT = 20_000
 BLOCK_PORTS = 400
-"""A run of 50 agents takes 100. Each port is used again after all others: its agent has ended by then."""
+"""A run of 50 agents needs 100 ports. Ports are reused round-robin, by which time their agents have exited."""
 BLOCKS_MAX = 30
-"""Runs side by side. The last block ends at 31,999; Linux chooses ports from 32,768 on."""
+"""The limit on concurrent runs. The last block ends at 31,999, and Linux's ephemeral ports start at 32,768."""
 
 _held: dict[int, tuple[socket.socket | None, Iterator[int]]] = {}
-"""This process's block in each network namespace: the lock, open until the process ends, and the ports in turn."""
+"""This process's block in each network namespace: a lock held until exit, and an iterator over the ports."""
 
 
 def free_port() -> int:
-    """Return a port of this process's block that is free on 127.0.0.1 now, by UDP and by TCP.
+    """Return a port from this process's block that is free on 127.0.0.1 for both UDP and TCP.
 
     Raises:
-        OSError: every block is taken, or every port of this process's.
+        OSError: all blocks are reserved, or all ports in this block are in use.
     """
     namespace = Path("/proc/thread-self/ns/net").stat().st_ino if sys.platform == "linux" else 0
     if namespace not in _held:
@@ -38,7 +38,7 @@ def free_port() -> int:
 
 
 def free_address() -> str:
-    """Return 127.0.0.1 with such a port."""
+    """Return an address on 127.0.0.1 with a port from `free_port`."""
     return f"127.0.0.1:{free_port()}"
 
 
@@ -47,7 +47,7 @@ def _take_block() -> tuple[socket.socket | None, Iterator[int]]:
         first = FIRST_PORT + number * BLOCK_PORTS
         ports = cycle(range(first, first + BLOCK_PORTS))
         if sys.platform != "linux":
-            return None, ports  # no lock that goes with its process and leaves no file: whatever is bound is passed by
+            return None, ports  # no self-cleaning lock is available, so rely on skipping bound ports
         lock = socket.socket(socket.AF_UNIX)
         with suppress(OSError):
             lock.bind(f"\0shoal-ports-{first}")

@@ -1,7 +1,7 @@
-"""Linux's network namespaces: how a thread enters one, and one without a name that a cluster has to itself.
+"""Enter Linux network namespaces, and create an anonymous one for a cluster.
 
-The nameless one leaves nothing behind: the kernel removes it when the last process in it has ended and this process has
-closed its descriptor. It needs root, and no tool.
+An anonymous namespace needs no cleanup: the kernel removes it once its last process has exited and its descriptor is
+closed. Creating one needs root, but no external tools.
 """
 
 import ctypes
@@ -25,23 +25,23 @@ CURRENT = Path("/proc/thread-self/ns/net")
 
 
 class PrivateNetwork:
-    """A namespace with loopback alone, open until `close`."""
+    """A namespace with only a loopback interface, open until `close`."""
 
     def __init__(self) -> None:
-        """Make it.
+        """Create the namespace.
 
         Raises:
-            OSError: the kernel refuses, or is not Linux.
+            OSError: the kernel rejected the request, or this is not Linux.
         """
         if sys.platform != "linux":
-            raise OSError("network namespaces are Linux's")
+            raise OSError("network namespaces require Linux")
         with _returning():
             _call("unshare", CLONE_NEWNET)
             self._descriptor = _open_current()
             _raise_loopback()
 
     def close(self) -> None:
-        """Close it; it lasts as long as processes are in it."""
+        """Close the descriptor. The namespace persists while it contains processes."""
         os.close(self._descriptor)
 
     def __enter__(self) -> Self:
@@ -52,7 +52,7 @@ class PrivateNetwork:
 
     @contextmanager
     def inside(self) -> Iterator[None]:
-        """Put this thread, its new sockets and the processes it starts into the network while the block lasts."""
+        """Enter the namespace for the duration of the block. New sockets and child processes inherit it."""
         with inside_namespace(self._descriptor):
             yield
 
@@ -81,20 +81,20 @@ def why_no_resets() -> str:
 
 
 def why_no_network() -> str:
-    """Return why such networks cannot be made here; empty if they can."""
+    """Return why a private network cannot be created, or an empty string if it can."""
     if not hasattr(os, "geteuid") or os.geteuid() != 0:
         return "only root can give a cluster a separate network"
     with suppress(OSError), PrivateNetwork():
         return ""
-    return "this kernel makes no network namespaces"
+    return "this kernel cannot create network namespaces"
 
 
 @contextmanager
 def inside_namespace(descriptor: int) -> Iterator[None]:
-    """Put this thread into an open namespace while the block lasts.
+    """Move this thread into an open namespace for the duration of the block.
 
     Raises:
-        OSError: the kernel refuses.
+        OSError: the kernel rejected the request.
     """
     with _returning():
         _call("setns", descriptor, CLONE_NEWNET)
@@ -103,7 +103,7 @@ def inside_namespace(descriptor: int) -> Iterator[None]:
 
 @contextmanager
 def _returning() -> Iterator[None]:
-    """Bring this thread back to the present namespace when the block ends."""
+    """Restore this thread's current namespace when the block ends."""
     home = _open_current()
     try:
         yield

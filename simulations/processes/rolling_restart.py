@@ -1,11 +1,10 @@
-"""Every member is restarted, one after the other, in an order drawn from the seed.
+"""All members are restarted one at a time, in random order.
 
-Half of them, by lot, leave with Ctrl-C (SIGINT) and are started again with --join; the others are ended by SIGTERM,
-without a leave, and are started again after the scenario's duration. That and their startup must fit in the restart
-grace period.
+A random half leave gracefully on SIGINT and restart with --join. The others are stopped with SIGTERM, without leaving,
+and restart after the scenario's duration. That delay plus their startup must fit in the restart grace period.
 
-What must hold: a member that leaves is shown left; one that returns is shown alive, with the id it had and a higher
-incarnation; none is ever declared failed; in the end all list the same.
+Checks that a departing member is shown as left, and a restarted one as alive with the same ID and a higher incarnation.
+No member may be declared failed, and all member lists must agree at the end.
 """
 
 import signal
@@ -16,7 +15,7 @@ from shoal.simulations.processes.scenario import LEFT_WITHIN_S, RETURNED_WITHIN_
 
 
 def play(environment: Environment) -> None:
-    """Restart all, each in its turn."""
+    """Restart each agent in turn."""
     environment.start_cluster()
     order = environment.rng.sample(environment.agents, environment.nodes)
     leavers = order[::2]
@@ -29,7 +28,7 @@ def play(environment: Environment) -> None:
         environment.expect_all_alive(RETURNED_WITHIN_S)
         environment.expect_same_self(before, RETURNED_WITHIN_S)
     environment.expect_one_view()
-    environment.check_nobody_failed("nobody was ever held failed")
+    environment.check_nobody_failed("no member was declared failed")
 
 
 def _leave_and_join(environment: Environment, agent: AgentProcess) -> None:
@@ -37,7 +36,7 @@ def _leave_and_join(environment: Environment, agent: AgentProcess) -> None:
     environment.expect_status(agent, "left", LEFT_WITHIN_S)
     contact = environment.rng.choice(environment.others(agent))
     agent.start(join=[contact.gossip])
-    environment.run_log.add_step(f"{agent.name} started again with --join {contact.name}")
+    environment.run_log.add_step(f"{agent.name} restarted with --join {contact.name}")
 
 
 def _end_and_start(environment: Environment, agent: AgentProcess) -> None:
@@ -46,19 +45,19 @@ def _end_and_start(environment: Environment, agent: AgentProcess) -> None:
     _end(environment, agent, signal.SIGTERM)
     run_log.rest(environment.duration_s - (run_log.now - ended_at), f"{agent.name} is down")
     agent.start()
-    run_log.add_step(f"{agent.name} listens again after {run_log.now - ended_at:.1f} s, without --join")
+    run_log.add_step(f"{agent.name} is back after {run_log.now - ended_at:.1f} s, without --join")
 
 
 def _end(environment: Environment, agent: AgentProcess, number: signal.Signals) -> None:
     agent.send_signal(number)
     code = agent.wait_end()
-    environment.run_log.add_step(f"{agent.name} ended by {number.name}, exit code {code}")
+    environment.run_log.add_step(f"{agent.name} stopped by {number.name}, exit code {code}")
     if code:
         environment.run_log.check(
-            "", [Finding("exit_code", agent.name, f"{number.name} ended {agent.name} with {code}, not 0")]
+            "", [Finding("exit_code", agent.name, f"{agent.name} exited with {code} on {number.name}, expected 0")]
         )
 
 
 SCENARIO = RealScenario(
-    "rolling_restart", "restart each in turn, by SIGINT and --join or by SIGTERM", play, duration_s=1.0
+    "rolling_restart", "restart each agent in turn, with SIGINT and --join or with SIGTERM", play, duration_s=1.0
 )

@@ -1,4 +1,4 @@
-"""One run of a scenario: its needs, its environment, its result."""
+"""Run one scenario: check its prerequisites, set up its environment, and report the result."""
 
 import json
 import sys
@@ -34,7 +34,7 @@ EXIT_VIOLATED = 1
 EXIT_USAGE = 2
 EXIT_CANNOT_RUN = 3
 NODES_MAX = 50
-"""Each is a Python process of some 40 MiB; beyond, one machine is tested, and not the agents."""
+"""Each agent is a Python process of about 40 MiB. A larger cluster would only test the machine's limits."""
 
 REAL_SCENARIOS: dict[str, RealScenario] = {
     module.SCENARIO.name: module.SCENARIO
@@ -61,10 +61,9 @@ def run_real(
 ) -> int:
     """Run a scenario over real processes and print the result; return the exit code.
 
-    0 all promises held, 1 one was broken, 2 a wrong name or number, 3 it cannot run here; the last two with one
-    sentence on standard error. Without `nodes` and `duration_s` (of the fault, in seconds) the scenario's defaults
-    apply. `restart_grace_s` is passed to every agent. SIGTERM and SIGHUP take everything down as Ctrl-C does, and are
-    raised as KeyboardInterrupt.
+    Exit codes: 0 success, 1 violation, 2 invalid argument, 3 missing prerequisite. The last two print one line to
+    stderr. `nodes` and `duration_s` (the length of the fault) default to the scenario's values. `restart_grace_s` is
+    passed to every agent. SIGTERM and SIGHUP clean up and raise KeyboardInterrupt, like Ctrl-C.
     """
     wrong = _what_is_wrong(name, nodes, duration_s, restart_grace_s)
     if wrong:
@@ -88,7 +87,7 @@ def run_real(
 
 
 def why_not(scenario: RealScenario, directory: Path) -> str:
-    """Return what a scenario needs and does not find here; empty if it can run. Leaves nothing in `directory`."""
+    """Return a scenario's missing prerequisite, or an empty string. Leaves nothing in `directory`."""
     match scenario.needs:
         case "network":
             return network.why_not()
@@ -105,7 +104,7 @@ def _what_is_wrong(name: str, nodes: int | None, duration_s: float | None, resta
         return f"{describe_unknown('scenario', name, REAL_SCENARIOS)}; there are {', '.join(REAL_SCENARIOS)}"
     nodes_min = REAL_SCENARIOS[name].nodes_min
     if nodes is not None and not nodes_min <= nodes <= NODES_MAX:
-        return f"{nodes} nodes: {name} takes {nodes_min} to {NODES_MAX}"
+        return f"{name} needs {nodes_min} to {NODES_MAX} nodes, not {nodes}"
     if duration_s is not None and not 0 <= duration_s < float("inf"):
         return f"the duration must be 0 or more seconds, not {duration_s:g}"
     if restart_grace_s is not None and not 0 <= restart_grace_s <= GRACE_MAX_S:
@@ -127,7 +126,7 @@ def _play(
     run_log: RunLog,
     options: tuple[str, ...],
 ) -> None:
-    """Run the scenario, and count what it reached; whatever stops it half-way is a violation."""
+    """Run the scenario and count its events. An error that aborts it is recorded as a violation."""
     with open_environment(directory, nodes, duration_s, seed, run_log) as environment:
         environment.cluster.options += options
         try:
@@ -135,7 +134,7 @@ def _play(
         except PromiseBroken:
             pass
         except (ExpectationFailed, ClientError, OSError) as error:
-            run_log.check("", [Finding("goes_on", "", f"the scenario could not go on: {error}")])
+            run_log.check("", [Finding("goes_on", "", f"the scenario was aborted: {error}")])
         environment.count_changes()
 
 

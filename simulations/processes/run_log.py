@@ -1,4 +1,4 @@
-"""One run's log, printed as it happens: steps, waits with their progress, promises kept and broken."""
+"""The live log of one run: steps, progress of waits, and passed and failed checks."""
 
 import sys
 import time
@@ -14,9 +14,9 @@ from shoal.simulations.processes.checker import Finding
 from shoal.simulations.result import Violation
 
 PROGRESS_AFTER_S = 2.0
-"""A wait that lasts longer shows how far it is."""
+"""Longer waits show a progress bar."""
 FINDINGS_SHOWN_MAX = 20
-"""Of one check; further ones are only counted."""
+"""The limit per check. Further findings are only counted."""
 
 StepKind = Literal["done", "held", "broken"]
 _WORDS: dict[StepKind, str] = {"done": "", "held": "ok  ", "broken": "BROKEN  "}
@@ -24,7 +24,7 @@ _WORDS: dict[StepKind, str] = {"done": "", "held": "ok  ", "broken": "BROKEN  "}
 
 @dataclass(frozen=True, slots=True)
 class LoggedStep:
-    """One line of a run_log."""
+    """One line of the run log."""
 
     at: float
     """Seconds since the run began."""
@@ -33,7 +33,7 @@ class LoggedStep:
 
 
 class PromiseBroken(Exception):
-    """A promise that all further ones rest on is broken; its violations are in the run_log."""
+    """A check that later steps depend on has failed. Its violations are in the run log."""
 
 
 class RunLog:
@@ -53,28 +53,28 @@ class RunLog:
         return self._clock() - self._begun
 
     def add_step(self, text: str) -> None:
-        """Return what was done to the cluster."""
+        """Log an action performed on the cluster."""
         self._add("done", text)
 
     def count(self, what: str, number: int) -> None:
-        """Return how often something happened, so that a run that reached nothing shows it."""
+        """Record an event count, which makes vacuous runs visible."""
         self.counts[what] = self.counts.get(what, 0) + number
 
     def check(self, promise: str, findings: Sequence[Finding]) -> None:
-        """Log a kept promise, or each finding as a violation; the run goes on."""
+        """Log a passed check, or each finding as a violation. The run continues either way."""
         if not findings:
             self._add("held", promise)
         for finding in findings[:FINDINGS_SHOWN_MAX]:
             self.violations.append(Violation(finding.checker, round(self.now, 3), finding.node, finding.text))
             self._add("broken", finding.text)
         if len(findings) > FINDINGS_SHOWN_MAX:
-            self._add("broken", f"and {len(findings) - FINDINGS_SHOWN_MAX} more of the kind")
+            self._add("broken", f"and {len(findings) - FINDINGS_SHOWN_MAX} more like this")
 
     def expect(self, promise: str, find: Callable[[], Sequence[Finding]], within_s: float) -> float:
-        """Check again and again until nothing is found; return the seconds it took.
+        """Poll a checker until it has no findings, and return the elapsed seconds.
 
         Raises:
-            PromiseBroken: the time is up; what is still found are the violations.
+            PromiseBroken: the wait timed out. The remaining findings are logged as violations.
         """
         begun = self.now
         with _Bar(promise, within_s) as bar:
@@ -93,7 +93,7 @@ class RunLog:
         return took
 
     def rest(self, duration_s: float, what: str) -> None:
-        """Wait for a time."""
+        """Sleep, showing progress."""
         begun = self.now
         with _Bar(what, duration_s) as bar:
             while (took := self.now - begun) < duration_s:
@@ -108,7 +108,7 @@ class RunLog:
 
 
 class _Bar:
-    """A progress bar on standard error, from two seconds on, where a person looks at it."""
+    """A progress bar that appears after two seconds if stderr is a terminal."""
 
     def __init__(self, what: str, whole_s: float) -> None:
         self._what = what
@@ -119,7 +119,7 @@ class _Bar:
         return self
 
     def show(self, took_s: float) -> None:
-        """Move it."""
+        """Update the bar."""
         if self._progress is None and took_s >= PROGRESS_AFTER_S and sys.stderr.isatty():
             columns = (TextColumn("{task.description}"), BarColumn(), TimeElapsedColumn())
             self._progress = Progress(*columns, console=Console(stderr=True), transient=True, auto_refresh=False)

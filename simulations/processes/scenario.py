@@ -30,22 +30,22 @@ from shoal.simulations.processes.private_network import PrivateNetwork
 from shoal.simulations.processes.run_log import RunLog
 
 Need = Literal["", "network", "resets", "disk"]
-"""Beyond processes: network namespaces, `ss --kill` in one, or a separate file system. All need root."""
+"""A prerequisite: network namespaces, `ss --kill` in a namespace, or a separate file system. All need root."""
 
 FAILED_WITHIN_S = 8.0
 """From a kill until all others show the member failed, in a cluster of up to ten under the local profile."""
 RETURNED_WITHIN_S = 3.0
 """From the moment a started member listens until all show it alive again."""
 WOKEN_WITHIN_S = 5.0
-"""From SIGCONT until all show each other alive."""
+"""From SIGCONT until all members see each other alive."""
 LEFT_WITHIN_S = 2.0
-"""From the end of a process that left until all others show it left."""
+"""From a member's graceful exit until all others show it as left."""
 PARTED_WITHIN_S = 40.0
-"""Until each half of a cluster holds the other failed: several members, each failing in its own time."""
+"""Until each half of a partition has declared the other failed. Each member times out separately."""
 HEALED_WITHIN_S = 30.0
-"""From the moment the wire is whole until all show all alive."""
+"""From the healing of a partition until all members see each other alive."""
 SETTLED_WITHIN_S = 15.0
-"""Until all show the same where no promise has a time: the slow sync's period in the local profile."""
+"""The convergence timeout when no specific bound applies: the slow sync period of the local profile."""
 GOSSIP_PORT = 7946
 HTTP_PORT = 4646
 
@@ -61,18 +61,18 @@ class RealScenario:
     nodes: int = 5
     nodes_min: int = 3
     duration_s: float = 0.0
-    """Of the fault; 0 where the scenario has none that lasts."""
+    """The duration of the fault, or 0 if it is instantaneous."""
 
 
 @dataclass(slots=True)
 class Environment:
-    """The cluster of one run, and all that is changed around it; everything is taken down at the end."""
+    """The cluster, network and disk of one run. Everything is cleaned up at the end."""
 
     directory: Path
     nodes: int
     duration_s: float
     rng: Random
-    """Who is hit is drawn from it: the same seed hits the same."""
+    """Selects the affected agents, so the same seed affects the same ones."""
     run_log: RunLog
     cluster: Cluster
     closing: ExitStack
@@ -80,15 +80,15 @@ class Environment:
     # --- setting up -----------------------------------------------------------------------------
 
     def start_cluster(self) -> None:
-        """Start the agents on loopback; return when all see all."""
+        """Start the agents on loopback, and wait for convergence."""
         self.cluster.start(self.nodes)
         self._started("on loopback")
 
     def start_wired_cluster(self) -> NamespaceNetwork:
-        """Start the agents in namespaces of their own on one switch; return when all see all."""
+        """Start each agent in its own namespace on a shared switch, and wait for convergence."""
         network = NamespaceNetwork(self.nodes)
         self.closing.callback(network.take_down)
-        self.closing.callback(self.cluster.take_down)  # first, or a namespace would outlive its name
+        self.closing.callback(self.cluster.take_down)  # runs first, or a namespace would outlive its name
         for number, host in enumerate(network.hosts, 1):
             agent = self.cluster.make(f"n{number}", "--http-allow-open")
             agent.bind = f"{address_of(number)}:{GOSSIP_PORT}"
@@ -100,7 +100,7 @@ class Environment:
         return network
 
     def start_private_cluster(self) -> PrivateNetwork:
-        """Start the agents on the loopback interface of one new namespace; return when all see all."""
+        """Start the agents on the loopback interface of one new namespace, and wait for convergence."""
         network = self.closing.enter_context(PrivateNetwork())
         for number in range(1, self.nodes + 1):
             agent = self.cluster.make(f"n{number}")
@@ -115,32 +115,32 @@ class Environment:
         chosen = self.rng.choice(names)
         disk = SmallDisk(self.directory / f"{chosen}-data", size_kib)
         self.closing.callback(disk.take_down)
-        self.closing.callback(self.cluster.take_down)  # first: a disk in use is not unmounted
+        self.closing.callback(self.cluster.take_down)  # runs first, because a busy disk cannot be released
         self.cluster.start(self.nodes)
         self._started(f"on loopback, {chosen} with its data on a disk of {size_kib} KiB")
         return self.cluster.agent(chosen), disk
 
     def _started(self, where: str) -> None:
-        self.run_log.add_step(f"{self.nodes} agents started {where}; all see all")
+        self.run_log.add_step(f"{self.nodes} agents started {where}; cluster converged")
 
     # --- choosing and asking --------------------------------------------------------------------
 
     @property
     def agents(self) -> Sequence[AgentProcess]:
-        """All that were started."""
+        """All agents that were started."""
         return self.cluster.agents
 
     def draw(self) -> AgentProcess:
-        """Choose who is hit."""
+        """Choose a random agent for the fault."""
         return self.rng.choice(self.agents)
 
     def others(self, *agents: AgentProcess) -> list[AgentProcess]:
-        """Return everybody else."""
+        """Return the other agents."""
         return [agent for agent in self.agents if agent not in agents]
 
     @property
     def failed_within_s(self) -> float:
-        """The promise for this size: suspicion grows with the logarithm, as in `protocol.swim.detector.suspicion`."""
+        """The detection deadline, which grows with log(n) as in `protocol.swim.detector.suspicion`."""
         return FAILED_WITHIN_S * max(1.0, log10(self.nodes))
 
     # --- promises -------------------------------------------------------------------------------
@@ -149,34 +149,34 @@ class Environment:
         seers = [other.name for other in self.others(agent)]
         wanted = {seer: {agent.name: status} for seer in seers}
         self.run_log.expect(
-            f"{agent.name} is {status} on all others",
+            f"{agent.name} is {status} on all other agents",
             lambda: status_differs(self.cluster.views(*seers), wanted),
             within_s,
         )
 
     def expect_all_alive(self, within_s: float) -> None:
         alive = {agent.name: "alive" for agent in self.agents}
-        self.expect_statuses("all are alive on all", {agent.name: alive for agent in self.agents}, within_s)
+        self.expect_statuses("all agents see each other alive", {agent.name: alive for agent in self.agents}, within_s)
 
     def expect_statuses(self, promise: str, wanted: dict[str, Statuses], within_s: float) -> None:
-        """Wait until certain agents show certain members in certain statuses."""
+        """Wait until the given agents list the given members with the expected statuses."""
         self.run_log.expect(promise, lambda: status_differs(self.cluster.views(*wanted), wanted), within_s)
 
     def expect_same_self(self, before: Row, within_s: float) -> None:
-        """Wait until all show a member with the id it had `before`, and a higher incarnation.
+        """Wait until all agents list a member with the same ID as `before` and a higher incarnation.
 
-        A member that restarts before it is suspected is alive all the while, so only the incarnation shows the restart.
+        A member that restarts before it is suspected stays alive throughout, so only its incarnation changes.
         """
         self.run_log.expect(
-            f"{before['name']} has the id it had, and a higher incarnation",
+            f"{before['name']} has the same ID and a higher incarnation",
             lambda: other_self(self.cluster.views(), before),
             within_s,
         )
 
     def expect_one_view(self) -> None:
-        """Wait until all list the same, and by Nomad's route too."""
-        self.run_log.expect("all list the same", lambda: views_differ(self.cluster.views()), SETTLED_WITHIN_S)
-        self.run_log.expect("Nomad's route lists the same", self._dialect_findings, SETTLED_WITHIN_S)
+        """Wait until all member lists agree, in both the native API and the Nomad API."""
+        self.run_log.expect("all member lists agree", lambda: views_differ(self.cluster.views()), SETTLED_WITHIN_S)
+        self.run_log.expect("the Nomad API agrees with the native API", self._dialect_findings, SETTLED_WITHIN_S)
 
     def _dialect_findings(self) -> list[Finding]:
         return [
@@ -186,16 +186,16 @@ class Environment:
         ]
 
     def check_nobody_failed(self, promise: str, *but: AgentProcess) -> None:
-        """Check in all logs that no member was declared failed, but for those named."""
+        """Check the logs to verify that only the named members were declared failed."""
         names = {agent.name for agent in but}
         self.check_verdicts(promise, lambda _, subject: subject in names)
 
     def check_verdicts(self, promise: str, may_fail: Callable[[str, str], bool]) -> None:
-        """Check in all logs which agent declared which member failed."""
+        """Check that every failure verdict in the logs was expected."""
         self.run_log.check(promise, wrongly_failed(self.cluster.histories(), may_fail))
 
     def count_changes(self) -> None:
-        """Count events in the logs, so that a run that reached nothing shows it."""
+        """Count the events in the logs, which makes vacuous runs visible."""
         for event in ("member-suspect", "member-failed", "member-restart", "member-leave"):
             self.run_log.count(event, sum(len(agent.history(event)) for agent in self.agents))
 
@@ -204,9 +204,9 @@ class Environment:
 def open_environment(
     directory: Path, nodes: int, duration_s: float, seed: int, run_log: RunLog
 ) -> Iterator[Environment]:
-    """Return an empty environment, and take down all that was put on it; an impatient second Ctrl-C does not stop that.
+    """Yield an empty environment and clean it up afterward. A second Ctrl-C does not interrupt the cleanup.
 
-    The directory goes too, unless a promise was broken: then the agents' logs in it are wanted.
+    If a check failed, the directory is kept so that the agents' logs can be inspected.
     """
 
     def remove() -> None:

@@ -1,10 +1,10 @@
-"""One HTML page from results: it needs no network, no script, and no other file.
+"""Render results as a self-contained HTML page, without scripts or external resources.
 
-Reading order: `scenario_group` groups the runs of a campaign by scenario, with `quantile` for their distributions;
-`choice` picks the one run that is shown in full. Plots: `drawing` (matplotlib to SVG inside the page), then
-`detection_plot`, `traffic_plot`, `view_plot`; `timeline` lays the run out on its `time_axis`. `page` joins them, and
-`document` renders the templates: `document.html` (the frame, which benchmarks use too), `report.html` and
-`timeline.html`. `wording` formats numbers and foreign text.
+Reading order: `scenario_group` groups the runs by scenario, `quantile` summarizes distributions, and `choice` picks the
+run to show in detail. `drawing` turns matplotlib figures into inline SVG for `detection_plot`, `traffic_plot` and
+`view_plot`. `timeline` lays out a run on a `time_axis`. `page` assembles the report, and `document` renders the
+templates: `document.html` (the base, shared with the benchmarks), `report.html` and `timeline.html`. `wording` formats
+numbers and untrusted text.
 """
 
 from shoal.simulations.report.page import write_report

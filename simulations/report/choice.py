@@ -1,4 +1,4 @@
-"""Which of the runs is shown in full."""
+"""Choose the run to show in detail."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from shoal.simulations.result import Result
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """The run that is shown, and why it."""
+    """The chosen run, and the reason for choosing it."""
 
     run: Result
     reason: str
@@ -19,24 +19,24 @@ def find_run(results: Sequence[Result], scenario: str, seed: int) -> Choice:
     """Return the run of a scenario and seed.
 
     Raises:
-        InvalidRequest: there is none.
+        InvalidRequest: no run matches.
     """
     for run in results:
         if (run.scenario, run.seed) == (scenario, seed):
-            return Choice(run, "the run that was asked for")
-    raise InvalidRequest(f"no run of {scenario} with seed {seed} is among the {len(results):,}")
+            return Choice(run, "the requested run")
+    raise InvalidRequest(f"no run of {scenario} with seed {seed} among the {len(results):,} results")
 
 
 def choose_run(results: Sequence[Result]) -> Choice:
-    """Choose the first run with a violation, else the one with the richest timeline.
+    """Choose the first run with a violation, or else the one with the busiest timeline.
 
-    The richest has the most kinds of moments; of those, the most moments that are not joins, which every
-    run has by the hundred. Of equals the first. `results` is not empty.
+    Timelines are ranked by the number of event kinds, then by the number of events other than joins, of which every run
+    has hundreds. The first run wins a tie. `results` must not be empty.
     """
     for run in results:
         if run.violations:
             return Choice(run, "the first run with a violation")
-    reason = "no run has a violation; this one has the richest timeline" if len(results) > 1 else "the only run"
+    reason = "no run has a violation; this one has the busiest timeline" if len(results) > 1 else "the only run"
     return Choice(max(results, key=_richness), reason)
 
 

@@ -1,4 +1,4 @@
-"""How long it took to hold a dead member failed: one small plot per scenario."""
+"""Plot the failure detection times, with one small plot per scenario."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 PLOTS_MAX = 36
-"""Twelve rows of three: more than there are scenarios, and still a page one scrolls."""
+"""Twelve rows of three, which keeps the page a manageable length."""
 COLUMNS = 3
 ROW_HEIGHT = 232
 POINTS_MAX = 240

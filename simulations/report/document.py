@@ -1,4 +1,4 @@
-"""HTML pages that stand alone, from Jinja2 templates, in the style of the agent's own page."""
+"""Render self-contained HTML pages from Jinja2 templates, in the style of the dashboard."""
 
 from importlib.resources import files
 from pathlib import Path
@@ -27,9 +27,9 @@ _TEMPLATES.globals |= {
 def render_document(template: str, **values: object) -> str:
     """Render a template, named by its path within the package.
 
-    Text in `values` is escaped, and characters that a page must not hold are replaced; `Markup` stays as it is. A page
-    extends `simulations/report/document.html`, which needs `title`, `about` (what was measured on, in the order it is
-    shown) and `contents` (titles by anchor).
+    Strings in `values` are escaped and their unsafe characters are replaced, unless they are `Markup`. Templates extend
+    `simulations/report/document.html`, which needs `title`, `about` (the test environment, in display order) and
+    `contents` (titles by anchor).
     """
     return _TEMPLATES.get_template(template).render(values)
 
@@ -38,7 +38,7 @@ def write_document(path: Path, document: str) -> None:
     """Write a page to its file.
 
     Raises:
-        InvalidRequest: the file cannot be written; the text is one sentence.
+        InvalidRequest: the file cannot be written.
     """
     try:
         path.write_text(document, encoding="utf-8")

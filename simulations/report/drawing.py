@@ -1,4 +1,4 @@
-"""From a matplotlib figure to SVG inside an HTML page. matplotlib is imported only when something is drawn."""
+"""Convert matplotlib figures to inline SVG. matplotlib is imported on first use."""
 
 import re
 from collections.abc import Iterator
@@ -24,7 +24,7 @@ INK, MUTED, GRID, GROUND = "#000001", "#000002", "#000003", "#000004"
 BLUE, GREEN, AMBER, GREY = "#000005", "#000006", "#000007", "#000008"
 _VARIABLES = {INK: "text", MUTED: "soft", GRID: "line", GROUND: "back"}
 _VARIABLES |= {BLUE: "link", GREEN: "alive", AMBER: "suspect", GREY: "left"}
-"""Each colour that matplotlib gets stands for a variable of the page's style, and so follows the reader's screen."""
+"""matplotlib gets placeholder colors, which are replaced by CSS variables so that plots follow the theme."""
 
 _SVG = re.compile(r'<svg[^>]*? viewBox="([^"]*)"[^>]*>(.*)</svg>', re.DOTALL)
 _STYLE = re.compile(r"<defs>\s*<style.*?</defs>", re.DOTALL)
@@ -34,7 +34,7 @@ _BETWEEN_TAGS = re.compile(r">\s*\n\s*<")
 
 
 class Plot(NamedTuple):
-    """What `plot` of document.html draws."""
+    """The argument of the `plot` macro in document.html."""
 
     label: str
     view_box: str
@@ -43,21 +43,21 @@ class Plot(NamedTuple):
 
 @contextmanager
 def open_drawing() -> Iterator[None]:
-    """Set matplotlib up for our plots, whatever its user configured, and put it back afterwards.
+    """Override the user's matplotlib settings for the duration of the block.
 
-    Raises InvalidRequest where matplotlib is missing.
+    Raises InvalidRequest if matplotlib is not installed.
     """
     try:
         import matplotlib
     except ImportError as error:
-        raise InvalidRequest("the report draws with matplotlib: pip install 'shoal[simulations]'") from error
+        raise InvalidRequest("plots need matplotlib: pip install 'shoal[simulations]'") from error
     with matplotlib.rc_context():
         matplotlib.rcdefaults()
         matplotlib.rcParams.update(
             {
                 "svg.fonttype": "none",  # text stays text: small, selectable, in the reader's own font
-                "svg.hashsalt": "shoal",  # else every id in the file is random
-                "text.parse_math": False,  # a dollar sign in a name is a dollar sign
+                "svg.hashsalt": "shoal",  # makes element IDs deterministic
+                "text.parse_math": False,  # treat dollar signs in names literally
                 "path.simplify_threshold": 0.5,  # half a pixel
                 "font.size": TEXT_SIZE,
                 "text.color": INK,
@@ -84,7 +84,7 @@ def open_drawing() -> Iterator[None]:
 
 
 def new_figure(height: float, pad: float = 3) -> "Figure":
-    """Make an empty figure of the page's width; its height, and the air around each plot, in units."""
+    """Create an empty full-width figure. The height and the padding are in SVG units."""
     from matplotlib.figure import Figure
     from matplotlib.layout_engine import ConstrainedLayoutEngine
 
@@ -93,7 +93,7 @@ def new_figure(height: float, pad: float = 3) -> "Figure":
 
 
 def write_in_corner(axes: "Axes", line: int, text: str, colour: str) -> None:
-    """Write a line above a plot's left end; line 0 is the lowest."""
+    """Write a line of text above a plot's top left corner. Line 0 is the lowest."""
     offset = (0, 7 + 15 * line)
     axes.annotate(
         text, (0, 1), offset, "axes fraction", "offset points", color=colour, fontsize=SMALL_SIZE, annotation_clip=False
@@ -101,10 +101,9 @@ def write_in_corner(axes: "Axes", line: int, text: str, colour: str) -> None:
 
 
 def render_figure(figure: "Figure", name: str, label: str) -> Plot:
-    """Return a figure for the inside of a page.
+    """Render a figure as inline SVG. The output is deterministic.
 
-    `name` is put before every id in it, since a page has many plots; `label` is its text for screen readers. The same
-    figure has the same markup.
+    `name` prefixes every element ID, since a page has many plots. `label` is the text for screen readers.
     """
     file = StringIO()
     metadata = {"Date": None, "Creator": None, "Format": None, "Type": None}

@@ -1,4 +1,4 @@
-"""The report: what is drawn of the results, what is listed, and how much of it."""
+"""Assemble the report's plots and tables, within size limits."""
 
 from collections.abc import Mapping, Sequence
 from itertools import accumulate
@@ -26,15 +26,15 @@ from shoal.simulations.result import Result
 SCENARIOS_MAX = 200
 """Rows of the table of scenarios."""
 COUNTS_MAX = 18
-"""Counts named per scenario, from the largest; with those of every fault and dial there may be thirty."""
+"""Counters shown per scenario, largest first. With fault and dial counters there can be thirty."""
 RUNS_MAX = 100
-"""Runs whose violations are shown; of the others the command is listed."""
+"""Runs whose violations are shown. For the rest, only the replay command is listed."""
 PER_RUN_MAX = 5
-"""A breach is mostly seen at every node; the first ones explain it."""
+"""Most violations repeat at every node, so the first few are enough."""
 TEXT_CHARS_MAX = 500
-"""Length of each text of a violation."""
+"""The maximum length of a violation's message."""
 COMMANDS_CHARS_MAX = 500_000
-"""Commands listed, together: a quarter of what the page may weigh."""
+"""The total length of the listed commands: a quarter of the page's size budget."""
 
 
 def write_report(
@@ -45,17 +45,16 @@ def write_report(
     about: Mapping[str, str],
     shown: tuple[str, int] | None = None,
 ) -> None:
-    """Write one HTML page that needs nothing else; the same arguments produce the same bytes.
+    """Write a self-contained HTML page. The same arguments produce the same bytes.
 
-    `about` has machine, Python, commit and command of the runs, in the order it is shown; `shown` is the scenario and
-    seed of the run that is shown in full, else one is chosen.
+    `about` lists the machine, Python version, commit and command, in display order. `shown` is the scenario and seed of
+    the run to show in detail, which is otherwise chosen automatically.
 
     Raises:
-        InvalidRequest: there is no result, or not the one to be shown; matplotlib is missing; the file cannot be
-            written.
+        InvalidRequest: `results` is empty or lacks `shown`, matplotlib is missing, or the file cannot be written.
     """
     if not results:
-        raise InvalidRequest("there is no result to report on: give at least one run")
+        raise InvalidRequest("no results to report: at least one run is required")
     choice = choose_run(results) if shown is None else find_run(results, *shown)
     write_document(path, _render_report(results, title, about, choice))
 

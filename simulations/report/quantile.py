@@ -6,9 +6,9 @@ from math import ceil
 
 
 def quantile(ordered: Sequence[float], share: float) -> float:
-    """Return the least value of an ordered, non-empty list up to which a share of it lies.
+    """Return a quantile of a sorted, non-empty list.
 
-    Always a measured one (type 1 of Hyndman and Fan, 1996), so that it is on a step of the ECDF.
+    The result is always a sample (type 1 of Hyndman and Fan, 1996), so it lies on a step of the ECDF.
     """
     rank = ceil(round(share * len(ordered), 9))  # 0.99 * 100 may be a hair above 99
     return ordered[max(rank, 1) - 1]
@@ -29,7 +29,7 @@ class Spread:
 
 
 def measure_spread(values: Sequence[float]) -> Spread | None:
-    """Measure a distribution; None where there is no value."""
+    """Summarize a distribution, or return None if it is empty."""
     if not values:
         return None
     ordered = sorted(values)
@@ -46,9 +46,9 @@ def measure_spread(values: Sequence[float]) -> Spread | None:
 
 
 def draw_ecdf(values: Sequence[float], points_max: int) -> tuple[list[float], list[float]]:
-    """Return the steps of the empirical distribution: value, and share of values up to it.
+    """Return the steps of the ECDF as (value, cumulative fraction) pairs.
 
-    Of more than `points_max` values, that many evenly spread by rank; the least and the most stay.
+    Larger inputs are downsampled evenly by rank to `points_max`, keeping the minimum and the maximum.
     """
     ordered = sorted(values)
     last = len(ordered) - 1

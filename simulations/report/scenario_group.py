@@ -1,4 +1,4 @@
-"""The runs of one scenario, and what is counted over all of them."""
+"""Group runs by scenario and aggregate their measurements."""
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
@@ -11,7 +11,7 @@ from shoal.simulations.result import Result
 
 
 def is_duration(name: str) -> bool:
-    """Return whether a count is a length of time, which is never added up."""
+    """Return whether a counter is a duration. Durations are never summed."""
     return name.endswith("_ms")
 
 
@@ -29,7 +29,7 @@ class ScenarioGroup:
 
     @property
     def counts(self) -> Counter[str]:
-        """Add up what the runs reached; of a duration (`..._ms`), take the longest."""
+        """Sum the counters over all runs. For a duration (`..._ms`), take the maximum."""
         total: Counter[str] = Counter()
         for run in self.runs:
             for name, number in run.counts.items():
@@ -43,20 +43,20 @@ class ScenarioGroup:
 
     @property
     def wall_s(self) -> float:
-        """Add up the time on a clock on the wall."""
+        """Add up the wall-clock time."""
         return sum(run.wall_s for run in self.runs)
 
 
 @dataclass(frozen=True, slots=True)
 class DetectionTimes:
-    """How long the deaths of one scenario's runs took to be noticed, under one profile."""
+    """The failure detection times of one scenario under one profile."""
 
     scenario: str
-    """With the profile behind it, where the scenario's runs had several: a wan's timers are five times a lan's."""
+    """Includes the profile if the runs used several, because wan timers are five times as long as lan timers."""
     first: tuple[float, ...]
-    """Per member that died in a run: its quickest observer."""
+    """One sample per dead member: the time of its first observer."""
     every: tuple[float, ...]
-    """Per member that died and observer."""
+    """One sample per pair of dead member and observer."""
     first_spread: Spread
     every_spread: Spread
 
@@ -71,7 +71,7 @@ class SendRates:
 
 
 def group_results(results: Sequence[Result]) -> list[ScenarioGroup]:
-    """Gather results by scenario, in the order of its name."""
+    """Group results by scenario, sorted by name."""
     by_scenario: dict[str, list[Result]] = defaultdict(list)
     for result in results:
         by_scenario[result.scenario].append(result)
@@ -79,7 +79,7 @@ def group_results(results: Sequence[Result]) -> list[ScenarioGroup]:
 
 
 def gather_detections(group: ScenarioGroup) -> list[DetectionTimes]:
-    """Gather a scenario's detection times, by profile; none where nobody was detected."""
+    """Collect a scenario's detection times by profile, omitting profiles without detections."""
     profiles = sorted({run.profile for run in group.runs})
     found = []
     for profile in profiles:
@@ -106,7 +106,7 @@ def _gather_times(name: str, runs: Sequence[Result]) -> DetectionTimes | None:
 
 
 def gather_send_rates(group: ScenarioGroup) -> SendRates | None:
-    """Gather what a scenario's nodes sent; None where it was not measured."""
+    """Collect a scenario's send rates, or return None if they were not measured."""
     measured = [run for run in group.runs if run.virtual_s > 0 and run.traffic]
     rates = [sent.datagrams / run.virtual_s for run in measured for sent in run.traffic]
     spread = measure_spread(rates)

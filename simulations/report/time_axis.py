@@ -1,4 +1,4 @@
-"""Where on the timeline a moment stands. Long stretches in which nothing happened are cut out."""
+"""Map times to positions on the timeline, collapsing long idle periods."""
 
 from bisect import bisect_right
 from collections.abc import Sequence
@@ -10,27 +10,27 @@ from shoal.simulations.report.wording import DAY_S, HOUR_S, MINUTE_S, clock
 from shoal.simulations.result import Result
 
 IDLE_SHARE = 0.5
-"""A stretch without a moment is cut out where it is more than this share of what is drawn. A partition of a
-week has a minute at either end that is worth looking at."""
+"""An idle period is collapsed if it exceeds this fraction of the displayed time. In a week-long partition, only the
+minute at each end is of interest."""
 CUTS_MAX = 4
 CUT_WIDTH = 34.0
 MARGIN_SHARE = 0.06
-"""What stays on either side of a cut, of the time drawn without it."""
+"""The margin on each side of a collapsed period, as a fraction of the remaining time."""
 TICKS_WANTED = 9
 TICK_SPACE = 58.0
-"""Least distance of two ticks: a label of eight characters, and air."""
+"""The minimum distance between ticks: an eight-character label plus padding."""
 STEPS_S = (
     *(base * scale for scale in (0.001, 0.01, 0.1, 1.0) for base in (1, 2, 5)),
     10, 20, 30, *(minutes * MINUTE_S for minutes in (1, 2, 5, 10, 20, 30)),
     *(hours * HOUR_S for hours in (1, 2, 6, 12)), *(days * DAY_S for days in (1, 2, 7, 30, 365)),
 )  # fmt: skip
 DRAWN_MIN_S = 1e-9
-"""Less is not drawn to scale: a page through next to nothing is more than a float can hold."""
+"""The shortest span drawn to scale. Dividing the page width by a tiny span could overflow a float."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stretch:
-    """A part of the time with its place on the page."""
+    """A time interval and its position on the page."""
 
     begin: float
     end: float
@@ -41,12 +41,12 @@ class Stretch:
 
 @dataclass(frozen=True, slots=True)
 class TimeAxis:
-    """Stretches that follow each other without a gap, in time and on the page."""
+    """Intervals that are contiguous both in time and on the page."""
 
     stretches: tuple[Stretch, ...]
 
     def place(self, at: float) -> float:
-        """Return the x of a moment; one outside the axis is put at its end."""
+        """Return the x coordinate of a time, clamped to the axis."""
         index = max(bisect_right([stretch.begin for stretch in self.stretches], at) - 1, 0)
         stretch = self.stretches[index]
         length = stretch.end - stretch.begin
@@ -55,16 +55,16 @@ class TimeAxis:
 
     @property
     def width(self) -> float:
-        """Return its length on the page."""
+        """Return the length of the axis on the page."""
         return self.stretches[-1].right - self.stretches[0].left
 
     @property
     def cuts(self) -> list[Stretch]:
-        """Return the stretches that were cut out."""
+        """Return the collapsed intervals."""
         return [stretch for stretch in self.stretches if stretch.is_cut]
 
     def ticks(self) -> list[tuple[float, str]]:
-        """Return x and label of each tick, with room between them."""
+        """Return the x coordinate and label of each tick, spaced so that labels do not overlap."""
         drawn = [stretch for stretch in self.stretches if not stretch.is_cut]
         total = sum(stretch.end - stretch.begin for stretch in drawn)
         step = next((step for step in STEPS_S if step * TICKS_WANTED >= total), total / TICKS_WANTED)
@@ -78,7 +78,7 @@ class TimeAxis:
 
 
 def gather_times(run: Result) -> list[float]:
-    """Return the moments of a run at which something is to be seen: what happened, and each change of its views."""
+    """Return the times of a run's events and view changes."""
     times = [moment.at for moment in run.timeline] + [violation.at for violation in run.violations]
     for before, after in pairwise(run.views):
         if replace(before, at=after.at) != after:
@@ -87,11 +87,11 @@ def gather_times(run: Result) -> list[float]:
 
 
 def lay_out_time(times: Sequence[float], end: float, left: float, right: float) -> TimeAxis:
-    """Lay the time from 0 to `end` out between two x, without the long stretches that hold none of `times`."""
+    """Map the time from 0 to `end` onto an x range, collapsing long intervals that contain none of `times`."""
     stops = sorted({0.0, *(min(max(at, 0.0), end) for at in times), max(end, 0.0)})
     cuts = _choose_cuts(stops)
     edges = [0.0, *(at for cut in cuts for at in cut), stops[-1]]
-    # The sum of what is drawn: the whole less the cuts may be too small by its rounding, and the scale too large.
+    # Sum the visible intervals. Subtracting the cuts from the total could round down and inflate the scale.
     total = sum(until - since for since, until in zip(edges[::2], edges[1::2], strict=True))
     scale = (right - left - CUT_WIDTH * len(cuts)) / total if total >= DRAWN_MIN_S else 0.0
     stretches: list[Stretch] = []
@@ -106,7 +106,7 @@ def lay_out_time(times: Sequence[float], end: float, left: float, right: float) 
 
 
 def _choose_cuts(stops: Sequence[float]) -> list[tuple[float, float]]:
-    """Choose, longest first, what to cut out, in order of time."""
+    """Choose the intervals to collapse, longest first, and return them in chronological order."""
     drawn = stops[-1]
     chosen: list[tuple[float, float]] = []
     for begin, end in sorted(pairwise(stops), key=lambda gap: gap[0] - gap[1])[:CUTS_MAX]:

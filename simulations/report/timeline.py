@@ -1,4 +1,4 @@
-"""One run laid out in time, for timeline.html to draw: rows, flags and marks, with their places and hover texts."""
+"""Lay out one run for timeline.html: rows, flags and marks, with their positions and tooltips."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -11,17 +11,17 @@ from shoal.simulations.report.wording import count, moment, natural, shorten
 from shoal.simulations.result import Moment, Result, Violation
 
 ROWS_MAX = 60
-"""Of a larger cluster, the nodes with faults and then those with the most changes are drawn."""
+"""In a larger cluster, nodes with faults get a row first, then those with the most changes."""
 FAULTS_MAX = 150
-"""Flags drawn and listed: a flapping link makes one every few seconds, for hours."""
+"""The limit on fault flags. A flapping link can produce one every few seconds for hours."""
 VIOLATIONS_MAX = 50
 SPOT_WIDTH = 3.0
-"""Marks of one shape that are nearer than this, in one row, become one whose text lists them."""
+"""Marks with the same shape and row that are closer than this merge into one, whose tooltip lists them."""
 SPOTS_MAX = 1_500
-"""Marks drawn, a megabyte with their texts. Where there are more, spots become wider until there are not."""
+"""The limit on marks, about a megabyte with tooltips. The merge distance grows until the marks fit."""
 TITLE_LINES_MAX = 8
 TITLE_CHARS_MAX = 600
-"""Moments named in the hover text of one mark, and its length; the others are counted."""
+"""Limits on the events in one tooltip, and on its length. Further events are only counted."""
 TEXT_CHARS_MAX = 200
 NAME_CHARS_MAX = 18
 ROW_HEIGHT = 26
@@ -31,17 +31,17 @@ NETWORK_Y = TOP - 14
 RIGHT = 968
 CHAR_WIDTH = 7.2
 FLAG_SPACE = 20.0
-"""Least distance to the next flag in a row for a number to have room."""
+"""The minimum distance to the next flag that leaves space for a number."""
 
 
 class Look(NamedTuple):
-    """How a kind of moment is drawn."""
+    """The style of one kind of event."""
 
     shape: str
     """A `mark-...` of timeline.html."""
     shown: str
     level: float = 0
-    """Distance from the middle of the row: good news above, bad news below, so that they do not hide each other."""
+    """The offset from the row's center. Recoveries go above and failures below, so that they do not overlap."""
 
 
 OTHER = Look("other", "other change")
@@ -54,11 +54,11 @@ LOOKS = {
     "member-leave": Look("left", "left", 6.5),
     "member-failed": Look("failed", "failed", 6.5),
 }
-"""By kind of change, in the order they are drawn: what matters most is on top."""
+"""Styles by kind of change, in drawing order, with the most important on top."""
 
 
 class Mark(NamedTuple):
-    """A shape, its place, its hover text, and the text beside it."""
+    """A shape with its position, tooltip and label."""
 
     shape: str
     x: float
@@ -68,18 +68,18 @@ class Mark(NamedTuple):
 
 
 class Fault(NamedTuple):
-    """A line of the list of faults: those of one kind at one moment."""
+    """An entry in the fault list: all simultaneous faults of one kind."""
 
     numbers: str
     at: float
     nodes: list[str]
-    """None where the whole network is meant."""
+    """None if the fault affects the whole network."""
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class Timeline:
-    """A run as it is drawn."""
+    """The layout of one run."""
 
     label: str
     """For screen readers."""
@@ -91,7 +91,7 @@ class Timeline:
     flags: list[Mark]
     marks: list[Mark]
     legend: list[tuple[Look, int]]
-    """How often each look was needed."""
+    """How often each style is used."""
     faults: list[Fault]
     nodes_left: int
     faults_left: int
@@ -101,7 +101,7 @@ class Timeline:
 
 
 def lay_out_timeline(run: Result, times: Sequence[float]) -> Timeline:
-    """Lay out a run's timeline, which is not empty; `times` are the moments around which time is not cut out."""
+    """Lay out a run's non-empty timeline. The axis is not collapsed around `times`."""
     names = _gather_names(run)
     rows = _choose_rows(run, names)
     shown = [each for each in run.timeline if each.node in rows or (not each.node and each.kind == "fault")]
@@ -162,7 +162,7 @@ def _mark_faults(faults: Sequence[Moment], rows: dict[str, int], axis: TimeAxis)
 
 
 def _number_flags(faults: Sequence[Moment], axis: TimeAxis) -> dict[int, str]:
-    """Return the text beside each flag. Of flags too near to each other, the last one has the numbers of all."""
+    """Return each flag's label. If flags are too close together, the last one carries all their numbers."""
     texts: dict[int, str] = {}
     last: dict[str, tuple[int, int, float]] = {}
     for number, fault in enumerate(faults, 1):
@@ -205,7 +205,7 @@ def _mark_changes(changes: Sequence[Moment], rows: dict[str, int], axis: TimeAxi
 
 
 def _gather_spots(changes: Sequence[Moment], axis: TimeAxis, width: float) -> dict[tuple[Look, str, int], list[Moment]]:
-    """Gather the changes of one look that fall on one place of a node's row."""
+    """Group the changes that share a style and a position in a node's row."""
     spots: dict[tuple[Look, str, int], list[Moment]] = {}
     for change in changes:
         spots.setdefault((_find_look(change.kind), change.node, int(axis.place(change.at) // width)), []).append(change)

@@ -1,4 +1,4 @@
-"""What each node sent per virtual second: one row per scenario."""
+"""Plot the datagrams sent per node per virtual second, with one row per scenario."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -16,11 +16,11 @@ ROW_HEIGHT = 30
 FRAME_HEIGHT = 70
 NAME_CHARS_MAX = 30
 LOG_FROM = 30.0
-"""A flooder sends a thousand times what others do; from this ratio on only a logarithmic axis shows both."""
+"""Use a logarithmic axis above this ratio. A flooder can send a thousand times as much as other nodes."""
 
 
 def draw_traffic(scenarios: Sequence[SendRates]) -> Plot:
-    """Draw each scenario's spread: the middle half thick, 1 % to 99 % thin, the median and the most as marks."""
+    """Draw each scenario's interquartile range (thick), p1 to p99 (thin), median and maximum."""
     shown = scenarios[:ROWS_MAX]
     drawing = new_figure(len(shown) * ROW_HEIGHT + FRAME_HEIGHT)
     axes = drawing.subplots()
@@ -34,7 +34,7 @@ def draw_traffic(scenarios: Sequence[SendRates]) -> Plot:
     axes.grid(visible=False, axis="y")
     axes.spines["left"].set_visible(False)
     label = "; ".join(f"{rates.scenario} median {figure(rates.spread.median)}" for rates in shown)
-    return render_figure(drawing, "traffic", f"Datagrams per node and virtual second, by scenario: {label}")
+    return render_figure(drawing, "traffic", f"Datagrams per node per virtual second, by scenario: {label}")
 
 
 def _set_scale(axes: "Axes", shown: Sequence[SendRates]) -> None:
@@ -45,11 +45,11 @@ def _set_scale(axes: "Axes", shown: Sequence[SendRates]) -> None:
 
         axes.set_xscale("log", nonpositive="clip")
         axes.set_xlim(least * 0.8, most * 2)
-        axes.set_xlabel("datagrams sent per node and virtual second (logarithmic)")
+        axes.set_xlabel("datagrams sent per node per virtual second (logarithmic)")
         axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:,g}"))
     else:
         axes.set_xlim(0, max(most * 1.1, 0.001))
-        axes.set_xlabel("datagrams sent per node and virtual second")
+        axes.set_xlabel("datagrams sent per node per virtual second")
 
 
 def _draw_row(axes: "Axes", row: int, rates: SendRates) -> None:

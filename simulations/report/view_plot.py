@@ -1,4 +1,4 @@
-"""How many members the running nodes of one run held alive, over time."""
+"""Plot how many members the running nodes considered alive over time."""
 
 from collections.abc import Sequence
 from statistics import median_low
@@ -8,16 +8,16 @@ from shoal.simulations.report.time_axis import lay_out_time
 from shoal.simulations.result import ViewSizes
 
 POINTS_MAX = 600
-"""Moments drawn: two thirds of the plot's width in pixels."""
+"""The number of points to draw: two thirds of the plot's width in pixels."""
 HEIGHT = 300
 AXIS_WIDTH = 870.0
-"""About what matplotlib leaves of the width for the plot itself."""
+"""The approximate width of the plot area, without matplotlib's margins."""
 
 
 def draw_views(views: Sequence[ViewSizes], times: Sequence[float]) -> Plot:
-    """Draw the smallest, median and largest view against the number of nodes that ran.
+    """Draw the smallest, median and largest view against the number of running nodes.
 
-    `views` is not empty; `times` are the moments around which time is not cut out.
+    `views` must not be empty. The axis is not collapsed around `times`.
     """
     from matplotlib.ticker import MaxNLocator
 
@@ -41,15 +41,15 @@ def draw_views(views: Sequence[ViewSizes], times: Sequence[float]) -> Plot:
     axes.set_xlim(0, AXIS_WIDTH)
     axes.set_ylim(0, max(1, *largest, *running) * 1.08)
     axes.yaxis.set_major_locator(MaxNLocator(integer=True))
-    axes.set_ylabel("members held alive")
+    axes.set_ylabel("members seen alive")
     axes.set_xlabel("virtual time")
     drawing.legend(loc="outside upper left", ncols=4)
-    end = f"At the end {running[-1]} nodes run; views hold {smallest[-1]} to {largest[-1]} members."
+    end = f"At the end, {running[-1]} nodes are running and see {smallest[-1]} to {largest[-1]} members."
     return render_figure(drawing, "views", f"View sizes over time. {end}")
 
 
 def thin_views(views: Sequence[ViewSizes], points_max: int) -> list[ViewSizes]:
-    """Join neighbouring moments until at most `points_max` are left; the extremes of those joined stay."""
+    """Merge adjacent samples until at most `points_max` remain, preserving their extremes."""
     per_point = -(-len(views) // points_max)
     if per_point <= 1:
         return list(views)

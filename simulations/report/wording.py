@@ -1,36 +1,36 @@
-"""How numbers, times and foreign text are written on the page."""
+"""Format numbers, times and untrusted text for reports."""
 
 import re
 from math import floor, isfinite, log10
 
 UNPRINTABLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]")
-"""Not allowed in HTML, or turning the direction of the text around it: names come from outside."""
+"""Characters that are invalid in HTML or change the text direction. Names are untrusted input."""
 MINUTE_S, HOUR_S, DAY_S = 60, 3_600, 86_400
 DIGITS_MAX = 6
-"""After the point; what is smaller is nothing, to a reader."""
+"""The maximum number of decimal places. Smaller values are negligible in a report."""
 ROUNDING = 0.0003
-"""By which 9.995, written 10.0, already counts as a number of two digits."""
+"""Accounts for rounding, so that 9.995 (printed as 10.0) counts as having two integer digits."""
 CLOCK_FROM_S = 600
-"""Seconds from which on a moment is written h:mm:ss."""
+"""Times of at least this many seconds are formatted as h:mm:ss."""
 
 
 def printable(text: str) -> str:
-    """Replace each character that a page must not hold."""
+    """Replace the characters that are unsafe in a page."""
     return UNPRINTABLE.sub("\ufffd", text)
 
 
 def shorten(text: str, length: int) -> str:
-    """Cut a text to at most `length` characters; the cut is seen."""
+    """Truncate text to at most `length` characters, marking the truncation."""
     return text if len(text) <= length else text[: length - 1] + "\u2026"
 
 
 def count(number: int, noun: str, plural: str = "") -> str:
-    """Write `1 run`, `2,000 runs`."""
+    """Format a count with its noun: `1 run`, `2,000 runs`."""
     return f"{number:,} {noun if number == 1 else plural or noun + 's'}"
 
 
 def figure(number: float) -> str:
-    """Write a number with three digits that matter, never as a power of ten."""
+    """Format a number with three significant digits, without scientific notation."""
     if not isfinite(number):
         return "unknown"
     size = abs(number)
@@ -39,7 +39,7 @@ def figure(number: float) -> str:
 
 
 def duration(seconds: float) -> str:
-    """Write a length of time in the unit a person would use."""
+    """Format a duration in a human-friendly unit."""
     for unit_s, name in ((DAY_S, "days"), (HOUR_S, "h"), (MINUTE_S, "min")):
         if seconds >= 2 * unit_s:
             return f"{figure(seconds / unit_s)} {name}"
@@ -52,7 +52,7 @@ def moment(at: float) -> str:
 
 
 def clock(at: float) -> str:
-    """Write a virtual time as an axis does: seconds at first, then h:mm:ss."""
+    """Format a virtual time as an axis label: seconds for small values, and otherwise h:mm:ss."""
     if at < CLOCK_FROM_S:
         return f"{round(at, 3):g} s"
     whole = int(at)

@@ -1,1 +1,1 @@
-"""The products that are compared, and how each is started and read."""
+"""The products being compared: how to start each one and parse its log."""

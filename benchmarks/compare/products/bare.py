@@ -1,4 +1,4 @@
-"""A bare loop in Python that pings and answers as often as Shoal: what an engine would cost that costs nothing."""
+"""A minimal Python loop that pings and acks as often as Shoal. It gives a lower bound on an engine's cost."""
 
 import sys
 from pathlib import Path
@@ -10,17 +10,17 @@ PROGRAM = Path(__file__).with_name("bare_node.py")
 
 
 class Bare(Kinship):
-    """It logs what `kinship_node` does; it detects nothing, so only its idle figures mean anything."""
+    """Logs in the format of `kinship_node`. It detects no failures, so only its idle figures are meaningful."""
 
     name = "bare"
     may_be_plain = False
 
     def why_not(self) -> str:
-        """Return nothing: it needs what Shoal needs."""
+        """Return an empty string, since this needs only Shoal's dependencies."""
         return ""
 
     def version(self) -> str:
-        return "of this tree"
+        return "from this checkout"
 
     def command(self, node: NodeSpec) -> list[str]:
         return [sys.executable, str(PROGRAM), node.name, node.address, node.key.hex(), *node.seeds]

@@ -1,7 +1,7 @@
-"""A node that only pings and answers, as often as one of Shoal: NAME HOST:PORT KEY [SEED...], one line for each other.
+"""A node that only pings and acks, at Shoal's rate. Usage: NAME HOST:PORT KEY [SEED...]. Prints one line per peer.
 
-The floor of what a membership engine in Python can cost: epoll, a packed message, a seal, a dictionary. It has no
-verdicts, no gossip and no disk. Like Shoal's it probes early where a ping has just woken it up.
+This is the lower bound on the cost of a membership engine in Python: epoll, a packed message, encryption and a
+dictionary. It has no failure detection, gossip or storage. Like Shoal, it probes early if a ping has just woken it.
 """
 
 import os
@@ -23,7 +23,7 @@ Address = tuple[str, int]
 
 
 class BareNode:
-    """The others by name, and the time of the next ping."""
+    """The known peers by name, and the time of the next ping."""
 
     def __init__(self, name: str, bind: Address, key: bytes) -> None:
         self._name = name
@@ -42,7 +42,7 @@ class BareNode:
         self._socket.sendto(nonce + seal(msgpack.packb(message), None, nonce, self._key), address)
 
     def run(self) -> None:
-        """Ping and answer for ever."""
+        """Send pings and acks forever."""
         poll = select.epoll()
         poll.register(self._socket, select.EPOLLIN)
         while True:

@@ -1,4 +1,4 @@
-"""kinship, from PyPI: SWIM with a core in Rust under a Python interface."""
+"""kinship, from PyPI: a SWIM implementation in Rust with a Python interface."""
 
 import os
 import subprocess
@@ -12,14 +12,14 @@ from shoal.benchmarks.compare.products.product import PEERS, NodeSpec, Product
 FOLDER = PEERS / "kinship"
 PROGRAM = Path(__file__).with_name("kinship_node.py")
 PLAIN = "plain"
-"""Stands for the key where nothing is encrypted."""
+"""Passed in place of the key to disable encryption."""
 VERSION_MAX_S = 10.0
 _MARK = "member "
 STATUSES = {status.value: status for status in ObservedStatus}
 
 
 class Kinship(Product):
-    """A small program around its interface, run by this very interpreter."""
+    """Runs `kinship_node` with the current interpreter."""
 
     name = "kinship"
 
@@ -35,16 +35,16 @@ class Kinship(Product):
             [sys.executable, "-P", "-c", asked], capture_output=True, text=True, check=False, timeout=VERSION_MAX_S,
             env={**os.environ, **self.environ()},
         )  # fmt: skip
-        return done.stdout.strip() or "of an unknown version"
+        return done.stdout.strip() or "(unknown version)"
 
     def command(self, node: NodeSpec) -> list[str]:
-        """Return the command line; -P, for beside the program there is a file of the package's name: this one."""
+        """Return the command line. -P keeps this file from shadowing the kinship package."""
         return [
             *(sys.executable, "-P", str(PROGRAM), node.name, node.address, node.key.hex() or PLAIN, *node.seeds),
         ]
 
     def environ(self) -> dict[str, str]:
-        """Return where Python finds the package."""
+        """Return the environment that makes the package importable."""
         return {"PYTHONPATH": str(FOLDER)} if FOLDER.is_dir() else {}
 
     def parse(self, line: str) -> Observation | None:

@@ -1,7 +1,8 @@
-"""One node of kinship as a separate program: NAME HOST:PORT KEY|plain [SEED...], one line for each event.
+"""A standalone kinship node. Usage: NAME HOST:PORT KEY|plain [SEED...]. Prints one line per event.
 
-On asyncio, kinship's own choice: an idle node is then woken by its protocol alone, while the blocking interface looks
-for signals ten times a second, at half of its CPU. SIGINT and SIGTERM leave. It imports nothing of the project.
+It uses kinship's native asyncio interface, so only the protocol wakes an idle node. The blocking interface polls for
+signals ten times a second, which accounts for half of its CPU time. SIGINT and SIGTERM cause a graceful leave. This
+file imports nothing from Shoal.
 """
 
 import asyncio

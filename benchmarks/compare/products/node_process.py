@@ -1,4 +1,4 @@
-"""One process of a product's node, its output in a pipe; it dies with this program."""
+"""A node process whose output is read line by line, without blocking."""
 
 import ctypes
 import os
@@ -14,19 +14,19 @@ from shoal.simulations.processes.child import child_environ
 
 LAST_LINES_MAX = 5
 LINE_SIZE_MAX = 64 * 1024
-"""What is longer without an end is no line of a log."""
+"""Unterminated output longer than this is discarded."""
 END_MAX_S = 10.0
 """The kernel's time to end what was killed."""
 
 
 class NodeProcess:
-    """A running program, and the end of its output."""
+    """A running node, and its last few lines of output."""
 
     def __init__(self, name: str, command: Sequence[str], environ: Mapping[str, str]) -> None:
-        """Start it; its network is the caller's.
+        """Start the process in the caller's network namespace.
 
         Raises:
-            OSError: it cannot be started.
+            OSError: the process cannot be started.
         """
         self.name = name
         self.is_ending = False
@@ -48,12 +48,12 @@ class NodeProcess:
         return self._process.pid
 
     def fileno(self) -> int:
-        """Return the pipe's end to wait at."""
+        """Return the descriptor of the output pipe, for use with a selector."""
         assert self._process.stdout is not None
         return self._process.stdout.fileno()
 
     def read_lines(self) -> list[str] | None:
-        """Return the lines that have come in full; None at the end of all."""
+        """Return the complete lines received so far, or None at end of file."""
         try:
             data = os.read(self.fileno(), LINE_SIZE_MAX)
         except BlockingIOError:

@@ -1,4 +1,4 @@
-"""A product that makes clusters: where its program is, how a node is started, and how its lines are read."""
+"""The interface of a product under comparison: how to find it, start a node and parse its log."""
 
 import signal
 from abc import ABC, abstractmethod
@@ -10,25 +10,25 @@ from shoal.benchmarks.compare.events import Observation
 from shoal.simulations.machine import ROOT
 
 PEERS = ROOT / ".peers"
-"""Where `make peers` puts them."""
+"""Where `make peers` installs the other products."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeSpec:
-    """What one node is started with."""
+    """The parameters for starting one node."""
 
     number: int
-    """From 1; the others join through the first."""
+    """Starts at 1. The other nodes join through node 1."""
     port: int
     """UDP and TCP, on 127.0.0.1."""
     side_port: int
-    """TCP, for HTTP or RPC where the product has it."""
+    """The TCP port for HTTP or RPC, if the product has either."""
     seed_port: int
-    """The first node's."""
+    """The first node's port."""
     directory: Path
-    """Of the cluster; each node keeps its own files under its name, over a restart too."""
+    """The cluster's directory. Each node keeps its files under its own name, across restarts."""
     key: bytes
-    """32 bytes for all of the cluster; empty: nothing is encrypted."""
+    """The 32-byte cluster key, or empty to disable encryption."""
 
     @property
     def name(self) -> str:
@@ -37,7 +37,7 @@ class NodeSpec:
 
     @property
     def address(self) -> str:
-        """Where it listens for the others."""
+        """The node's gossip address."""
         return f"127.0.0.1:{self.port}"
 
     @property
@@ -47,36 +47,36 @@ class NodeSpec:
 
 
 class Product(ABC):
-    """Always the defaults of its LAN profile, encrypted, the events in its log."""
+    """A product, run with its default LAN profile, with encryption, and with events logged."""
 
     name: ClassVar[str]
     leave_signal: ClassVar[signal.Signals] = signal.SIGINT
-    """Upon which a node leaves gracefully."""
+    """The signal that makes a node leave gracefully."""
     may_be_plain: ClassVar[bool] = True
-    """Whether it runs without encryption too."""
+    """Whether encryption can be disabled."""
 
     @abstractmethod
     def why_not(self) -> str:
-        """Return in one sentence how to get it; empty if it is installed."""
+        """Return installation advice, or an empty string if the product is installed."""
 
     @abstractmethod
     def version(self) -> str:
         """Return the version that is installed."""
 
     def prepare(self, directory: Path, key: bytes) -> None:  # noqa: B027 - most need nothing
-        """Write what all nodes of a cluster need."""
+        """Write the files that a cluster's nodes share."""
 
     @abstractmethod
     def command(self, node: NodeSpec) -> list[str]:
         """Return the command line of a node."""
 
     def environ(self) -> dict[str, str]:
-        """Return the variables its program needs beside the usual ones."""
+        """Return the additional environment variables that a node needs."""
         return {}
 
     @abstractmethod
     def parse(self, line: str) -> Observation | None:
-        """Return the observation of another node in a line of a node's output; None if there is none."""
+        """Parse a line of output into an observation of another node, or return None."""
 
     def with_api(self) -> "Product":
         """Return the product configured so that every node serves its client API."""

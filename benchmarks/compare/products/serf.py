@@ -13,7 +13,7 @@ PROGRAM = PEERS / "serf" / "usr" / "bin" / "serf"
 CHANGELOG = PEERS / "serf" / "usr" / "share" / "doc" / "serf" / "changelog.Debian.gz"
 LINE_LENGTH_MAX = 200
 RETRY_INTERVAL = "1s"
-"""A node that starts before the first one listens tries again; Serf's own interval is 30 s."""
+"""The join retry interval, for nodes that start before the seed is listening. Serf's default is 30 s."""
 VERSION_MAX_S = 10.0
 STATUSES = {"Join": ObservedStatus.ALIVE, "Failed": ObservedStatus.FAILED, "Leave": ObservedStatus.LEFT}
 _EVENT = re.compile(r"serf: EventMember(Join|Failed|Leave): (\S+)")
@@ -22,7 +22,7 @@ _SUSPECT = re.compile(r"memberlist: Suspect (\S+) has failed, no acks received")
 
 
 class Serf(Product):
-    """`serf agent`, with a snapshot, from which it knows its cluster after a restart."""
+    """`serf agent`, with a snapshot so that it rejoins its cluster after a restart."""
 
     name = "serf"
 
@@ -32,7 +32,7 @@ class Serf(Product):
         return "serf is not installed: run `make peers`, or put `serf` on the PATH."
 
     def version(self) -> str:
-        """Return the package's version, else the program's, which is 0.8.2-dev in Debian's 0.9.4."""
+        """Return the package version if available, because Debian's 0.9.4 binary reports 0.8.2-dev."""
         if self._program() == str(PROGRAM) and CHANGELOG.is_file():
             with gzip.open(CHANGELOG, "rt", errors="replace") as file:
                 return file.readline(LINE_LENGTH_MAX).partition("(")[2].partition(")")[0]
@@ -42,7 +42,7 @@ class Serf(Product):
         return f"that prints {(done.stdout.splitlines() or ['nothing'])[0].strip()}"
 
     def command(self, node: NodeSpec) -> list[str]:
-        """Return the agent's command line; the level is the one at which suspicions are logged."""
+        """Return the agent's command line, with a log level that includes suspicions."""
         command = [
             *(self._program(), "agent", f"-node={node.name}", f"-bind={node.address}", "-profile=lan"),
             *(f"-rpc-addr=127.0.0.1:{node.side_port}", "-log-level=info"),

@@ -22,7 +22,7 @@ STATUSES = {
 
 
 class Shoal(Product):
-    """`shoal agent` of this very tree."""
+    """`shoal agent` from this checkout."""
 
     name = "shoal"
     may_be_plain = False
@@ -32,7 +32,7 @@ class Shoal(Product):
         self._all_serve_http = all_serve_http
 
     def why_not(self) -> str:
-        """Return nothing: it is always installed."""
+        """Return an empty string, since Shoal is always installed."""
         return ""
 
     def version(self) -> str:
@@ -40,7 +40,7 @@ class Shoal(Product):
         return VERSION
 
     def prepare(self, directory: Path, key: bytes) -> None:
-        """Write a key file; it has another key and a cluster id."""
+        """Write a key file with a newly generated key and cluster ID."""
         write_key_file(directory / KEY_FILE)
 
     def command(self, node: NodeSpec) -> list[str]:

@@ -1,1 +1,1 @@
-"""What is measured, a file each."""
+"""The microbenchmarks, with one file per subject."""

@@ -1,4 +1,4 @@
-"""What it costs to queue broadcasts, and to fill a datagram from the queue."""
+"""The cost of queuing broadcasts and of filling a datagram from the queue."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -19,7 +19,7 @@ def measure(scale: Scale) -> Iterator[Figure]:
         queue = BroadcastQueue()
         for claim in claims[:count]:
             queue.add(claim)
-        yield time_call(f"queue of {count}: add what is there", partial(queue.add, claims[0]), scale)
+        yield time_call(f"queue of {count}: add a duplicate", partial(queue.add, claims[0]), scale)
         yield time_call(f"queue of {count}: fill one datagram", partial(queue.take, ROOM, None), scale)
     queue = BroadcastQueue()
     for claim in claims[:6]:
@@ -28,7 +28,7 @@ def measure(scale: Scale) -> Iterator[Figure]:
 
 
 def _cycle(queue: BroadcastQueue) -> None:
-    """Send with a limit of two, so that each second call empties the queue; then fill it again."""
+    """Send with a transmit limit of two, so that every other call empties the queue and refills it."""
     claims = queue.take(ROOM, 2)
     if not len(queue):
         for claim in claims:

@@ -1,4 +1,4 @@
-"""What a sync's frame costs a node when an insider has made all it may: its engine, and its catalog."""
+"""The worst-case cost of a sync frame from a malicious member, in the engine and the catalog."""
 
 import gc
 from collections.abc import Iterator, Sequence
@@ -20,13 +20,13 @@ from shoal.protocol.wire.statement import SIGNATURE_SIZE, Statement, decode_stat
 from shoal.protocol.wire.sync import CLAIMS_MAX
 
 FRAME_MS_MAX = 100.0
-"""A tenth of the probe interval at lan."""
+"""A tenth of the lan profile's probe interval."""
 SERVICES_PER_MEMBER = 2
-"""Services of one owner, for each member of one name: 10,000 and 5,000 at full scale."""
+"""The ratio of one owner's services to same-named members: 10,000 to 5,000 at full scale."""
 
 
 class StatementReceiver:
-    """One node that receives frames of verified claims, as a sync brings them."""
+    """A node that receives frames of verified claims, as in a sync."""
 
     def __init__(self, own: Author, sender: Author) -> None:
         self._sender = sender
@@ -51,9 +51,9 @@ class StatementReceiver:
 
 
 def measure(scale: Scale) -> Iterator[Figure]:
-    """Measure members of one name, and one member's services and checks, as they come and as they change.
+    """Measure adding and updating same-named members, and one member's services and checks.
 
-    Without the garbage collector, as the other calls are timed: it has its turn whatever comes in.
+    The garbage collector is disabled, as in the other subjects, because it runs regardless of the input.
     """
     was_enabled = gc.isenabled()
     gc.disable()
@@ -66,21 +66,21 @@ def measure(scale: Scale) -> Iterator[Figure]:
 
 def _measure(scale: Scale) -> Iterator[Figure]:
     count = max(scale.sync_sizes) // 2
-    Progress("catalog").report(f"{count:,} members of one name")
+    Progress("catalog").report(f"{count:,} members with the same name")
     own, sender, owner, *others = make_authors(make_keyring(), count + 3)
     crowd = [replace(author, name="same") for author in others]
     receiver = StatementReceiver(own, sender)
-    yield from receiver.receive("members of one name come", [author.record() for author in crowd])
-    yield from receiver.receive("members of one name change", [author.record(INCARNATION + 1) for author in crowd])
+    yield from receiver.receive("same-named members join", [author.record() for author in crowd])
+    yield from receiver.receive("same-named members change", [author.record(INCARNATION + 1) for author in crowd])
 
-    yield from receiver.receive("one member comes", [owner.record()])
+    yield from receiver.receive("one member joins", [owner.record()])
     services = [Service(str(number), f"service-{number}") for number in range(SERVICES_PER_MEMBER * count)]
     statements = [_sign(owner, service_key(service.id), 0, service.encode()) for service in services]
-    yield from receiver.receive("its services come", statements)
+    yield from receiver.receive("its services are added", statements)
     for version, status in enumerate((CheckStatus.PASSING, CheckStatus.CRITICAL)):
         checks = [Check(str(number), "check", status) for number in range(count)]
         statements = [_sign(owner, check_key(check.id), version, check.encode()) for check in checks]
-        yield from receiver.receive(f"checks of its node are {status.value}", statements)
+        yield from receiver.receive(f"its node checks become {status.value}", statements)
 
 
 def _sign(owner: Author, key: bytes, version: int, value: bytes) -> Statement:

@@ -1,4 +1,4 @@
-"""What encoding and decoding cost, statements recognised by their bytes."""
+"""The cost of encoding and decoding, when the statements are already cached."""
 
 from collections.abc import Iterator
 from functools import partial

@@ -1,4 +1,4 @@
-"""What seals, signatures and shared keys cost."""
+"""The cost of encryption, signatures and key agreement."""
 
 import os
 from collections.abc import Iterator
@@ -44,7 +44,7 @@ def measure(scale: Scale) -> Iterator[Figure]:
     their_key = peer.identity.public_key
     yield time_call("X25519 secret of two identities", lambda: share_secret(me.identity, their_key), scale)
     yield time_call(
-        "pair of a new peer", lambda: PeerSession(me.identity, keyring, peer.id, their_key).send_key(), scale
+        "pairwise keys for a new peer", lambda: PeerSession(me.identity, keyring, peer.id, their_key).send_key(), scale
     )
     yield time_call("24 bytes of entropy", lambda: os.urandom(NONCE_SIZE), scale)
 

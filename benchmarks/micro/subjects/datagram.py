@@ -1,4 +1,4 @@
-"""What one datagram costs a node between two system calls: opened, decoded, handled, and its answer sealed."""
+"""The cost of one datagram, excluding system calls: decrypting, decoding, handling, and sealing the response."""
 
 from itertools import count
 from random import Random
@@ -15,11 +15,11 @@ from shoal.protocol.wire.packet import decode_packet, encode_packet
 
 MEMBER_COUNT = 20
 FIRST_NUMBER = 3_000_000_000
-"""As most random numbers it takes 32 bits."""
+"""Takes the full 32 bits, like most random values."""
 
 
 def _answer_pings() -> Calls:
-    """Make a node and a peer that know each other; each call handles another ping of the peer."""
+    """Create a node and a peer that know each other. Each call handles a new ping from the peer."""
     bench, (keyring, _) = make_bench(MEMBER_COUNT), seeded_authors(MEMBER_COUNT + 1)
     me, peer = bench.authors[:2]
     own_record, their_record = me.record().raw, peer.record().raw
@@ -42,7 +42,7 @@ def _answer_pings() -> Calls:
         sent = next(effect for effect in bench.handle(packet) if isinstance(effect, Send))  # its own probe may follow
         return own.seal(peer.id, peer.identity.public_key, encode_packet(sent.packet), own_record)
 
-    for datagram in (seal_ping(), seal_ping()):  # the first two introduce both
+    for datagram in (seal_ping(), seal_ping()):  # the first two introduce the nodes
         theirs.open(0.0, answer(datagram))
     return each(seal_ping, answer)
 

@@ -1,4 +1,4 @@
-"""What one packet costs the engine alone: opened, verified and decoded before, its effects not carried out."""
+"""The cost of one packet in the engine alone, excluding decryption, verification, decoding and I/O."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -18,7 +18,7 @@ MEMBER_COUNT = 300
 NEWS_COUNT = 16
 """Members whose records change in turn."""
 STEP_S = 1.0
-"""Between two packets with changes: at once the engine's budgets would soon drop them."""
+"""The interval between packets with changes. Without it, the engine's rate limits would drop them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,20 +27,20 @@ class Bench:
 
     engine: Engine
     authors: list[Author]
-    """The engine's own first."""
+    """The first is the engine's own identity."""
 
     @property
     def peer(self) -> Author:
-        """Who sends the packets."""
+        """The member that sends the packets."""
         return self.authors[1]
 
     def handle(self, packet: Packet, now: float = 0.0) -> list[Effect]:
-        """Handle a packet of the peer."""
+        """Handle a packet from the peer."""
         return self.engine.handle_packet(now, self.peer.id, packet)
 
 
 def make_bench(member_count: int = MEMBER_COUNT) -> Bench:
-    """Make an engine that lists so many others and has gossiped them all."""
+    """Create an engine that knows the given number of members and has finished gossiping them."""
     _, authors = seeded_authors(member_count + 1)
     engine = make_engine(authors[0])
     receive_claims(engine, authors[1], [author.claim() for author in authors[1:]])
@@ -56,7 +56,7 @@ def _ping() -> Calls:
 
 
 def _ack() -> Calls:
-    """Each ack is of a probe under way, so each needs another engine."""
+    """Use a fresh engine for each ack, because an ack completes the probe in flight."""
     _, authors = seeded_authors(2)
     claims = [authors[1].claim()]
 
@@ -115,6 +115,6 @@ KERNELS = (
 
 
 def measure(scale: Scale) -> Iterator[Figure]:
-    """Measure the kinds of packet that a node mostly gets."""
+    """Measure the most common kinds of packet."""
     for kernel in KERNELS:
         yield time_kernel(kernel, scale)

@@ -1,4 +1,4 @@
-"""The cost of facts: merging, putting, holding and syncing them."""
+"""The cost of merging, publishing, storing and syncing facts."""
 
 import tracemalloc
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ VALUE_SIZE = 250
 """Bytes: a service with some tags, or a check with its output."""
 OWNER_COUNT = 50
 HELD_PER_SYNC_SIZE = 10
-"""Facts held for the memory figure, for each member of the largest sync: 100,000 at full scale."""
+"""Facts stored for the memory figure, per member of the largest sync: 100,000 in total at full scale."""
 DIFFERENCES = (1, 100)
 REPETITIONS_MAX = 5
 
@@ -43,7 +43,7 @@ def measure(scale: Scale) -> Iterator[Figure]:
 
 
 def sign(author: Author, number: int, version: int = NOW_MS, *, signed: bool = True) -> Fact:
-    """Sign a fact as large as a usual service's; unsigned, where nobody looks."""
+    """Create a fact the size of a typical service. Signing can be skipped if the fact is never verified."""
     value = b"%d " % version
     body = encode_fact(author.id, b"service/%08d" % number, version, value.ljust(VALUE_SIZE, b"."))
     return read_as(Fact, (author.signer.sign(body) if signed else bytes(SIGNATURE_SIZE)) + body)
@@ -54,8 +54,8 @@ def _measure_store(scale: Scale, authors: list[Author]) -> Iterator[Figure]:
     for number in range(1_000):
         facts.merge(sign(authors[0], number, signed=False))
     known, later = sign(authors[0], 7, signed=False), count(NOW_MS + 1)
-    yield time_call("store: a fact held already", lambda: facts.merge(known), scale)
-    yield time_each("store: a later fact", lambda: sign(authors[0], 7, next(later), signed=False), facts.merge, scale)
+    yield time_call("store: a duplicate fact", lambda: facts.merge(known), scale)
+    yield time_each("store: a newer fact", lambda: sign(authors[0], 7, next(later), signed=False), facts.merge, scale)
     stale = sign(authors[0], 7, NOW_MS - 1, signed=False)
     yield time_call("store: a stale fact", lambda: facts.merge(stale), scale)
 
@@ -70,7 +70,7 @@ def _measure_engine(scale: Scale, authors: list[Author]) -> Iterator[Figure]:
 
     yield time_each("engine: a put, signed", lambda: (b"%d " % next(turn)).ljust(VALUE_SIZE, b"."), put, scale)
     yield time_each(
-        "engine: a later fact of another, verified before",
+        "engine: a peer's newer fact, already verified",
         lambda: [Claim(sign(authors[next(turn) % 40 + 2], 1, next(versions), signed=False))],
         lambda claims: receive_claims(engine, authors[1], claims),
         scale,
@@ -78,7 +78,7 @@ def _measure_engine(scale: Scale, authors: list[Author]) -> Iterator[Figure]:
 
 
 def _measure_memory(authors: list[Author], held: int) -> Figure:
-    """Count what is allocated for facts, their bytes included."""
+    """Measure the memory allocated for facts, including their encoded bytes."""
     facts = Facts(ViewHash())
     tracemalloc.start()
     before = tracemalloc.get_traced_memory()[0]
@@ -87,7 +87,7 @@ def _measure_memory(authors: list[Author], held: int) -> Figure:
     grown = tracemalloc.get_traced_memory()[0] - before
     tracemalloc.stop()
     wire = len(next(iter(facts)).raw)
-    return figure(f"memory of a fact, {len(facts):,} held", "B", [grown / len(facts)], note=f"{wire} B on the wire")
+    return figure(f"memory per fact, {len(facts):,} stored", "B", [grown / len(facts)], note=f"{wire} B on the wire")
 
 
 def _measure_sync(
@@ -114,8 +114,8 @@ def _measure_sync(
     receive_claims(newcomer.engine, authors[2], [author.claim() for author in authors])
     receive_claims(other.engine, authors[2], [stranger.claim()])
     cost = sync_sides(keyring, newcomer, other)
-    yield figure(f"{size:,} facts, one side without any: bytes", "B", [cost.size_bytes])
-    yield figure(f"{size:,} facts, one side without any: CPU of both sides", "ms", [cost.cpu_s * 1e3])
+    yield figure(f"{size:,} facts, one side empty: bytes", "B", [cost.size_bytes])
+    yield figure(f"{size:,} facts, one side empty: CPU of both sides", "ms", [cost.cpu_s * 1e3])
 
 
 def _change(engine: Engine, authors: list[Author], number: int, version: int) -> None:

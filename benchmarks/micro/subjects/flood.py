@@ -1,8 +1,8 @@
-"""One node flooded flat out by a member, while it probes three others.
+"""Flood a node at full speed from one member while the node probes three others.
 
-The node runs in this process with its tasks and its data directory, without HTTP; the three are real agents,
-and the flooder is a process too. What the kernel had no room for is what the flooder sent and the node
-did not receive; timers are counted as served, with how late they were.
+The node runs in this process with its tasks and data directory, without HTTP. The three members are real agents, and
+the flooder is a separate process. Kernel drops are the difference between the datagrams sent and received. The lateness
+of every timer is recorded.
 """
 
 import logging
@@ -32,7 +32,7 @@ from shoal.simulations.processes.cluster import Cluster, measured_cluster
 PEER_COUNT = 3
 MEETING_MAX_S = 20.0
 AFTERMATH_S = 1.0
-"""What is still in the socket at the end, and probes under way, get this long."""
+"""The time allowed at the end for draining the socket and finishing probes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class Reading:
 
 def measure(scale: Scale) -> Iterator[Figure]:
     """Flood a node, and measure how it fared."""
-    logging.getLogger("shoal").setLevel(logging.CRITICAL)  # what becomes of members is counted below
+    logging.getLogger("shoal").setLevel(logging.CRITICAL)  # status changes are counted below
     with TemporaryDirectory(prefix="shoal-") as directory, measured_cluster(Path(directory)) as cluster:
         for _ in range(PEER_COUNT):
             cluster.spawn(has_http=False)
@@ -92,10 +92,10 @@ async def _measure(cluster: Cluster, directory: Path, duration_s: float) -> list
 
 
 async def _gather(node: Node, cluster: Cluster) -> None:
-    """Join, and wait until all are there and no broadcast is left.
+    """Join, and wait until all members are known and the broadcast queue is empty.
 
     Raises:
-        trio.TooSlowError: that takes too long.
+        trio.TooSlowError: the wait timed out.
     """
     with trio.fail_after(MEETING_MAX_S):
         for pause_s in repeat(0.1):
@@ -111,7 +111,7 @@ async def _gather(node: Node, cluster: Cluster) -> None:
 async def _flood(node: Node, flooder: trio.Process, lateness: RecordingLateness, duration_s: float) -> list[Figure]:
     progress = Progress("flood")
     flooder_id = MemberId(bytes.fromhex((await _read_line(flooder)).removeprefix("ready ")))
-    progress.report(f"flat out for {duration_s:g} s")
+    progress.report(f"flooding for {duration_s:g} s")
     lateness.samples.clear()
     before = _read(node)
     if flooder.stdin is not None:
@@ -126,18 +126,18 @@ async def _flood(node: Node, flooder: trio.Process, lateness: RecordingLateness,
 
 
 async def _read_line(flooder: trio.Process) -> str:
-    """Read one line of the flooder's.
+    """Read one line from the flooder.
 
     Raises:
-        RuntimeError: it ended.
-        trio.TooSlowError: there is none.
+        RuntimeError: the flooder exited.
+        trio.TooSlowError: the read timed out.
     """
     line = b""
     with trio.fail_after(MEETING_MAX_S):
         while flooder.stdout is not None and not line.endswith(b"\n"):
             data = await flooder.stdout.receive_some()
             if not data:
-                raise RuntimeError(f"the flooder ended with {await flooder.wait()}")
+                raise RuntimeError(f"the flooder exited with {await flooder.wait()}")
             line += data
     return line.decode().strip()
 
@@ -169,7 +169,7 @@ def _figures(
     for reason, count in after.drops.items():
         if count > before.drops[reason]:
             yield figure(f"dropped as {reason.value}", "1/s", [(count - before.drops[reason]) / duration_s])
-    yield figure("probes begun", "1/s", [(after.probes - before.probes) / duration_s], note="one a second is on time")
+    yield figure("probes begun", "1/s", [(after.probes - before.probes) / duration_s], note="expected: one per second")
     yield figure("probes that failed", "", [after.probe_failures - before.probe_failures])
     yield from lateness_figures(late_s)
     yield figure("stalls noticed", "", [after.stalls - before.stalls])
@@ -178,7 +178,7 @@ def _figures(
 
 
 def _accused(node: Node, flooder: MemberId) -> int:
-    """Count how often this node or others accused one of the three, as far as this node knows."""
+    """Count the accusations against the three healthy members that this node knows of."""
     return sum(
         evidence.event == ChangeKind.SUSPECT.value
         for member in node.membership

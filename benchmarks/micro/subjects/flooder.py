@@ -1,10 +1,10 @@
-"""A member that sends without a pause: a separate process, which `flood` starts, and signals when to begin.
+"""A member that sends datagrams as fast as it can. `flood` runs it as a separate process.
 
     python -m benchmarks.micro.subjects.flooder KEY_FILE TARGET_FILE SECONDS
 
-TARGET_FILE has the raw bytes of the flooded node's record. It prints `ready` once the node lists it, waits for
-a line, then sends its own record, which the node knows, in one sealed datagram after the other as fast
-as it can. It answers pings all the while, and prints at the end how many datagrams it sent.
+TARGET_FILE contains the raw record of the target node. The flooder prints `ready` once the node lists it, and waits for
+a line on stdin. It then repeatedly sends its own record, which the node already knows, in sealed datagrams. It acks
+pings throughout, and finally prints the number of datagrams sent.
 """
 
 import sys
@@ -20,12 +20,12 @@ from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.statement import Record, decode_statement
 
 BURST = 64
-"""Datagrams between two looks into the socket."""
+"""Datagrams sent between polls of the socket."""
 MEETING_TRIES = 100
 
 
 def flood(peer: PlayedMember, duration_s: float) -> int:
-    """Send without a pause; return how many datagrams were sent."""
+    """Send continuously, and return the number of datagrams sent."""
     packet = Packet((), (Claim(peer.record),))
     until = time.monotonic() + duration_s
     count = 0
@@ -34,14 +34,14 @@ def flood(peer: PlayedMember, duration_s: float) -> int:
             try:
                 peer.send(peer.seal(packet))
             except BlockingIOError:
-                continue  # the kernel takes no more at this moment
+                continue  # the send buffer is full
             count += 1
         peer.answer_waiting()
     return count
 
 
 def main(key_file: str, target_file: str, duration_s: float) -> int:
-    """Run."""
+    """Join the target, wait for the start signal, and flood it."""
     parent_death.die_with_parent()
     keyring = parse_key_file(Path(key_file).read_text(encoding="utf-8"))
     target = decode_statement(Path(target_file).read_bytes())

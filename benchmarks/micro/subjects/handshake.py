@@ -1,4 +1,4 @@
-"""The cost of a stream before its first message: CPU of both sides together, and bytes."""
+"""The cost of a stream handshake: the combined CPU time of both sides, and the bytes sent."""
 
 import os
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ from shoal.protocol.wire.statement import Process
 
 @dataclass(frozen=True, slots=True)
 class Shaken:
-    """Two ends of an established stream, and what it took."""
+    """Both ends of an established stream, and the cost of the handshake."""
 
     initiator: Channel
     responder: Channel
@@ -29,7 +29,7 @@ def shake_hands(keyring: Keyring, one: Author, other: Author) -> Shaken:
     """Run a whole handshake in memory.
 
     Raises:
-        RuntimeError: it ended without a channel.
+        RuntimeError: the handshake did not produce a channel.
     """
     hello = OwnHello(one.name, "", one.address, Process(1, 1), Purpose.SYNC)
     dialler = Initiator(one.identity, keyring, hello, os.urandom, other.id)

@@ -1,7 +1,7 @@
-"""Agents with nothing to do: CPU, wake-ups, memory, packets; and how soon a started one answers.
+"""The startup time of real agents, and their idle CPU, wakeups, memory and packets.
 
-Half of the agents serve HTTP and half do not, in one cluster of the lan profile, each a separate
-process. They are started one after the other, so that a start is measured beside idle nodes only.
+The agents are separate processes in one cluster with the lan profile, and half of them serve HTTP. They start one at a
+time, so that each startup is measured while the other nodes are idle.
 """
 
 import re
@@ -19,7 +19,7 @@ from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.cluster import Cluster, measured_cluster
 
 CPU_MS = 1.2
-"""Per second and node, in a cluster of 20."""
+"""Per node per second, in a cluster of 20."""
 RSS_HTTP_MIB = 58.0
 RSS_OFF_MIB = 32.0
 FIRST_ANSWER_S = 0.8
@@ -32,7 +32,7 @@ Traffic = dict[tuple[str, str], float]
 
 @dataclass(frozen=True, slots=True)
 class IdleSample:
-    """One agent over the measured time."""
+    """One agent's usage during the measurement."""
 
     agent: AgentProcess
     cpu_ms_per_s: float
@@ -51,7 +51,7 @@ def measure(scale: Scale) -> Iterator[Figure]:
             agent.wait_listening()
         cluster.wait_all_alive(CONVERGE_MAX_S)
         time.sleep(scale.idle_settle_s)
-        progress.report(f"{len(cluster.agents)} agents are settled; watching them for {scale.idle_s:g} s")
+        progress.report(f"{len(cluster.agents)} agents have settled; measuring for {scale.idle_s:g} s")
         with_http = [agent for agent in cluster.agents if agent.has_http]
         traffic = [_read_traffic(agent) for agent in with_http]
         samples = _watch(cluster, scale.idle_s, progress)
@@ -61,7 +61,7 @@ def measure(scale: Scale) -> Iterator[Figure]:
 
 
 def _compile(cluster: Cluster) -> None:
-    """Start an agent and end it: the first start after a change of the sources stores their bytecode."""
+    """Start and stop an agent to warm the bytecode cache."""
     cluster.spawn().wait_answer("/livez")
     cluster.take_down()
     cluster.agents.clear()
@@ -76,7 +76,7 @@ def _start_all(cluster: Cluster, count: int, progress: Progress) -> Iterator[Fig
             waits.append(agent.wait_answer("/v1/agent/members"))
             cpu.append(read_used(agent.pid).cpu_s)
         progress.report_sometimes(f"{index + 1} of {count} agents started")
-    yield figure("exec to first HTTP answer", "s", waits, at_most=FIRST_ANSWER_S)
+    yield figure("exec to first HTTP response", "s", waits, at_most=FIRST_ANSWER_S)
     yield figure("CPU until then", "s", cpu)
 
 

@@ -1,4 +1,4 @@
-"""The member list over HTTP, against a bare answer of the same bytes: one route of `python -m benchmarks http`."""
+"""The member list over HTTP, compared with a bare route returning the same bytes. See `python -m benchmarks http`."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,7 @@ from shoal.benchmarks.micro.scale import Scale
 MEMBER_COUNT = 100
 CONNECTION_COUNT = 16
 RATIO = 85.0
-"""Per cent of what the bare route reaches."""
+"""As a percentage of the bare route's throughput."""
 
 
 def measure(scale: Scale) -> Iterator[Figure]:
@@ -19,5 +19,5 @@ def measure(scale: Scale) -> Iterator[Figure]:
     for title, side in ((route.title, one.node), ("bare route, the same bytes", one.bare)):
         yield figure(title, "1/s", side.rates, note=f"{client}, {CONNECTION_COUNT} connections")
         yield figure(f"{title}: CPU per request", "us", [1e6 * cpu_s for cpu_s in side.cpu_s])
-    yield figure("requests against the bare route", "%", [100 * ratio for ratio in one.ratios], at_least=RATIO)
+    yield figure("throughput relative to the bare route", "%", [100 * ratio for ratio in one.ratios], at_least=RATIO)
     yield figure("the same by CPU per request", "%", [100 * ratio for ratio in one.cpu_ratios])

@@ -1,4 +1,4 @@
-"""What a verified claim costs on its way into the list."""
+"""The cost of merging a verified claim into the member list."""
 
 import tracemalloc
 from collections.abc import Iterator
@@ -18,15 +18,15 @@ from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import SIGNATURE_SIZE
 
 MEMBER_COUNT = 300
-"""More than there are accusations in a measurement: each is of somebody else."""
+"""More than the number of accusations measured, so that each targets a different member."""
 VIEW_SIZE = 3_000
 """Members of the list whose memory is measured."""
 UPDATED_END = 42
-"""Records of the first 40 others change in turn: beyond 32 at once a member's budget drops them."""
+"""The first 40 peers take turns changing, because a member's rate limit allows a burst of only 32."""
 
 
 def measure(scale: Scale) -> Iterator[Figure]:
-    """Measure the entry's merge, the list's, and the engine's with all that follows from news."""
+    """Measure a merge at three levels: the entry, the list, and the engine with all its side effects."""
     authors = make_authors(make_keyring(), MEMBER_COUNT + 2)
     accuser, subject = authors[0], authors[1]
     entries = [
@@ -56,7 +56,7 @@ def _measure_engine(scale: Scale, authors: list[Author], held: list[Claim]) -> I
         scale,
     )
     accused = iter(authors[UPDATED_END:])
-    accusers = cycle(authors[1:])  # one alone would soon be over its budget
+    accusers = cycle(authors[1:])  # a single accuser would hit its rate limit
     yield time_each(
         "engine: the first accusation of a member",
         lambda: [Claim(next(accusers).accuse(next(accused).id))],
@@ -66,7 +66,7 @@ def _measure_engine(scale: Scale, authors: list[Author], held: list[Claim]) -> I
 
 
 def measure_memory(authors: list[Author]) -> Figure:
-    """Count what is allocated for members, their records and coordinates included."""
+    """Measure the memory allocated for members, including their records and coordinates."""
     engine, sender, coordinate = make_engine(authors[0]), authors[1], ORIGIN.encode()
     tracemalloc.start()
     before = tracemalloc.get_traced_memory()[0]

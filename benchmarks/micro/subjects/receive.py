@@ -1,9 +1,8 @@
 """CPU per received datagram on a whole node, with 64 outstanding.
 
-A real node runs with its tasks and its data directory, without HTTP. A peer seals 64 datagrams and puts them
-into the node's socket; then the clock of the node's thread runs until they are handled: the wake-up of
-Trio, socket, opening, decoding, engine, and where there is an answer sealing and sending it. What
-the peer does is in the same thread and not counted.
+A real node runs with its tasks and data directory, without HTTP. A peer seals 64 datagrams and sends them to the node's
+socket. The thread's CPU time is then measured until all are handled. This covers Trio's wakeup, the socket, decryption,
+decoding, the engine, and sealing and sending any response. The peer runs in the same thread, but its work is excluded.
 """
 
 import gc
@@ -80,10 +79,10 @@ def _cases(others: list[Author]) -> tuple[ReceiveCase, ...]:
 
 
 async def introduce(node: Node, peer: PlayedMember) -> None:
-    """Introduce the peer and wait until the node holds it for a member and its answer was read.
+    """Introduce the peer, wait until the node lists it, and read the node's response.
 
     Raises:
-        RuntimeError: the node did not take it in.
+        RuntimeError: the node did not admit the peer.
     """
     for _ in range(MEETING_TRIES):
         peer.ping()
@@ -91,14 +90,14 @@ async def introduce(node: Node, peer: PlayedMember) -> None:
         peer.answer_waiting(node.membership.hash.hint)
         if node.membership.is_live(peer.author.id):
             return
-    raise RuntimeError("the node did not take the peer in")
+    raise RuntimeError("the node did not admit the peer")
 
 
 async def settle(node: Node, peer: PlayedMember, records: tuple[Record, ...]) -> None:
-    """Fill the node's list, and wait until it has gossiped that; stop its probes of members that do not exist.
+    """Fill the node's member list, wait for gossip to finish, and stop it from probing the fake members.
 
     Raises:
-        RuntimeError: broadcasts are still queued after some seconds.
+        RuntimeError: broadcasts are still queued after a few seconds.
     """
     for _ in range(MEETING_TRIES):
         if not all(node.membership.is_live(record.id) for record in records):
@@ -115,7 +114,7 @@ async def _measure_case(node: Node, peer: PlayedMember, case: ReceiveCase, batch
     """Measure one kind of datagram.
 
     Raises:
-        RuntimeError: not every datagram was handled, or answered as it should be.
+        RuntimeError: a datagram was not handled, or did not get the expected response.
     """
     repeated = [peer.seal(case.packet)] * BATCH_MAX if case.is_replayed else None
     samples = []
@@ -126,13 +125,13 @@ async def _measure_case(node: Node, peer: PlayedMember, case: ReceiveCase, batch
         if index < WARM_UP_BATCHES:
             continue
         if answer_count != (BATCH_MAX if case.is_answered else 0):
-            raise RuntimeError(f"{answer_count} answers to {BATCH_MAX} datagrams: {case.name}")
+            raise RuntimeError(f"{answer_count} responses to {BATCH_MAX} datagrams: {case.name}")
         samples.append(taken_us)
     return figure(case.name, "us", samples, at_most=case.at_most_us)
 
 
 async def _time_batch(node: Node, peer: PlayedMember, datagrams: list[bytes]) -> tuple[float, int]:
-    """Return the CPU microseconds per datagram, and how many answers came."""
+    """Return the CPU microseconds per datagram, and the number of responses."""
     traffic = node.driver.datagrams.traffic
     for datagram in datagrams:
         peer.send(datagram)

@@ -1,4 +1,4 @@
-"""What the simulator takes for a virtual second of members at rest: most of what a large world does."""
+"""The cost of simulating one second of an idle cluster, which dominates large simulations."""
 
 from collections.abc import Callable, Iterator
 from functools import partial

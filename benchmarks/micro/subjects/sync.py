@@ -1,7 +1,7 @@
-"""Whole syncs between two lists: CPU of both sides, and the bytes of one stream.
+"""The cost of a full sync between two member lists: the CPU time of both sides, and the bytes on the stream.
 
-The bytes are those of the stream: handshake, sealed frames with their lengths, and the frames that close it.
-TCP's and IP's own come on top, some 40 a segment.
+The bytes include the handshake, the sealed frames with their length prefixes, and the closing frames. TCP and IP
+headers add about 40 bytes per segment.
 """
 
 from collections.abc import Iterator
@@ -24,7 +24,7 @@ from shoal.protocol.wire.message import StreamMessage
 from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 
 EQUAL_SIZE_MAX = 4 * 1024
-"""Bytes that a sync between equal views of 1,000 members may move."""
+"""The target, in bytes, for a sync between identical views of 1,000 members."""
 DIFFERENT_SIZE_MAX = 16 * 1024
 """The same with 10 differences."""
 DIFFERENCE_COUNT = 10
@@ -47,7 +47,7 @@ class SyncSide:
 
 @dataclass(slots=True)
 class Cost:
-    """What one sync took."""
+    """The cost of one sync."""
 
     size_bytes: int = 0
     cpu_s: float = 0.0

@@ -1,6 +1,6 @@
-"""The longest turns: what one input at its bounds has a node do before it can answer anybody else.
+"""How long the largest input of each kind blocks a node's event loop.
 
-`tests/benchmarks/test_turn.py` counts the work of the same turns.
+`tests/benchmarks/test_turn.py` counts the work done for the same inputs.
 """
 
 from collections.abc import Callable, Iterator
@@ -33,13 +33,13 @@ from shoal.protocol.wire.statement import Process
 from shoal.protocol.wire.sync import KEY_CHANGES_MAX, SUMMARIES_MAX
 
 TURN_SHARE = 0.1
-"""Of a probe interval: what a turn may take, so that no answer comes late for it."""
+"""The fraction of a probe interval that one input may take without making an ack late."""
 SAMPLES_MAX = 3
 ALL_BUCKETS = bytes(range(256))
 
 
 def _listing(topic: Topic) -> SyncSummaries:
-    """List what nobody has met, as much as a stretch may."""
+    """List as many unknown entries as fit in one page."""
     ids = (MemberId((INCARNATION + number).to_bytes(16, "big")) for number in range(SUMMARIES_MAX))
     keys = sorted(((topic, id) for id in ids), key=position_of)
     lines = tuple(Summary(topic, id, INCARNATION, NO_DIGEST) for _, id in keys)
@@ -59,7 +59,7 @@ def _timer(insider: Insider) -> Turn:
 
 
 def _reap_all(insider: Insider) -> Turn:
-    """All members have left, so long ago that their time on the list ends at one moment."""
+    """Make all members leave, so that their retention periods expire simultaneously."""
     engine = insider.side.engine
     age_s = int(engine.context.settings.reap_after_s) - 1
     leaves = [Claim(author.record(INCARNATION + 1, has_left=True), age_s) for author in insider.authors[2:]]
@@ -68,7 +68,7 @@ def _reap_all(insider: Insider) -> Turn:
 
 
 def _fail_all(insider: Insider) -> Turn:
-    """All members were accused at one moment, each by another."""
+    """Accuse all members simultaneously, each by a different accuser."""
     engine, accused = insider.side.engine, insider.authors[2:]
     accusations = [Claim(accuser.accuse(one.id)) for accuser, one in zip(insider.authors[1:], accused, strict=False)]
     receive_claims(engine, insider.peer, accusations)
@@ -76,7 +76,7 @@ def _fail_all(insider: Insider) -> Turn:
 
 
 def _timer_at(engine: Engine, at: float) -> Turn:
-    """Serve the timers of one moment, without those before it."""
+    """Fire the timers due at one instant, excluding earlier ones."""
     while (due := engine.next_deadline()) is not None and due < at:
         engine.context.timers.pop_due(due)
     return lambda: engine.handle_timer(at)
@@ -93,13 +93,13 @@ LACKS_FACTS = SyncSummaries(ALL_BUCKETS, MEMBERS_END, END, ())
 
 TURNS: dict[str, Callable[[Insider], Turn]] = {
     "a datagram of pings": lambda it: it.receive_datagram(map(Ping, count(1))),
-    "a datagram of requests to ping": lambda it: it.receive_datagram(
+    "a datagram of ping requests": lambda it: it.receive_datagram(
         PingReq(number, author.id, 500) for number, author in enumerate(it.authors[2:])
     ),
     "a datagram of claims that the node was forgotten": lambda it: it.receive_datagram(
         Forgotten(it.authors[0].id, INCARNATION + number) for number in count(1)
     ),
-    "a datagram of questions after a second process": lambda it: it.receive_datagram(
+    "a datagram of duplicate-process checks": lambda it: it.receive_datagram(
         TwinPing(number, Process(INCARNATION + number, number), it.peer.address) for number in count(1)
     ),
     "a datagram of newcomers": lambda it: it.receive_datagram(claims=it.newcomers()),
@@ -117,8 +117,8 @@ TURNS: dict[str, Callable[[Insider], Turn]] = {
     "a sync that lacks the last of all facts": _list_last_bucket,
     "a sync's keys": lambda it: it.read(KeyringOffer(tuple(islice(it.key_changes(), KEY_CHANGES_MAX))), ROOT),
     "a sync's first message": lambda it: it.read(ROOT),
-    "a sync that lists made-up members": lambda it: it.read(_listing(Topic.MEMBER), ROOT),
-    "a sync that lists made-up facts": lambda it: it.read(_listing(Topic.FACT), ROOT),
+    "a sync that lists fake members": lambda it: it.read(_listing(Topic.MEMBER), ROOT),
+    "a sync that lists fake facts": lambda it: it.read(_listing(Topic.FACT), ROOT),
     "a sync that lacks all members": lambda it: it.read(LACKS_MEMBERS, ROOT),
     "a sync that lacks all facts": lambda it: it.read(LACKS_FACTS, ROOT),
     "a sync's next frame": _next_frame,
@@ -129,7 +129,7 @@ TURNS: dict[str, Callable[[Insider], Turn]] = {
 
 
 def measure(scale: Scale) -> Iterator[Figure]:
-    """Measure each on a node with as many members as the largest sync has."""
+    """Measure each input on a node with as many members as in the largest sync."""
     progress = Progress("turn")
     size = max(scale.sync_sizes)
     keyring = make_keyring()

@@ -1,4 +1,4 @@
-"""What the socket alone costs: datagrams of 200 bytes drained in batches, and sent back."""
+"""The cost of the socket alone: receiving 200-byte datagrams in batches, and echoing them."""
 
 import socket
 from collections.abc import Callable, Iterator
@@ -15,7 +15,7 @@ DATAGRAM_SIZE = 200
 
 
 def measure(scale: Scale) -> Iterator[Figure]:
-    """Measure receiving, and receiving with an answer, at 64 outstanding."""
+    """Measure receiving with and without an echo, with 64 datagrams outstanding."""
     server = DatagramSocket(Address("127.0.0.1", 0))
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
         client.bind(("127.0.0.1", 0))
@@ -41,7 +41,7 @@ def _drop(datagram: bytes) -> None:
 
 
 def _batch(server: DatagramSocket, client: socket.socket, handle: Callable[[bytes], None]) -> float:
-    """Return the CPU microseconds per datagram of one batch; what the client does is not counted."""
+    """Return the server's CPU microseconds per datagram for one batch."""
     datagram = bytes(DATAGRAM_SIZE)
     for _ in range(BATCH_MAX):
         client.sendto(datagram, server.address)
@@ -53,7 +53,7 @@ def _batch(server: DatagramSocket, client: socket.socket, handle: Callable[[byte
 
 
 def discard_waiting(client: socket.socket) -> None:
-    """Throw away what waits in a non-blocking socket."""
+    """Drain a non-blocking socket."""
     while True:
         try:
             client.recv(2_048)

@@ -1,6 +1,6 @@
-"""`shoal up`: how soon its nodes listen, what a start costs, and how much memory a node takes.
+"""The startup time, startup CPU and memory per node of `shoal up`.
 
-The nodes are forks of one process that has imported everything. PSS counts a page that they share once for all of them.
+The nodes are forked from one preloaded process. PSS divides each shared page among the processes that share it.
 """
 
 import signal
@@ -26,33 +26,33 @@ END_MAX_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """What one start took."""
+    """The cost of one startup."""
 
     took_s: float
-    """From exec until all nodes listened."""
+    """From exec until all nodes are listening."""
     cpu_s: list[float]
-    """Of each node until then."""
+    """Each node's CPU time up to that point."""
     memory_mib: list[tuple[float, float]]
-    """RSS and PSS of each node, once it had come to rest."""
+    """The RSS and PSS of each node after settling."""
 
 
 def measure(scale: Scale) -> Iterator[Figure]:
-    """Start a cluster of each size, let it come to rest, and take it down."""
+    """Start a cluster of each size, let it settle, and stop it."""
     progress = Progress("up")
     for count in scale.up_nodes:
         progress.report(f"shoal up --nodes {count}")
         start = start_cluster(count, scale.idle_settle_s)
-        yield figure(f"{count} nodes: exec to all listen", "s", [start.took_s])
+        yield figure(f"{count} nodes: exec until all are listening", "s", [start.took_s])
         yield figure(f"{count} nodes: CPU of a node until then", "s", start.cpu_s)
         yield figure(f"{count} nodes: RSS, HTTP on", "MiB", [rss for rss, _ in start.memory_mib])
         yield figure(f"{count} nodes: PSS, HTTP on", "MiB", [pss for _, pss in start.memory_mib])
 
 
 def start_cluster(count: int, settle_s: float = 0.0) -> Start:
-    """Start so many nodes in a folder of their own, and end them.
+    """Start a cluster in its own directory, measure it, and stop it.
 
     Raises:
-        ExpectationFailed: some node did not listen in time.
+        ExpectationFailed: a node did not start listening in time.
     """
     with TemporaryDirectory(prefix="shoal-") as directory:
         return _start_in(Path(directory), count, settle_s)

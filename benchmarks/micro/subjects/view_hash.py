@@ -1,4 +1,4 @@
-"""What it costs to keep one number for the whole list, and to find where two lists differ."""
+"""The cost of maintaining the view hash, and of locating the differences between two lists."""
 
 from collections.abc import Iterator
 
