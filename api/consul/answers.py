@@ -49,7 +49,7 @@ class ConsulSelf(TypedDict):
     """The responding node."""
 
     Config: dict[str, Any]
-    """All keys of Consul's configuration; what Shoal does not have is zero or empty."""
+    """All keys of Consul's configuration; unsupported settings are zero or empty."""
     DebugConfig: dict[str, Any]
     Coord: ConsulCoordinate | None
     Member: ConsulMember
@@ -153,7 +153,7 @@ class ConsulNode(TypedDict):
 
 
 class ConsulNodeServices(TypedDict):
-    """A node with its services by id."""
+    """A node with its services by ID."""
 
     Node: ConsulNode
     Services: dict[str, ConsulService]
@@ -170,10 +170,10 @@ class ConsulInstance(TypedDict):
     """An instance of a service, with its node."""
 
     ID: str
-    """Of the node."""
+    """The node's ID."""
     Node: str
     Address: str
-    """Of the node."""
+    """The node's address."""
     Datacenter: str
     TaggedAddresses: dict[str, str]
     NodeMeta: dict[str, str]

@@ -36,7 +36,7 @@ class NomadSelf(TypedDict):
     """The responding node."""
 
     config: dict[str, Any]
-    """All keys of Nomad's configuration; what Shoal does not have is zero or empty."""
+    """All keys of Nomad's configuration; unsupported settings are zero or empty."""
     member: NomadMember
     stats: dict[str, dict[str, str]]
 
@@ -59,7 +59,7 @@ class NomadJoin(TypedDict):
     """The result of a join."""
 
     num_joined: int
-    """How many of the addresses answered."""
+    """How many of the addresses responded."""
     error: str
     num_self: NotRequired[int]
     """How many of them are this node itself."""
@@ -74,7 +74,7 @@ class NomadTaggedService(TypedDict):
 
 
 class NomadServices(TypedDict):
-    """The services of the one namespace."""
+    """The services of the only namespace."""
 
     Namespace: str
     Services: list[NomadTaggedService]
@@ -89,7 +89,7 @@ class NomadRegistration(TypedDict):
     NodeID: str
     Datacenter: str
     JobID: str
-    """Empty, as there are no jobs and allocations."""
+    """Empty, as there are no jobs or allocations."""
     AllocID: str
     Tags: Sequence[str]
     Address: str

@@ -15,7 +15,7 @@ class EventHeader(TypedDict):
     index: int
     time: Moment
     at: UnixTime
-    """`time`, in unix seconds."""
+    """`time`, in Unix seconds."""
 
 
 class EventAnswer(EventHeader):
@@ -81,7 +81,7 @@ AnyEventAnswer = EventAnswer | ServiceEventAnswer | CheckEventAnswer | UserEvent
 
 
 class HistoryAnswer(TypedDict):
-    """The changes since a time, the oldest first."""
+    """The changes since a time, oldest first."""
 
     whole_since: Moment
     """The history is complete from this time on. Earlier changes predate the node's start or were discarded."""

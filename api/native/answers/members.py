@@ -76,11 +76,11 @@ class MemberAnswer(TypedDict):
     maintenance: NotRequired[InMaintenanceAnswer | None]
     """Null unless the node is in maintenance. Older agents omit it."""
     since: UnixTime
-    """`changed_at`, in unix seconds."""
+    """`changed_at`, in Unix seconds."""
     first_seen: UnixTime
-    """`first_seen_at`, in unix seconds."""
+    """`first_seen_at`, in Unix seconds."""
     created_at_ms: UnixMilliseconds
-    """`created_at`, in unix milliseconds."""
+    """`created_at`, in Unix milliseconds."""
 
 
 class MembersAnswer(TypedDict):
@@ -127,7 +127,7 @@ class LeaveAnswer(TypedDict):
 
 
 class ReloadAnswer(TypedDict):
-    """What a reload of the configuration did."""
+    """The result of a configuration reload."""
 
     changes: Sequence[str]
     """One line for each change, as in the log: `tags.role: web -> api`, `service web: removed`."""
@@ -154,14 +154,14 @@ class EvidenceAnswer(TypedDict):
 
     time: Moment
     at: UnixTime
-    """`time`, in unix seconds."""
+    """`time`, in Unix seconds."""
     change: str
     """An event such as `member-suspect`, or a step toward one such as `watch-closed` or `probe-failed`."""
     status: Status
     """The member's status after the event."""
     incarnation: int
     by: Sequence[str]
-    """Who accused it, or evicted it."""
+    """The members that suspected or evicted it."""
     paths: Sequence[str]
     """Each path that was probed, and its result."""
     rtt_s: float | None

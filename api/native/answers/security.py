@@ -34,7 +34,7 @@ class KeysAnswer(TypedDict):
 
 
 class RetiredKeyAnswer(TypedDict):
-    """A key that no member holds any more."""
+    """A retired key."""
 
     retired: str
 
@@ -63,12 +63,12 @@ class RevocationAnswer(TypedDict):
     """False if the ID was reinstated."""
     version: int
     issuer: str
-    """The id of the member that signed it, or of the operator's key."""
+    """The ID of the member that signed it, or of the operator's key."""
     at: Moment
 
 
 class RevocationsAnswer(TypedDict):
-    """All revocations and reinstatements, by id."""
+    """All revocations and reinstatements, by ID."""
 
     revocations: Sequence[RevocationAnswer]
 
@@ -106,7 +106,7 @@ class TokenAnswer(TypedDict):
 
 
 class TokensAnswer(TypedDict):
-    """All tokens, the oldest first."""
+    """All tokens, oldest first."""
 
     tokens: Sequence[TokenAnswer]
 
@@ -123,7 +123,7 @@ class NewTokenAnswer(TypedDict):
 
 
 class RevokedTokenAnswer(TypedDict):
-    """A token that is not accepted any more."""
+    """A revoked token."""
 
     revoked: str
 

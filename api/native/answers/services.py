@@ -28,7 +28,7 @@ class ServicesAnswer(TypedDict):
     index: int
     services: Sequence[ServiceAnswer]
     partial: NotRequired[bool]
-    """Present and true while the node serves its local view, because no other member has answered."""
+    """Present and true while the node serves its local view, because no other member has responded."""
 
 
 class InstanceCheckAnswer(TypedDict):
@@ -83,7 +83,7 @@ class NodesAnswer(TypedDict):
     index: int
     nodes: Sequence[NodeHealthAnswer]
     partial: NotRequired[bool]
-    """Present and true while the node serves its local view, because no other member has answered."""
+    """Present and true while the node serves its local view, because no other member has responded."""
 
 
 class NodeAnswer(NodeHealthAnswer):
@@ -95,7 +95,7 @@ class NodeAnswer(NodeHealthAnswer):
     instances: Sequence[InstanceAnswer]
     """Each instance lists only its own checks, but its status also reflects the node's."""
     partial: NotRequired[bool]
-    """Present and true while the node serves its local view, because no other member has answered."""
+    """Present and true while the node serves its local view, because no other member has responded."""
 
 
 class RegistrationAnswer(TypedDict):
@@ -130,10 +130,10 @@ class DeregistrationAnswer(TypedDict):
 
 
 class InstancesAnswer(TypedDict):
-    """The instances of one service, by node and id."""
+    """The instances of one service, by node and ID."""
 
     index: int
     service: str
     instances: Sequence[InstanceAnswer]
     partial: NotRequired[bool]
-    """Present and true while the node serves its local view, because no other member has answered."""
+    """Present and true while the node serves its local view, because no other member has responded."""
