@@ -84,7 +84,7 @@ def target_of(rule: str, query: str = "") -> str:
 
 
 def scope_of(name: str, rule: str) -> Scope | None:
-    """Return the right that a rule requires; None: it requires none."""
+    """Return the scope that a rule requires, or None."""
     return ACCESS[name][1][rule]["GET"]
 
 

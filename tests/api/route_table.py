@@ -10,7 +10,7 @@ from tests.api.http_client import make_app, make_consul_app
 from tests.api.memory_node import MemoryNode
 
 OPEN = None
-"""Requires no right, with access control lists or without."""
+"""Requires no scope, even under ACLs."""
 
 ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/agent/self": {"GET": Scope.AGENT_READ},
@@ -189,7 +189,7 @@ ARGUMENTS = {
     "/v1/connect/intentions/match": "?by=source&name=web",
     "/v1/connect/intentions/check": "?source=web&destination=db",
 }
-"""What a request needs to reach the check of the right, to have an effect, or to end."""
+"""What a request needs to reach the scope check, to have an effect, or to end."""
 
 
 def concrete(rule: str, segment: str) -> str:

@@ -1,4 +1,4 @@
-"""Every route of every app with every method: the right that it requires, and the refusals."""
+"""Every route of every app with every method: the scope that it requires, and the errors."""
 
 import re
 from unittest.mock import AsyncMock
@@ -27,7 +27,7 @@ FILTERED = {
     if rule in ("/v1/agent/members", "/v1/agent/services", "/v1/agent/checks", "/v1/event/list")
     or (rule.startswith(("/v1/catalog/", "/v1/health/", "/v1/coordinate/")) and "GET" in methods)
 }
-"""Lists of Consul's dialect that are answered as empty without the right."""
+"""Consul lists that are empty if the token lacks the scope."""
 
 
 BEHIND = {"/v1/peers/self": {"GET", "PUT"}}
@@ -44,7 +44,7 @@ CONSUL_FAILURES = (
     *("does not have associated TTL", "Failed to join", "ACL support disabled"),
     *("session lookup: index error", "query lookup: index error", "invalid config entry kind"),
 )
-"""Sentences of Consul's dialect with 500 or 401 that are no refusals of the right."""
+"""Consul errors with status 500 or 401 that are not authorization failures."""
 
 
 def _node() -> MemoryNode:
@@ -60,7 +60,7 @@ def _bearer(token: str) -> dict[str, str]:
 
 async def _ask(app: QuartTrio, method: str, rule: str, headers: dict[str, str]) -> HttpResponse:
     target = concrete(rule, "nobody") + ARGUMENTS.get(rule, "")
-    if rule in STREAMS and method == "GET":  # a stream without end: its head is enough
+    if rule in STREAMS and method == "GET":  # an endless stream: its head is enough
         method = "HEAD"
     return await fetch_app(app, method, target, headers)
 
@@ -73,7 +73,6 @@ def _is_allowed(answer: HttpResponse) -> bool:
 
 @pytest.mark.parametrize("name", APPS)
 def test_access_table_is_complete(name: str) -> None:
-    """The table has every route and method of an app, and no other."""
     build, routes = APPS[name]
     found: dict[str, set[str]] = {}
     for rule in build(_node(), False).url_map.iter_rules():
@@ -83,8 +82,7 @@ def test_access_table_is_complete(name: str) -> None:
 
 @pytest.mark.parametrize("acl", [*long_cases(False), True], ids=["open", "acl"])
 @pytest.mark.parametrize(("name", "rule"), CASES)
-async def test_access_method_is_checked_before_the_right(name: str, rule: str, acl: bool) -> None:
-    """A wrong method is 405 whatever the token, with the allowed methods."""
+async def test_method_is_checked_before_the_scope(name: str, rule: str, acl: bool) -> None:
     build, routes = APPS[name]
     app = build(_node(), acl)
     for method in set(METHODS) - set(routes[rule]) - BEHIND.get(rule, set()):
@@ -97,8 +95,7 @@ async def test_access_method_is_checked_before_the_right(name: str, rule: str, a
 
 @pytest.mark.parametrize("acl", [False, True], ids=["open", "acl"])
 @pytest.mark.parametrize(("name", "rule"), CASES)
-async def test_access_asks_for_the_scope_of_the_table(name: str, rule: str, acl: bool) -> None:
-    """A route that requires a right accepts that scope and admin, and refuses all other tokens and none."""
+async def test_each_route_requires_its_scope_or_admin(name: str, rule: str, acl: bool) -> None:
     build, routes = APPS[name]
     for method, scope in routes[rule].items():
         view = _node()
@@ -121,7 +118,7 @@ async def test_access_asks_for_the_scope_of_the_table(name: str, rule: str, acl:
 
 
 def _check_refusal(name: str, rule: str, method: str, case: str, answer: HttpResponse) -> None:
-    """Check that a refusal has its dialect's words, whatever exists behind the route."""
+    """Check that an error uses its dialect's wording, whether or not the resource exists."""
     if name == "consul" and rule in FILTERED and case != "unknown":
         if rule == "/v1/coordinate/node/<rest:name>":  # as for an unknown node
             assert (answer.status, answer.body) == (404, b"")
@@ -138,21 +135,21 @@ def _check_refusal(name: str, rule: str, method: str, case: str, answer: HttpRes
     status, code = (401, "UNAUTHORIZED") if case in ("missing", "unknown") else (403, "FORBIDDEN")
     assert answer.status == status, (method, case)
     assert answer.headers.get("www-authenticate") == ("Bearer" if status == 401 else None)
-    if answer.body:  # the answer to a HEAD has no body
+    if answer.body:  # the response to a HEAD has no body
         assert answer.json["code"] == code
         assert set(answer.json) == {"error", "code"}
 
 
-async def test_access_names_the_missing_right_to_a_consul_client() -> None:
-    """The refusal of Consul's dialect has the words that its clients search for, and then the missing right."""
+async def test_consul_error_names_the_missing_scope() -> None:
+    """It starts with the text that Consul's clients match on."""
     app = make_consul_app(_node(), acl=True)
     for headers in ({}, _bearer(WEAK_TOKEN)):
         answer = await fetch_app(app, "PUT", "/v1/agent/service/deregister/web", headers=headers)
         assert (answer.status, answer.text) == (403, "Permission denied: Missing service:write")
 
 
-async def test_access_servers_arguments_come_before_the_right() -> None:
-    """Nomad's replacement of servers checks its arguments before the right; all other routes check the right first."""
+async def test_servers_route_checks_arguments_before_the_scope() -> None:
+    """All other routes check the scope first."""
     view = _node()
     answer = await fetch(view, "PUT", "/v1/agent/servers", acl=True)
     assert (answer.status, answer.text) == (400, "missing server address")
@@ -164,8 +161,8 @@ async def test_access_servers_arguments_come_before_the_right() -> None:
 
 @pytest.mark.parametrize(("token", "status"), [("", 401), (UNKNOWN, 401), (WEAK_TOKEN, 403)])
 @pytest.mark.parametrize("known", ["n2", "nobody"])
-async def test_access_right_is_checked_before_existence(known: str, token: str, status: int) -> None:
-    """A client that may not read members gets the same refusal whether there is one of that name or not."""
+async def test_scope_is_checked_before_existence(known: str, token: str, status: int) -> None:
+    """A client that may not read members gets the same error whether there is one of that name or not."""
     headers = _bearer(token) if token else {}
     answer = await fetch(MemoryNode(), "GET", f"/v1/cluster/explain/{known}", headers, acl=True)
     assert answer.status == status
@@ -173,7 +170,7 @@ async def test_access_right_is_checked_before_existence(known: str, token: str, 
 
 
 @pytest.mark.parametrize("token", ["x" * (TOKEN_LENGTH_MAX + 1), "t\u00f6ken"])
-async def test_access_impossible_token_is_unknown(token: str) -> None:
+async def test_malformed_token_is_unknown(token: str) -> None:
     """A token that is too long, or not ASCII, is unknown without a lookup."""
     view = _node()
     lookups = count_calls(view.node.tokens, "find")
@@ -183,8 +180,7 @@ async def test_access_impossible_token_is_unknown(token: str) -> None:
     assert lookups == []
 
 
-async def test_access_refusal_does_not_repeat_the_token() -> None:
-    """No refusal contains the token that was sent."""
+async def test_errors_do_not_echo_the_token() -> None:
     for acl in (False, True):
         for target in ("/v1/cluster/keys", "/v1/agent/self", "/v1/cluster/members"):
             for token in (UNKNOWN, WEAK_TOKEN):
@@ -192,23 +188,21 @@ async def test_access_refusal_does_not_repeat_the_token() -> None:
                 assert token not in answer.text + str(answer.headers)
 
 
-async def test_access_no_token_from_query() -> None:
-    """A token in the query is ignored in the native routes, as queries end up in logs."""
+async def test_native_routes_ignore_a_token_in_the_query() -> None:
+    """Query strings end up in logs."""
     answer = await fetch(_node(), "POST", f"/v1/cluster/leave?token={ADMIN_TOKEN}")
     assert answer.status == 401
     answer = await fetch(_node(), "GET", f"/v1/agent/self?token={ADMIN_TOKEN}", acl=True)
     assert answer.status == 403
 
 
-async def test_access_nomad_header_opens_admin_route() -> None:
-    """X-Nomad-Token is accepted for the routes of an admin too."""
+async def test_admin_routes_accept_the_nomad_token_header() -> None:
     answer = await fetch(_node(), "GET", "/v1/cluster/keys", {"X-Nomad-Token": f" {ADMIN_TOKEN} "})
     assert answer.status == 200
     assert (await fetch(_node(), "GET", "/v1/cluster/keys", ADMIN)).status == 200
 
 
-async def test_access_consul_reads_its_own_places() -> None:
-    """Consul's dialect reads the token from the query, from X-Consul-Token and from Authorization."""
+async def test_consul_accepts_a_token_in_the_query_or_either_header() -> None:
     for target, headers in (
         (f"/v1/agent/self?token={ADMIN_TOKEN}", {}),
         ("/v1/agent/self", {"X-Consul-Token": ADMIN_TOKEN}),
@@ -220,8 +214,7 @@ async def test_access_consul_reads_its_own_places() -> None:
 
 
 @pytest.mark.parametrize("rule", NATIVE_ROUTES)
-async def test_access_consul_query_opens_no_native_route(rule: str) -> None:
-    """On Consul's listener `?token=` counts for Consul's own routes only: elsewhere it is ignored."""
+async def test_native_routes_on_the_consul_listener_ignore_a_query_token(rule: str) -> None:
     for method, scope in NATIVE_ROUTES[rule].items():
         view = _node()
         before, lookups = snapshot(view), count_calls(view.node.tokens, "find")
@@ -236,8 +229,7 @@ async def test_access_consul_query_opens_no_native_route(rule: str) -> None:
         assert _is_allowed(answer), "the header counts"
 
 
-async def test_access_consul_anonymous_is_no_token() -> None:
-    """Consul's token `anonymous` counts as no token, not as an unknown one."""
+async def test_consul_anonymous_token_counts_as_no_token() -> None:
     for headers in ({}, {"X-Consul-Token": "anonymous"}):
         answer = await fetch_app(make_consul_app(_node(), acl=True), "GET", "/v1/catalog/nodes", headers)
         assert (answer.status, answer.json) == (200, [])
@@ -245,8 +237,7 @@ async def test_access_consul_anonymous_is_no_token() -> None:
     assert (answer.status, answer.text) == (403, "Permission denied")
 
 
-async def test_access_consul_leave_requires_admin() -> None:
-    """Leaving through Consul's dialect requires an admin's token, also without access control lists."""
+async def test_consul_leave_requires_admin_even_without_acls() -> None:
     view = _node()
     answer = await fetch_consul(view, "PUT", "/v1/agent/leave")
     assert (answer.status, view.is_leaving) == (403, False)
@@ -257,8 +248,7 @@ async def test_access_consul_leave_requires_admin() -> None:
 
 
 @pytest.mark.parametrize("token", ["", WEAK_TOKEN])
-async def test_access_consul_filtered_list_has_its_index(token: str) -> None:
-    """A list that is answered as empty without the right has an index, and clients can wait for it."""
+async def test_consul_list_filtered_by_acls_has_an_index_to_block_on(token: str) -> None:
     view = MemoryNode()
     view.add_remote("n2", remote_service("db"))
     headers = _bearer(token) if token else {}
@@ -271,21 +261,21 @@ async def test_access_consul_filtered_list_has_its_index(token: str) -> None:
     ("value", "expected"),
     [("Bearer T", "T"), ("bEaReR  T more", "T"), ("Basic T", ""), ("Bearer", ""), ("", ""), ("T", "")],
 )
-def test_bearer_token_read(value: str, expected: str) -> None:
+def test_bearer_token_parsing(value: str, expected: str) -> None:
     """The scheme `Bearer` is read in any case, and the first word after it is the token."""
     assert bearer_token(Headers({"Authorization": value})) == expected
     assert bearer_token(Headers({"Authorization": value}), b"token=Q") == expected
 
 
-def test_nomad_token_goes_first() -> None:
+def test_nomad_token_header_takes_precedence() -> None:
     """X-Nomad-Token goes before Authorization; a blank one is ignored, and so is the query."""
     assert nomad_token(Headers({"X-Nomad-Token": " a ", "Authorization": "Bearer b"})) == "a"
     assert nomad_token(Headers({"X-Nomad-Token": "  ", "Authorization": "Bearer b"})) == "b"
     assert nomad_token(Headers(), b"token=Q") == ""
 
 
-def test_consul_headers_alone() -> None:
-    """Our own routes on Consul's listener read X-Consul-Token, then Authorization, and never the query."""
+def test_native_routes_on_the_consul_listener_read_only_headers() -> None:
+    """X-Consul-Token takes precedence over Authorization."""
     headers = Headers({"X-Consul-Token": " a ", "Authorization": "Bearer b"})
     assert consul_header_token(headers, b"token=q") == "a"
     assert consul_header_token(Headers({"Authorization": "Bearer b"}), b"token=q") == "b"

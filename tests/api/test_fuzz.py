@@ -1,4 +1,4 @@
-"""Any request to any route is answered below 500, and a refusal is one sentence."""
+"""Any request to any route gets a status below 500, and an error is one line."""
 
 import json
 

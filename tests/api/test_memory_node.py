@@ -19,7 +19,7 @@ async def test_any_status_can_follow_any_other(status: Status) -> None:
     assert node.live().ok
 
 
-async def test_members_change_arrive_accused_and_are_reaped() -> None:
+async def test_members_change_start_as_suspects_and_are_reaped() -> None:
     node = MemoryNode()
     for number in range(100):
         node.change_member(2, tags={"n": str(number)}, region="eu")

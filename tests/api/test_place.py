@@ -1,4 +1,4 @@
-"""What a request for a region (Nomad) or a data centre (Consul) is answered: what is there, and nothing of others."""
+"""A request for a region (Nomad) or datacenter (Consul) returns data from that location only."""
 
 from typing import Any
 
@@ -12,7 +12,7 @@ N1, N2, N3 = (f"127.0.0.1:{port}" for port in (4647, 4648, 4649))
 
 
 def _two_places() -> MemoryNode:
-    """Return a view of n1 here, and of n2 and n3 in region and data centre `eu`; each but n1 has services."""
+    """Return a view of n1 here, and of n2 and n3 in region and datacenter `eu`; each but n1 has services."""
     view = MemoryNode()
     view.change_member(2, region="eu", datacenter="eu")
     view.change_member(3, region="eu", datacenter="eu")
@@ -42,13 +42,11 @@ def _services(**tags: list[str]) -> Any:
         ("service/db?region=global", []),
     ],
 )
-async def test_region(target: str, answer: object) -> None:
-    """An answer has only what is in the wanted region; without one, what is in any."""
+async def test_responses_are_limited_to_the_requested_region(target: str, answer: object) -> None:
     assert (await fetch(_two_places(), "GET", f"/v1/{target}")).json == answer
 
 
-async def test_services_of_a_region_in_part() -> None:
-    """A service in two regions has in each only the instances and tags that are there."""
+async def test_service_in_two_regions_shows_only_regional_instances_and_tags() -> None:
     view = _two_places()
     view.change_member(3, region="us")
     for region, tag, services in (("eu", "v1", _services(db=["v1"])), ("us", "v2", _services(db=["v2"], web=[]))):
@@ -61,13 +59,11 @@ async def test_services_of_a_region_in_part() -> None:
     ("target", "answer"),
     [("leader", N1), ("leader?dc=eu", N2), ("peers", [N1]), ("peers?dc=dc1", [N1]), ("peers?dc=eu", [N2, N3])],
 )
-async def test_datacenter(target: str, answer: object) -> None:
-    """Leader and peers are those of the wanted data centre, by default of this node's own."""
+async def test_leader_and_peers_are_per_datacenter(target: str, answer: object) -> None:
     assert (await fetch_consul(_two_places(), "GET", f"/v1/status/{target}")).json == answer
 
 
-async def test_place_whose_members_have_failed() -> None:
-    """A place without an alive member has no leader and no peers."""
+async def test_location_without_alive_members_has_no_leader_or_peers() -> None:
     view = _two_places()
     for number in (2, 3):
         view.set_status(number, Status.FAILED)

@@ -1,4 +1,4 @@
-"""The checks beside the instances of a service: all of them, or the worst where that would be millions."""
+"""The checks listed with service instances: all of them, or only the worst if there would be millions."""
 
 import pytest
 from hypothesis import given
@@ -29,7 +29,7 @@ def check(node: str, number: int, status: CheckStatus, service_id: str) -> Liste
 def test_instance_has_the_worst_status_of_its_checks(
     published: list[list[tuple[CheckStatus, str]]], offered: list[int], repeated_max: int
 ) -> None:
-    """However few checks are shown, they leave the status as it is; within the limit all are shown, in order."""
+    """Omitting checks never changes the status. Within the limit, all are shown in order."""
     checks = {
         node.member_id: [check(node.name, number, *one) for number, one in enumerate(some)]
         for node, some in zip(NODES, published, strict=True)

@@ -63,7 +63,7 @@ OUTPUT: Final = ("disk", "92% full\n/home 14% \u00e9\u00e8 \\d")
 
 
 def entries(answer: Any) -> list[str]:
-    """Return the sorted names of what an answer lists; each route's entries have other names."""
+    """Return the sorted names of what a response lists; each route's entries have other names."""
     if isinstance(answer, dict):
         inner = answer.get("Services", answer)
         answer = [{"ID": id} for id in inner] if isinstance(inner, dict) else inner
@@ -80,7 +80,7 @@ def _entry(one: dict[str, Any]) -> str:
 
 
 async def make_view() -> MemoryNode:
-    """Build the node `n1` with all of it."""
+    """Build the node `n1` with this catalog."""
     view = MemoryNode(2)
     for body in SERVICES["n1"]:
         await fetch_consul(view, "PUT", "/v1/agent/service/register", body)

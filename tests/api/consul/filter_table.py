@@ -1,7 +1,7 @@
-"""The answers of a real Consul 1.8.7 to filters over the services of `filter_catalog`.
+"""The responses of a real Consul 1.8.7 to filters over the services of `filter_catalog`.
 
 Each row of filter_table.json has the route, the filter, the status, and the entries that were kept, or the first line
-of the refusal. `python -m tests.clients.ask_filters` repeats the requests.
+of the error. `python -m tests.clients.ask_filters` repeats the requests.
 """
 
 import json
@@ -20,6 +20,6 @@ def read_table() -> list[Row]:
 
 
 def write_table(rows: Sequence[Row]) -> None:
-    """Write the rows, one a line."""
+    """Write the rows, one per line."""
     lines = [json.dumps(row, ensure_ascii=False) for row in rows]
     TABLE.write_text("[\n" + ",\n".join(lines) + "\n]\n")

@@ -50,7 +50,7 @@ PLACES = ("/v1/coordinate/nodes", "/v1/coordinate/node/N2", "/v1/coordinate/node
 
 
 async def _asking(view: MemoryNode, target: str, change: Callable[[], Awaitable[object]]) -> tuple[HttpResponse, float]:
-    """Send a request, call `change` once it waits, and return the answer and its time."""
+    """Send a request, call `change` once it waits, and return the response and its time."""
     answers: list[HttpResponse] = []
     app = make_consul_app(view)
     began = trio.current_time()
@@ -75,8 +75,7 @@ async def _nothing() -> None:
 
 
 @pytest.mark.parametrize("path", LISTINGS)
-async def test_blocking_query_ends_with_a_change(path: str, autojump_clock: trio.testing.MockClock) -> None:
-    """Every listing waits for a change that it shows, and answers with it at once."""
+async def test_blocking_query_returns_on_a_change(path: str, autojump_clock: trio.testing.MockClock) -> None:
     view = MemoryNode()
     waiters = Waiters(view)
     view.add_remote("n2", remote_service("web"))
@@ -107,10 +106,8 @@ async def test_blocking_query_ends_with_a_change(path: str, autojump_clock: trio
         ("9999h", WAIT_MAX_S),
     ],
 )
-async def test_blocking_query_ends_with_its_wait(
-    wait: str, seconds: float, autojump_clock: trio.testing.MockClock
-) -> None:
-    """Without a change the answer is sent after `wait` and up to a sixteenth more, with the same index."""
+async def test_blocking_query_times_out(wait: str, seconds: float, autojump_clock: trio.testing.MockClock) -> None:
+    """Without a change the response is sent after `wait` and up to a sixteenth more, with the same index."""
     view = MemoryNode()
     answer, waited_s = await _asking(view, f"{SERVICE}?index={_index(view)}&wait={wait}", _nothing)
     assert (answer.status, answer.json) == (200, [])
@@ -118,26 +115,26 @@ async def test_blocking_query_ends_with_its_wait(
     assert seconds <= waited_s <= seconds * (1 + 1 / JITTER_SHARE)
 
 
-async def test_blocking_queries_end_spread(autojump_clock: trio.testing.MockClock) -> None:
-    """Requests begun together do not all end together."""
+async def test_blocking_query_timeouts_are_jittered(autojump_clock: trio.testing.MockClock) -> None:
     view = MemoryNode()
     ends = {(await _asking(view, f"{SERVICE}?index={_index(view)}&wait=16s", _nothing))[1] for _ in range(20)}
     assert len(ends) > 10
 
 
 @pytest.mark.parametrize("query", ["", "index=0&wait=60s", "wait=60s", "index={older}&wait=60s", "index=1"])
-async def test_blocking_query_without_a_current_index_is_answered_at_once(
+async def test_blocking_query_without_a_current_index_returns_immediately(
     query: str, autojump_clock: trio.testing.MockClock
 ) -> None:
-    """Without an index, or with an older one, the answer is sent at once."""
     view = MemoryNode()
     _, waited_s = await _asking(view, f"{SERVICE}?{query.format(older=_index(view) - 1)}", _nothing)
     assert waited_s == 0
 
 
 @pytest.mark.parametrize("path", [*LISTINGS, *VACANT, *MESH, *PLACES])
-async def test_blocking_query_with_an_unknown_index(path: str, autojump_clock: trio.testing.MockClock) -> None:
-    """An index of another node, or of an earlier run, is answered at once with this node's, on every route."""
+async def test_blocking_query_with_an_unknown_index_returns_immediately(
+    path: str, autojump_clock: trio.testing.MockClock
+) -> None:
+    """The index may come from another node or an earlier run."""
     view = MemoryNode()
     joint = "&" if "?" in path else "?"
     for index in (view.catalog.newest + 1, 2**64 - 1):
@@ -146,10 +143,10 @@ async def test_blocking_query_with_an_unknown_index(path: str, autojump_clock: t
 
 
 @pytest.mark.parametrize(("wait", "seconds"), [("1s", 1), ("10s", 10), ("60s", FOREIGN_WAIT_MAX_S)])
-async def test_blocking_query_with_the_index_of_another_answer(
+async def test_blocking_query_with_the_index_of_another_resource(
     wait: str, seconds: float, autojump_clock: trio.testing.MockClock
 ) -> None:
-    """An index between the answer's own and the newest waits, but only for seconds; a change ends the wait."""
+    """An index between the response's own and the newest waits, but only for seconds; a change ends the wait."""
     view = MemoryNode()
     view.add_remote("n2", remote_service("other"))
     view.add_remote("n2", remote_service("another"))
@@ -165,10 +162,10 @@ async def test_blocking_query_with_the_index_of_another_answer(
     assert waited_s == 0
 
 
-async def test_blocking_query_of_a_large_answer_has_a_bounded_pace(
+async def test_blocking_query_for_a_large_response_is_rate_limited(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A large answer that changes all the time is sent at a bounded pace; no client misses the last change."""
+    """No client misses the last change."""
     monkeypatch.setattr(listing, "LARGE_SIZE", 1)
     monkeypatch.setattr(listing, "REUSE_S_PER_BYTE", 0.001)
     view = MemoryNode()
@@ -197,8 +194,8 @@ async def test_blocking_query_of_a_large_answer_has_a_bounded_pace(
 
 
 @pytest.mark.parametrize("path", VACANT)
-async def test_blocking_query_of_an_empty_store(path: str, autojump_clock: trio.testing.MockClock) -> None:
-    """An empty store has a constant index above 0 and waits, so that clients that repeat their request do so rarely."""
+async def test_blocking_query_on_an_empty_store_waits(path: str, autojump_clock: trio.testing.MockClock) -> None:
+    """The index is constant and above 0, so that polling clients do not spin."""
     view = MemoryNode()
     joint = "&" if "?" in path else "?"
     first = await fetch_consul(view, "GET", path)
@@ -214,7 +211,7 @@ async def test_blocking_query_of_an_empty_store(path: str, autojump_clock: trio.
 
 
 @pytest.mark.parametrize("path", PLACES)
-async def test_blocking_query_of_coordinates(path: str, autojump_clock: trio.testing.MockClock) -> None:
+async def test_blocking_query_on_coordinates(path: str, autojump_clock: trio.testing.MockClock) -> None:
     """A request for coordinates waits until one changes; also for a node that does not exist yet."""
     view = MemoryNode()
     index = (await fetch_consul(view, "GET", path)).headers["x-consul-index"]
@@ -229,8 +226,9 @@ async def test_blocking_query_of_coordinates(path: str, autojump_clock: trio.tes
 
 
 @pytest.mark.parametrize("name", ["n2", "N2", member_id(2)])
-async def test_blocking_query_of_a_node_by_any_name(name: str, autojump_clock: trio.testing.MockClock) -> None:
-    """A wait for a node that was found by id, or by its name in another case, ends with its changes."""
+async def test_blocking_query_on_a_node_by_id_or_case_insensitive_name(
+    name: str, autojump_clock: trio.testing.MockClock
+) -> None:
     view = MemoryNode()
     index = (await fetch_consul(view, "GET", f"/v1/catalog/node/{name}")).headers["x-consul-index"]
 
@@ -242,8 +240,9 @@ async def test_blocking_query_of_a_node_by_any_name(name: str, autojump_clock: t
 
 
 @pytest.mark.parametrize("path", ["/v1/health/state/any", "/v1/health/checks/web", "/v1/catalog/services"])
-async def test_blocking_query_of_nodes_by_metadata(path: str, autojump_clock: trio.testing.MockClock) -> None:
-    """A list of nodes selected by metadata ends its wait when metadata changes."""
+async def test_blocking_query_on_nodes_wakes_on_a_metadata_change(
+    path: str, autojump_clock: trio.testing.MockClock
+) -> None:
     view = MemoryNode()
     index = (await fetch_consul(view, "GET", f"{path}?node-meta=rack:r2")).headers["x-consul-index"]
 
@@ -255,7 +254,6 @@ async def test_blocking_query_of_nodes_by_metadata(path: str, autojump_clock: tr
 
 
 async def test_blocking_query_is_not_woken_by_another_service(autojump_clock: trio.testing.MockClock) -> None:
-    """A request that waits for one service is not woken by another."""
     view = MemoryNode()
 
     async def change() -> None:
@@ -265,8 +263,7 @@ async def test_blocking_query_is_not_woken_by_another_service(autojump_clock: tr
     assert waited_s >= 10
 
 
-async def test_blocking_query_of_a_service_that_does_not_exist_yet(autojump_clock: trio.testing.MockClock) -> None:
-    """A request can wait for a service that does not exist yet."""
+async def test_blocking_query_on_a_service_that_does_not_exist_yet(autojump_clock: trio.testing.MockClock) -> None:
     view = MemoryNode()
 
     async def change() -> None:
@@ -277,8 +274,9 @@ async def test_blocking_query_of_a_service_that_does_not_exist_yet(autojump_cloc
 
 
 @pytest.mark.parametrize("path", ["/v1/catalog/service/consul", "/v1/catalog/services?node-meta=rack:r2"])
-async def test_blocking_query_of_services_and_nodes(path: str, autojump_clock: trio.testing.MockClock) -> None:
-    """An answer that shows services and nodes ends its wait with a change of either."""
+async def test_blocking_query_wakes_on_a_service_or_node_change(
+    path: str, autojump_clock: trio.testing.MockClock
+) -> None:
     view = MemoryNode()
     waiters = Waiters(view)
     joint = "&" if "?" in path else "?"
@@ -293,7 +291,7 @@ async def test_blocking_query_of_services_and_nodes(path: str, autojump_clock: t
     assert waiters.count == 0
 
 
-async def test_blocking_query_checks_the_right_again(autojump_clock: trio.testing.MockClock) -> None:
+async def test_blocking_query_rechecks_the_token(autojump_clock: trio.testing.MockClock) -> None:
     """A token that was revoked while its request waited gets no data."""
     view = MemoryNode()
     view.add_remote("n2", remote_service("web"))
@@ -313,7 +311,7 @@ async def test_blocking_query_checks_the_right_again(autojump_clock: trio.testin
 
 
 async def test_blocking_query_releases_its_slot(autojump_clock: trio.testing.MockClock) -> None:
-    """More requests wait than may be in service, others are served meanwhile, and a change answers all."""
+    """More requests can block than there are slots. Others are served meanwhile, and a change wakes them all."""
     view = MemoryNode()
     waiters = Waiters(view)
     app = make_consul_app(view)
@@ -336,8 +334,7 @@ async def test_blocking_query_releases_its_slot(autojump_clock: trio.testing.Moc
     assert {len(one.json) for one in answers} == {1}
 
 
-async def test_blocking_query_ends_with_its_client() -> None:
-    """A client that disconnects leaves nothing waiting."""
+async def test_blocking_query_ends_on_disconnect() -> None:
     view = MemoryNode()
     waiters = Waiters(view)
     async with serving(make_consul_app(view)) as address:
@@ -351,8 +348,7 @@ async def test_blocking_query_ends_with_its_client() -> None:
                 await trio.testing.wait_all_tasks_blocked()
 
 
-async def test_blocking_query_ends_with_the_server() -> None:
-    """A server that stops answers all waiting requests at once, with 200."""
+async def test_blocking_query_returns_200_on_shutdown() -> None:
     view = MemoryNode()
     waiters = Waiters(view)
     shutdown = trio.Event()

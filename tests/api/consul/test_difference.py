@@ -27,8 +27,7 @@ SOURCES = {
 
 
 @pytest.mark.parametrize(("method", "path", "status", "why"), ROWS, ids=lambda value: value[:40])
-async def test_difference_of_the_page_is_so(method: str, path: str, status: str, why: str) -> None:
-    """Each row's call is answered with its status, and has a reason."""
+async def test_documented_difference_is_accurate(method: str, path: str, status: str, why: str) -> None:
     body = {"Name": "web", "Node": "n2", "Address": "a", "Locality": {"Region": "r"}}
     target = path.replace(":7946", ":4648")  # where a member answers
     answer = await fetch_consul(MemoryNode(), method, target, body if path.endswith("register") else None)
@@ -39,15 +38,13 @@ async def test_difference_of_the_page_is_so(method: str, path: str, status: str,
     assert why
 
 
-def test_page_has_the_differences() -> None:
-    """The table of differences is found on the page."""
+def test_docs_have_a_table_of_differences() -> None:
     assert len(ROWS) > 15
     assert len(EMPTY) == 4
 
 
 @pytest.mark.parametrize("name", SOURCES)
-def test_every_call_of_a_client_is_served_or_listed(name: str) -> None:
-    """Each path in a client's source has a route, or its own row on the page."""
+def test_every_client_call_is_served_or_documented(name: str) -> None:
     folder, files, pattern = SOURCES[name]
     if not (CLIENTS / folder).is_dir():
         pytest.skip(f"{name} is not installed: `make clients` does it")

@@ -60,6 +60,6 @@ async def test_a_request_blocks_only_while_its_index_is_equal(autojump_clock: tr
         ("a", 8_193, 500, "user event exceeds configured limit"),
     ],
 )
-async def test_errors_are_consuls(target: str, size: int, status: int, message: str) -> None:
+async def test_errors_match_consul(target: str, size: int, status: int, message: str) -> None:
     response = await fetch_consul(MemoryNode(), "PUT", f"/v1/event/fire/{target}", bytes(size))
     assert (response.status, response.text[: len(message)]) == (status, message)

@@ -1,4 +1,4 @@
-"""Any request to any route of Consul's dialect gets an intended answer; a refusal is one sentence."""
+"""Any request to any route of Consul's dialect gets an intended response; an error is one line."""
 
 import json
 
@@ -132,7 +132,7 @@ async def test_fuzz_known_routes(
 @settings(max_examples=examples(100), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(rule=st.sampled_from(["service/register", "check/register", "check/update/c"]), body=_bodies)
 async def test_fuzz_bodies(rule: str, body: bytes) -> None:
-    """No body causes an internal error in a registration; a refused one changes nothing."""
+    """No body causes an internal error in a registration; a rejected one changes nothing."""
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch_consul(view, "PUT", f"/v1/agent/{rule}", body)

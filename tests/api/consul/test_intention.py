@@ -1,4 +1,4 @@
-"""Intentions: the answers of a Consul 1.8.7 whose mesh is disabled."""
+"""Intentions: the responses of a Consul 1.8.7 whose mesh is disabled."""
 
 import pytest
 
@@ -35,14 +35,14 @@ UUID = "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0"
         ("match/x", 400, "Bad request: failed intention lookup: index error: UUID must be 36 characters"),
     ],
 )
-async def test_intention_is_none(target: str, status: int, text: str) -> None:
-    """Each request is answered at once, and a malformed one is refused with Consul's sentence."""
+async def test_intentions_are_always_empty(target: str, status: int, text: str) -> None:
+    """Requests never block, and malformed ones are rejected with Consul's message."""
     answer = await fetch_consul(MemoryNode(), "GET", f"/v1/connect/intentions/{target}")
     assert (answer.status, answer.text) == (status, text)
 
 
-async def test_intention_denies_all_under_access_control() -> None:
-    """Under access control no service may connect to another, as in a Consul whose lists deny by default."""
+async def test_intentions_deny_all_under_acls() -> None:
+    """This matches Consul with a default deny policy."""
     answer = await fetch_consul(
         MemoryNode(), "GET", "/v1/connect/intentions/check?source=a&destination=b", headers=ADMIN, acl=True
     )
@@ -51,6 +51,6 @@ async def test_intention_denies_all_under_access_control() -> None:
 
 @pytest.mark.parametrize(("path", "allow"), [("match", "OPTIONS,GET"), (UUID, "OPTIONS,DELETE,GET,PUT")])
 async def test_intention_methods(path: str, allow: str) -> None:
-    """`match` and `check` are routes, not ids, and have their own methods."""
+    """`match` and `check` are routes, not IDs, and have their own methods."""
     answer = await fetch_consul(MemoryNode(), "POST", f"/v1/connect/intentions/{path}")
     assert (answer.status, answer.headers["allow"]) == (405, allow)

@@ -1,4 +1,4 @@
-"""Routes that need a service mesh are refused as by a Consul that has it disabled."""
+"""Routes that need a service mesh are rejected as by a Consul that has it disabled."""
 
 import pytest
 
@@ -20,7 +20,7 @@ from tests.api.memory_node import MemoryNode
         ("POST", "/v1/discovery-chain/web"),
     ],
 )
-async def test_mesh_is_off(method: str, path: str) -> None:
-    """Clients recognize a disabled mesh by this sentence; a 404 would mean an old Consul."""
+async def test_mesh_is_reported_as_disabled(method: str, path: str) -> None:
+    """Clients recognize a disabled mesh by this message; a 404 would mean an old Consul."""
     answer = await fetch_consul(MemoryNode(), method, path)
     assert (answer.status, answer.text) == (500, CONNECT_OFF)

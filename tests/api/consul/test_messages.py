@@ -1,4 +1,4 @@
-"""Quoted pieces of requests, and texts of the log: on one line, with visible characters."""
+"""Quoted request input and log text are escaped into one printable line."""
 
 import pytest
 from hypothesis import given
@@ -18,13 +18,12 @@ from shoal.protocol.escape import escape
         ("y" * QUOTED_LENGTH_MAX + "z", f'"{"y" * QUOTED_LENGTH_MAX}..."'),
     ],
 )
-def test_quote_is_as_gos(text: str, shown: str) -> None:
+def test_quote_matches_go(text: str, shown: str) -> None:
     """A quoted text is in double quotes, escaped as by Go's %q, and cut."""
     assert quote(text) == shown
 
 
 @given(st.text(st.characters(exclude_categories=())))
 def test_one_line_is_printable(text: str) -> None:
-    """Any text becomes one printable line that UTF-8 can encode."""
     assert escape(text).isprintable()
     assert len(escape(text).encode()) >= len(text)

@@ -1,6 +1,6 @@
 """Registrations, body by body, as Consul 1.8.7 answers them.
 
-Each row of CHECKS, SERVICES and BODIES has the status and the sentence of a Consul 1.8.7 for that body on
+Each row of CHECKS, SERVICES and BODIES has the status and the message of a Consul 1.8.7 for that body on
 /v1/agent/check/register or /v1/agent/service/register; of `Request decode failed` only the beginning is compared. The
 table DIFFERENT has the intended differences.
 """
@@ -311,20 +311,17 @@ def _assert_answered(found: tuple[int, str, MemoryNode], status: int, words: str
 
 
 @pytest.mark.parametrize(("fields", "status", "words"), CHECKS, ids=str)
-async def test_check_is_registered_or_refused(fields: dict[str, Any], status: int, words: str) -> None:
-    """The fields of a check with an id and a name are accepted or refused as by Consul 1.8.7."""
+async def test_check_validation_matches_consul(fields: dict[str, Any], status: int, words: str) -> None:
     _assert_answered(await _register("check", {"ID": "c", "Name": "c", **fields}), status, words)
 
 
 @pytest.mark.parametrize(("fields", "status", "words"), SERVICES, ids=str)
-async def test_service_is_registered_or_refused(fields: dict[str, Any], status: int, words: str) -> None:
-    """The fields of a service with an id and a name are accepted or refused as by Consul 1.8.7."""
+async def test_service_validation_matches_consul(fields: dict[str, Any], status: int, words: str) -> None:
     _assert_answered(await _register("service", {"ID": "s", "Name": "s", **fields}), status, words)
 
 
 @pytest.mark.parametrize(("kind", "body", "status", "words"), [*BODIES, *DIFFERENT], ids=lambda value: str(value)[:60])
-async def test_body_is_registered_or_refused(kind: str, body: object, status: int, words: str) -> None:
-    """Whole bodies, JSON or not, are accepted or refused as by Consul 1.8.7."""
+async def test_body_validation_matches_consul(kind: str, body: object, status: int, words: str) -> None:
     _assert_answered(await _register(kind, body), status, words)
 
 
@@ -393,8 +390,8 @@ async def test_check_is_run_as_it_was_registered(fields: dict[str, Any], wanted:
     "reason", ["a%E9b", "a%ED%A0%80", "a\\b", "x" * 30_000, "a%0Ab%00"], ids=lambda text: text[:20]
 )
 @pytest.mark.parametrize("path", ["/v1/agent/maintenance", "/v1/agent/service/maintenance/s"])
-async def test_reason_of_maintenance_may_have_any_bytes(path: str, reason: str) -> None:
-    """The reason of a maintenance may have any bytes, as in Consul 1.8.7; the node keeps the first 4,096."""
+async def test_maintenance_reason_accepts_arbitrary_bytes(path: str, reason: str) -> None:
+    """This matches Consul 1.8.7. The node keeps the first 4,096 bytes."""
     _, _, view = await _register("service", {"Name": "s"})
     assert (await fetch_consul(view, "PUT", f"{path}?enable=true&reason={reason}")).status == 200
     [stored] = [listed.check.notes for listed in view.catalog.local_checks().values()]

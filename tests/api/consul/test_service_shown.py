@@ -12,8 +12,8 @@ from tests.api.memory_node import MemoryNode
 from tests.api.observe import Waiters
 
 
-async def test_show_equals_the_list_with_a_hash() -> None:
-    """One service is shown as in the list, with its data centre and a hash, which is a header too."""
+async def test_service_matches_its_list_entry_plus_a_hash() -> None:
+    """One service is shown as in the list, with its datacenter and a hash, which is a header too."""
     view = MemoryNode()
     body = {"Name": "web", "ID": "w", "Tags": ["a"], "Meta": {"k": "v"}, "Port": 80, "Check": {"TTL": "1s"}}
     await fetch_consul(view, "PUT", REGISTER, body)
@@ -27,7 +27,7 @@ async def test_show_equals_the_list_with_a_hash() -> None:
     assert shown == (await fetch_consul(view, "GET", "/v1/agent/services")).json["w"]
 
 
-async def test_show_hash_changes_with_the_service_alone() -> None:
+async def test_hash_depends_only_on_the_service() -> None:
     """The hash changes with each field of the service, and returns with the old value; a check does not change it."""
     view = MemoryNode()
     hashes = []
@@ -38,8 +38,7 @@ async def test_show_hash_changes_with_the_service_alone() -> None:
 
 
 @pytest.mark.parametrize(("sent", "id"), [*PATHS, ("register%2F", "register/"), ("deregistered", "deregistered")])
-async def test_show_decodes_once(sent: str, id: str) -> None:
-    """What follows the prefix is the id, decoded once, whatever characters it has."""
+async def test_service_id_is_decoded_once(sent: str, id: str) -> None:
     view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "w", "ID": id})
     answer = await fetch_consul(view, "GET", f"/v1/agent/service/{sent}")
@@ -60,8 +59,8 @@ async def test_show_decodes_once(sent: str, id: str) -> None:
         ("maintenance/w", 405, "method GET not allowed"),
     ],
 )
-async def test_show_refused(path: str, status: int, text: str) -> None:
-    """An unknown service is 404 with an index, which clients read; the other routes there keep their methods."""
+async def test_unknown_service_returns_404_with_an_index(path: str, status: int, text: str) -> None:
+    """Clients read the index. Other routes under the prefix keep their methods."""
     view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "w"})
     answer = await fetch_consul(view, "GET", f"/v1/agent/service/{path}")
@@ -73,7 +72,7 @@ async def test_show_refused(path: str, status: int, text: str) -> None:
 
 
 async def _asking(view: MemoryNode, target: str, *bodies: object) -> tuple[HttpResponse, float]:
-    """Send a request, register each body once it waits, and return the answer and how long it took."""
+    """Send a request, register each body once it waits, and return the response and how long it took."""
     answers: list[HttpResponse] = []
     app = make_consul_app(view)
     began = trio.current_time()
@@ -89,8 +88,8 @@ async def _asking(view: MemoryNode, target: str, *bodies: object) -> tuple[HttpR
     return answers[0], trio.current_time() - began
 
 
-async def test_show_waits_for_another_hash(autojump_clock: trio.testing.MockClock) -> None:
-    """With the current hash the answer waits until the service changes; the same registration does not end the wait."""
+async def test_request_blocks_until_the_hash_changes(autojump_clock: trio.testing.MockClock) -> None:
+    """Repeating the same registration does not wake it."""
     view = MemoryNode()
     waiters = Waiters(view)
     same = {"Name": "w", "Port": 80}
@@ -108,8 +107,7 @@ async def test_show_waits_for_another_hash(autojump_clock: trio.testing.MockCloc
     assert waiters.count == 0
 
 
-async def test_show_waits_until_it_is_gone(autojump_clock: trio.testing.MockClock) -> None:
-    """A service that is removed while a request waits for it is 404 at once."""
+async def test_blocked_request_returns_404_on_deregistration(autojump_clock: trio.testing.MockClock) -> None:
     view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "w"})
     content_hash = (await fetch_consul(view, "GET", "/v1/agent/service/w")).json["ContentHash"]
@@ -125,8 +123,7 @@ async def test_show_waits_until_it_is_gone(autojump_clock: trio.testing.MockCloc
     assert (answers[0].status, answers[0].text) == (404, "unknown service ID: w")
 
 
-async def test_show_ends_with_the_server() -> None:
-    """A server that stops answers a waiting request at once, with 200."""
+async def test_blocked_request_returns_200_on_shutdown() -> None:
     view = MemoryNode()
     waiters = Waiters(view)
     await fetch_consul(view, "PUT", REGISTER, {"Name": "w"})

@@ -1,4 +1,4 @@
-"""Stores that Consul has and Shoal does not: reads are answered as empty, writes are refused with an alternative."""
+"""Stores that Consul has and Shoal does not: reads return empty results, writes are rejected with an alternative."""
 
 import pytest
 
@@ -35,8 +35,7 @@ CONFLICT = "Cannot specify ?stale with ?consistent, conflicting semantics."
         ("connect/intentions", 200, "[]"),
     ],
 )
-async def test_read_of_an_empty_store(path: str, status: int, body: str) -> None:
-    """Each read is answered as by a Consul with empty stores, with all headers of a list."""
+async def test_reads_match_an_empty_consul_store(path: str, status: int, body: str) -> None:
     answer = await fetch_consul(MemoryNode(), "GET", f"/v1/{path}")
     assert (answer.status, answer.text, answer.headers["x-consul-index"]) == (status, body, "1")
     assert answer.headers["x-consul-knownleader"] == "true"
@@ -54,8 +53,7 @@ async def test_read_of_an_empty_store(path: str, status: int, body: str) -> None
         ("dc=dc9", 500, "No path to datacenter"),
     ],
 )
-async def test_read_with_bad_options(path: str, query: str, status: int, sentence: str) -> None:
-    """Malformed options are refused as on every list that waits."""
+async def test_malformed_options_are_rejected(path: str, query: str, status: int, sentence: str) -> None:
     answer = await fetch_consul(MemoryNode(), "GET", f"/v1/{path}?{query}")
     assert (answer.status, answer.text) == (status, sentence)
 
@@ -80,8 +78,7 @@ async def test_read_with_bad_options(path: str, query: str, status: int, sentenc
         ("acl/token/self", 401, "ACL support disabled"),
     ],
 )
-async def test_read_that_is_refused(path: str, status: int, sentence: str) -> None:
-    """A malformed read is refused with Consul's sentence."""
+async def test_malformed_read_is_rejected_with_the_consul_message(path: str, status: int, sentence: str) -> None:
     answer = await fetch_consul(MemoryNode(), "GET", f"/v1/{path}")
     assert (answer.status, answer.text) == (status, sentence)
 
@@ -105,8 +102,7 @@ async def test_read_that_is_refused(path: str, status: int, sentence: str) -> No
         ("POST", "connect/intentions", "no service mesh"),
     ],
 )
-async def test_write_is_refused_with_an_alternative(method: str, path: str, instead: str) -> None:
-    """A write is 400 with one sentence, what there is instead; nothing is changed."""
+async def test_write_is_rejected_with_an_alternative(method: str, path: str, instead: str) -> None:
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch_consul(view, method, f"/v1/{path}", b"value")
@@ -126,21 +122,18 @@ async def test_write_is_refused_with_an_alternative(method: str, path: str, inst
         ("HEAD", "kv/x", {"GET", "PUT", "DELETE"}),
     ],
 )
-async def test_wrong_method(method: str, path: str, allow: set[str]) -> None:
-    """A wrong method is 405 with the allowed ones."""
+async def test_wrong_method_returns_405_with_the_allowed_methods(method: str, path: str, allow: set[str]) -> None:
     answer = await fetch_consul(MemoryNode(), method, f"/v1/{path}")
     assert answer.status == 405
     assert set(answer.headers["allow"].split(",")) == {"OPTIONS", *allow}
 
 
-async def test_root_of_keys_without_its_slash() -> None:
-    """The root of all keys without its slash is redirected."""
+async def test_kv_root_without_a_slash_is_redirected() -> None:
     answer = await fetch_consul(MemoryNode(), "GET", "/v1/kv?recurse")
     assert (answer.status, answer.headers["location"]) == (301, "/v1/kv/?recurse")
 
 
-async def test_access_control_lists_are_elsewhere() -> None:
-    """With access control lists the refusal of /v1/acl names the routes of tokens."""
+async def test_acl_routes_point_to_the_token_routes() -> None:
     answer = await fetch_consul(MemoryNode(), "PUT", "/v1/acl/policy", {}, acl=True)
     assert answer.status == 404
     assert "/v1/cluster/tokens" in answer.text

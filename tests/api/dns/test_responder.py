@@ -32,7 +32,7 @@ def assert_each_target_has_its_address(response):
     assert glue == [(name, ".".join(map(str, bytes.fromhex(name[0].decode())))) for name in targets]
 
 
-async def test_a_cut_response_has_every_record_that_fits():
+async def test_a_truncated_response_has_every_record_that_fits():
     client = with_instances(140)
     for type, payload, count in [
         ("A", None, 29),
@@ -55,7 +55,7 @@ async def test_tc_can_be_turned_off():
     assert (len(response.answer), response.flags & TC) == (29, 0)
 
 
-def test_targets_beyond_the_reach_of_pointers():
+def test_targets_beyond_the_range_of_compression_pointers():
     addresses = [number.to_bytes(4) for number in range(1300)]
     records = tuple(
         srv_record(pointer(12), 0, 1, 80, encode_name((one.hex(), "addr", "dc1", "consul")), encode_glue([one], 0))

@@ -46,7 +46,7 @@ CASES = [
 ]  # fmt: skip
 
 
-async def test_names():
+async def test_names_resolve():
     client = Client()
     client.node.add_member(4, name="Far.Away", datacenter="East", address=Address("10.0.0.4", 4649))
     client.add("plain", tags=("A.b",), weights=(7, 1))

@@ -26,7 +26,7 @@ _places = st.builds(place, _floats, st.floats(0, 10), _floats)
         (place(1), place(1), 0.0),
     ],
 )
-def test_distance(one: Coordinate, other: Coordinate, expected: float) -> None:
+def test_distance_formula(one: Coordinate, other: Coordinate, expected: float) -> None:
     """A distance is that of the vectors plus both heights, adjusted unless that would be negative."""
     assert one.distance_s(other) == pytest.approx(expected)
 
@@ -34,6 +34,5 @@ def test_distance(one: Coordinate, other: Coordinate, expected: float) -> None:
 @given(_places, _places)
 @example(place(0, height=0.1), place(0.2, height=0.3, adjustment=-0.6))  # one order of the sum is 0.6, another more
 def test_distance_is_symmetric_and_not_negative(one: Coordinate, other: Coordinate) -> None:
-    """A distance is the same in both directions, and never negative."""
     assert one.distance_s(other) == pytest.approx(other.distance_s(one))
     assert one.distance_s(other) >= 0

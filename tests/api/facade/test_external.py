@@ -1,4 +1,4 @@
-"""The entries of external nodes are published in turns."""
+"""The entries of external nodes are published in time slices."""
 
 from pathlib import Path
 
@@ -20,8 +20,10 @@ SOMEBODY = MemberId(b"\1\x8b" + b"\5" * 14)
 REMEMBERED = 10
 
 
-async def test_deregistration_is_bounded_and_signed_in_turns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A member may publish thousands of checks of one node: that node goes first, whatever is left of them."""
+async def test_deregistration_is_bounded_and_signed_in_time_slices(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A node may have thousands of checks, so the node itself is removed first."""
     monkeypatch.setattr(external, "TOMBSTONES_MAX", REMEMBERED)
     bodies = {ExternalKey("x", Part.CHECK, f"c{n}"): Check(f"c{n}", "c").encode() for n in range(20 * REMEMBERED)}
     bodies[ExternalKey("x", Part.NODE)] = ExternalNode("x", "host").encode()
@@ -43,7 +45,7 @@ async def test_deregistration_is_bounded_and_signed_in_turns(tmp_path: Path, mon
 
 
 async def test_checks_are_published_before_their_service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Others may read between two entries, and a service without its critical check would seem to pass."""
+    """Other tasks may read between two entries, and a service without its critical check would appear to pass."""
     keys: list[bytes] = []
     async with bring_up(Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")) as node:
         monkeypatch.setattr(node.external, "_publish", lambda key, value, metadata: keys.append(key))

@@ -34,13 +34,13 @@ CONFIG: dict[str, Any] = {
 
 @pytest.fixture
 async def node(tmp_path: Path) -> AsyncIterator[Node]:
-    """Run a node alone."""
+    """Run a single node."""
     async with bring_up(Config.local(name="n1", data_dir=tmp_path, **CONFIG)) as node:
         yield node
 
 
 async def test_own_member_has_the_configured_values(node: Node) -> None:
-    """Region and data centre have fields of their own, and are not among the tags."""
+    """Region and datacenter have fields of their own, and are not among the tags."""
     (row,) = Facade(node).members.all()
     assert (row.name, row.region, row.datacenter, row.display_name) == ("n1", "north", "d7", "Node One")
     assert row.tags == {"role": "db"}
@@ -50,7 +50,7 @@ async def test_own_member_has_the_configured_values(node: Node) -> None:
 
 
 async def test_overview_is_cached_until_a_change(node: Node) -> None:
-    """It tells what the list tells: failed members are counted, lead no region, and keep theirs known."""
+    """As in the member list, failed members are counted and keep their region listed, but are never leaders."""
     view = Facade(node)
     first = view.members.overview()
     assert view.members.overview() is first
@@ -76,24 +76,22 @@ async def test_overview_is_cached_until_a_change(node: Node) -> None:
     ]
 
 
-async def test_overview_counts_a_member_that_came_unannounced(node: Node) -> None:
-    """One that had left before this node heard of it raises no event."""
+async def test_overview_counts_a_member_added_without_an_event(node: Node) -> None:
+    """A member that left before this node heard of it raises no event."""
     view = Facade(node)
     assert view.members.overview().counts[Status.LEFT] == 0
     node.membership.apply(node.driver.now, Claim(author(1).record(1, name="m1", has_left=True)))
     assert view.members.overview().counts[Status.LEFT] == 1
 
 
-async def test_health_has_the_reason(node: Node) -> None:
-    """A node that is not ready, or is leaving, has the reason in its health."""
+async def test_health_gives_the_reason_for_not_being_ready(node: Node) -> None:
     assert Facade(node).health().ok
     await node.leave(stay=True)
     assert Facade(node).health().reason == "this node has left its cluster"
     assert Facade(node).live().ok
 
 
-async def test_token_of_the_admin_carries_every_right(node: Node, tmp_path: Path) -> None:
-    """The token in the admin's file has every right; any other text is no token."""
+async def test_admin_token_has_every_scope(node: Node, tmp_path: Path) -> None:
     tokens = Facade(node).tokens
     secret = (tmp_path / "admin.token").read_text().strip()
     assert {tokens.authorize(secret, scope) for scope in Scope} == {tokens.list()[0].id}
@@ -103,8 +101,8 @@ async def test_token_of_the_admin_carries_every_right(node: Node, tmp_path: Path
 
 
 @pytest.mark.parametrize("scope", [scope for scope in Scope if scope is not Scope.ADMIN])
-async def test_token_carries_its_scopes_alone(node: Node, scope: Scope) -> None:
-    """A token has the scopes that it was created with, and no other: write does not include read."""
+async def test_token_has_only_its_own_scopes(node: Node, scope: Scope) -> None:
+    """Write does not imply read."""
     tokens = Facade(node).tokens
     secret, made = await tokens.create("ci", [scope.value], None)
     assert secret not in repr(made)
@@ -118,16 +116,15 @@ async def test_token_carries_its_scopes_alone(node: Node, scope: Scope) -> None:
         tokens.authorize(secret, scope)
 
 
-async def test_token_with_an_unknown_scope_is_refused(node: Node) -> None:
-    """An unknown scope is refused with the nearest one, and the list of all."""
+async def test_unknown_scope_is_rejected_with_a_suggestion(node: Node) -> None:
     tokens = Facade(node).tokens
     with pytest.raises(InvalidRequest, match=r"unknown scope 'node:raed'; did you mean 'node:read'\? \(there are"):
         await tokens.create("ci", ["admin", "node:raed"], None)
     assert len(tokens.list()) == 1
 
 
-async def test_last_admin_token_is_a_conflict(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Revoking the last admin's token that does not expire fails, and so does a change on a full disk."""
+async def test_revoking_the_last_admin_token_is_a_conflict(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only tokens without an expiry count. A change on a full disk fails too."""
     tokens = Facade(node).tokens
     (admin,) = tokens.list()
     with pytest.raises(LastAdminToken):
@@ -141,8 +138,7 @@ async def test_last_admin_token_is_a_conflict(node: Node, monkeypatch: pytest.Mo
     assert len(tokens.list()) == 2
 
 
-async def test_keys_are_listed_by_age_and_count(node: Node) -> None:
-    """Keys are listed by age with the number of members that have shown each; unknown ids are not found."""
+async def test_keys_are_listed_by_age_with_confirmation_counts(node: Node) -> None:
     view = Facade(node)
     added = await view.keys.add(None)
     assert [(key.state, key.shown_count) for key in view.keys.list()] == [("primary", 1), ("held", 1)]
@@ -154,8 +150,7 @@ async def test_keys_are_listed_by_age_and_count(node: Node) -> None:
         await view.keys.retire(added.id, force=False)
 
 
-async def test_refused_by_the_disk_changes_nothing(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Tags and keys that the disk refuses are not in effect."""
+async def test_failed_disk_write_leaves_tags_and_keys_unchanged(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     view = Facade(node)
     before = (node.tags(), node.keyring.keyring.digest, node.engine.local.incarnation)
     monkeypatch.setattr(Store, "_commit", _refuse_commit)
@@ -165,8 +160,7 @@ async def test_refused_by_the_disk_changes_nothing(node: Node, monkeypatch: pyte
     assert (node.tags(), node.keyring.keyring.digest, node.engine.local.incarnation) == before
 
 
-async def test_tags_out_of_bounds_are_not_stored(node: Node, tmp_path: Path) -> None:
-    """Tags that the engine refuses are not written to the disk."""
+async def test_invalid_tags_are_not_stored(node: Node, tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest):
         await node.set_tags({"long": "x" * 10_000})
     connection = sqlite3.connect(tmp_path / DATABASE_NAME)
@@ -179,7 +173,7 @@ def _refuse_commit(store: Store, batch: Any) -> None:
 
 
 async def test_lost_data_directory_makes_the_node_unready(node: Node, tmp_path: Path) -> None:
-    """While its data directory is gone a node refuses tags, and is not ready."""
+    """While its data directory is gone a node rejects tags, and is not ready."""
     view, moved = Facade(node), tmp_path.with_name("moved")
     tmp_path.rename(moved)
     with pytest.raises(StoreError, match="the data directory was deleted, moved or replaced"):
@@ -197,8 +191,7 @@ async def test_lost_data_directory_makes_the_node_unready(node: Node, tmp_path: 
     assert Facade(node).health().ok
 
 
-async def test_explain_has_the_evidence_about_a_member(node: Node) -> None:
-    """The evidence about a member is found by its name, name.region and id in any case; an unknown one has none."""
+async def test_explain_finds_a_member_by_name_or_id(node: Node) -> None:
     view = Facade(node)
     log = view.members.explain("n1")
     assert log is not None
@@ -209,7 +202,7 @@ async def test_explain_has_the_evidence_about_a_member(node: Node) -> None:
 
 
 async def test_servers_are_the_seeds_or_the_node_itself(node: Node) -> None:
-    """Without seeds a node lists itself; a seed without a port gets the default one; none that fails is kept."""
+    """A seed without a port gets the default one, and a seed that fails is not kept."""
     view = Facade(node)
     assert view.cluster.servers() == (str(node.address),)
     node.seeds.replace(["10.0.0.1", "[::1]:7"])
@@ -222,7 +215,7 @@ async def test_servers_are_the_seeds_or_the_node_itself(node: Node) -> None:
 
 
 async def test_stats_name_the_members_that_hold_the_protocol_back(node: Node) -> None:
-    """`shoal info` shows the version that all live members have, and who has no later one."""
+    """`shoal info` shows the highest version that all live members support, and those that support nothing newer."""
     own = {"version": "1", "lowest": "1", "highest": "1"}
     assert Facade(node).stats()["protocol"] == own | {"common": "1"}
     for number, versions in ((7, (0, 0, 0)), (8, (0, 2, 2)), (9, (0, 1, 0))):
@@ -231,8 +224,7 @@ async def test_stats_name_the_members_that_hold_the_protocol_back(node: Node) ->
     assert Facade(node).stats()["protocol"] == own | {"common": "0", "held_back_by": "old7, old9"}
 
 
-async def test_figures_have_names_and_values(node: Node) -> None:
-    """Each metric is named shoal_*, once; members by status add up to all."""
+async def test_metrics_have_unique_names_and_consistent_values(node: Node) -> None:
     metrics = {metric.name: metric for metric in Facade(node).metrics()}
     assert all(name.startswith("shoal_") for name in metrics)
     assert len(metrics) == len(Facade(node).metrics())

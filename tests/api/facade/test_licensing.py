@@ -23,7 +23,7 @@ from tests.support.licenses import DAY_S, EXPIRY_S, ISSUER, START_MS, cluster_li
 
 @pytest.fixture
 async def node(tmp_path: Path) -> AsyncIterator[Node]:
-    """Run a node alone, with a license."""
+    """Run a single node, with a license."""
     async with bring_up(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
         node.licensing = ClusterLicense(make_license(), (ISSUER.public_key,), Store.open(tmp_path / "license"))
         yield node
@@ -41,16 +41,15 @@ def store(tmp_path: Path) -> Store:
     return Store.open(tmp_path / "data")
 
 
-def test_licensing_warns_by_its_clock_and_seats(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The warnings depend on the time and the seats at the moment of the call."""
+def test_warnings_follow_the_current_time_and_seat_count(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(time, "time", lambda: EXPIRY_S - 3 * DAY_S)
     over, expiry = licensing_of(make_license(), store).warnings()[::-1]
     assert over.startswith("7 members on license acme for 5")
     assert expiry == "license acme expires in 3 days, on 2026-12-30"
 
 
-async def test_licensing_applies(store: Store) -> None:
-    """A renewal is in force at once; a malformed one is refused; a disk that refuses it is an error."""
+async def test_renewal_takes_effect_immediately(store: Store) -> None:
+    """A malformed license is rejected, and a failed disk write is an error."""
     licensing = licensing_of(make_license(), store)
     assert (await licensing.apply(make_license(1, max_nodes=9).text)).max_nodes == 9
     with pytest.raises(InvalidRequest, match="not later"):
@@ -60,8 +59,7 @@ async def test_licensing_applies(store: Store) -> None:
         await licensing.apply(make_license(2).text)
 
 
-async def test_view_has_license_and_warnings(node: Node) -> None:
-    """The license's warnings are part of the node's health, which stays ok."""
+async def test_license_warnings_leave_the_node_healthy(node: Node) -> None:
     view = Facade(node)
     assert (view.licensing.current(), view.licensing.seats_taken) == (make_license(), 1)
     assert view.health().warnings == node.licensing.warnings(time.time(), 1)
@@ -78,8 +76,8 @@ def node_store(node: Node) -> Store:
     return node._state.store
 
 
-async def test_measures_of_the_license(node: Node) -> None:
-    """The metrics have seats and time left; no time without an expiry, and nothing under the open license."""
+async def test_license_metrics(node: Node) -> None:
+    """They report seats and time left. The time is omitted without an expiry, and both under the open license."""
 
     def figures() -> dict[str, float]:
         found = {}

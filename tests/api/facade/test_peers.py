@@ -1,4 +1,4 @@
-"""Peers in the HTTP API: refused statements, and the version of the list."""
+"""Peers in the HTTP API: rejected statements, and the version of the list."""
 
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -17,13 +17,13 @@ SOMEBODY = MemberId(b"\1\x8b" + b"\5" * 14)
 
 @pytest.fixture
 async def node(tmp_path: Path) -> AsyncIterator[Node]:
-    """Run a node alone."""
+    """Run a single node."""
     async with bring_up(Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")) as node:
         yield node
 
 
-async def test_older_revocation_is_refused(node: Node) -> None:
-    """A revocation that is older than the one held is refused and changes nothing; the one held is accepted again."""
+async def test_older_revocation_is_rejected(node: Node) -> None:
+    """Applying the current revocation again succeeds."""
     peers = Peers(node)
     older = await node.revoker.revoke(SOMEBODY, revoked=False)
     held = await node.revoker.revoke(SOMEBODY, revoked=True)
@@ -33,8 +33,7 @@ async def test_older_revocation_is_refused(node: Node) -> None:
     assert node._state.store.load_revocations() == [held.raw]
 
 
-async def test_version_of_the_list_changes_with_names(node: Node) -> None:
-    """The version of the list changes with each display name, and not by reading."""
+async def test_list_version_changes_with_display_names(node: Node) -> None:
     peers: Peers = Peers(node)
     seen = [peers.version]
     for id, name in ((node.local.id, "Own"), (SOMEBODY, "Note"), (SOMEBODY, "")):

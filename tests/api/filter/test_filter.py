@@ -1,4 +1,4 @@
-"""Filters: the entries that they keep, and the sentences of refusals, compared with a real Consul."""
+"""Filters: the entries that they keep, and their error messages, compared with a real Consul."""
 
 from collections import defaultdict
 from typing import Any
@@ -41,8 +41,7 @@ def _found(answer: HttpResponse) -> list[str] | str:
 
 
 @pytest.mark.parametrize("route", ROWS)
-async def test_filter_answers_as_a_real_consul(route: str) -> None:
-    """Each filter of the table keeps the same entries as a real Consul, or is refused with the same sentence."""
+async def test_filter_results_and_errors_match_consul(route: str) -> None:
     app = make_consul_app(await make_view())
     wrong = []
     for _, text, status, found in ROWS[route]:
@@ -52,15 +51,14 @@ async def test_filter_answers_as_a_real_consul(route: str) -> None:
     assert wrong == []
 
 
-def test_filter_table_has_refusals_of_every_route() -> None:
-    """The table has kept entries and refusals for each route."""
+def test_filter_table_has_results_and_errors_for_every_route() -> None:
     assert sum(map(len, ROWS.values())) > 300
     for route, rows in ROWS.items():
         assert {status for _, _, status, _ in rows} == {200, 500}, route
 
 
 @pytest.mark.parametrize("schema", SCHEMAS)
-def test_filter_that_is_empty_keeps_all(schema: Schema) -> None:
+def test_empty_filter_keeps_all(schema: Schema) -> None:
     """The empty filter is `keep_all` itself, so that its result can be cached by identity."""
     assert read_filter("", schema) is keep_all
 
@@ -76,8 +74,7 @@ def test_filter_that_is_empty_keeps_all(schema: Schema) -> None:
         ("Node == x or " + "(" * (DEPTH_MAX + 1), f"it has brackets more than {DEPTH_MAX} deep"),
     ],
 )
-def test_filter_out_of_bounds_is_refused(text: str, sentence: str) -> None:
-    """A filter that is too long or too deeply nested is refused with the limit."""
+def test_too_long_or_too_deep_filter_is_rejected(text: str, sentence: str) -> None:
     with pytest.raises(Problem) as refused:
         read_filter(text, NODE)
     assert (refused.value.status, refused.value.message) == (500, PREFIX + sentence)
@@ -92,7 +89,7 @@ def test_filter_out_of_bounds_is_refused(text: str, sentence: str) -> None:
         " and ".join(["Node == n1"] * 60),
     ],
 )
-def test_filter_within_bounds_is_read_at_once(text: str) -> None:
+def test_pathological_filter_is_parsed_quickly(text: str) -> None:
     """A filter that takes a real Consul hours, or deep recursion, is parsed in one pass."""
     assert read_filter(text, NODE)({"Node": "n1"}) is True
 
@@ -127,7 +124,7 @@ _PIECES = (
     st.one_of(st.lists(st.sampled_from(_PIECES), max_size=24).map(" ".join), st.text(max_size=60)),
     st.sampled_from(SCHEMAS),
 )
-def test_filter_is_read_or_refused(text: str, schema: Schema) -> None:
+def test_any_filter_is_parsed_or_rejected(text: str, schema: Schema) -> None:
     """Any text is a filter that works, or a 500 of one line; entries without any field are filtered too."""
     try:
         kept = read_filter(text, schema)
@@ -185,8 +182,7 @@ def test_filter_follows_the_laws_of_logic(first: str, second: str) -> None:
 @given(
     st.sampled_from(["Status", "Name"]), st.sampled_from(["==", "!="]), st.sampled_from(["passing", "critical", "a"])
 )
-def test_filter_into_a_list_holds_if_it_holds_of_any(field: str, sign: str, value: str) -> None:
-    """A match inside a list of checks is true if it is true of any of them."""
+def test_filter_on_a_list_matches_any_element(field: str, sign: str, value: str) -> None:
     alone = read_filter(f"{field} {sign} {value}", CHECK)
     assert _kept(f"Checks.{field} {sign} {value}") == [
         any(alone(check) for check in entry.get("Checks", ())) for entry in ENTRIES
@@ -205,8 +201,8 @@ async def test_filter_of_agent_checks_ignores_selectors_while_empty() -> None:
     assert (await fetch_consul(MemoryNode(), "GET", target + "Status")).text.startswith(PREFIX)
 
 
-async def test_filter_of_members() -> None:
-    """Members can be filtered, unlike in Consul 1.8; an unknown selector is refused."""
+async def test_members_can_be_filtered() -> None:
+    """Consul 1.8 does not support this. An unknown selector is rejected."""
     view = MemoryNode()
     view.set_status(3, Status.FAILED)
     asked = {"Name == n2": ["n2"], "Status == 4": ["n3"], "Tags.rack != r1": ["n2", "n3"], "rack not in Tags": []}
@@ -217,8 +213,7 @@ async def test_filter_of_members() -> None:
     assert (refused.status, refused.text) == (500, PREFIX + 'Selector "name" is not valid')
 
 
-async def test_filter_of_service_names() -> None:
-    """Filtered service names are those of the kept instances, with the tags of those alone."""
+async def test_filtered_service_names_come_from_matching_instances() -> None:
     view = await make_view()
     asked = {
         "ServiceName == web": {"web": ["10", "a b", "primary", "v1", "v2"]},
@@ -242,8 +237,8 @@ async def test_filter_of_service_names() -> None:
         ("connect/intentions", "SourceName == web", "Foo == x"),
     ],
 )
-async def test_filter_of_the_mesh(route: str, accepted: str, refused: str) -> None:
-    """Lists that are always empty check their filters all the same, but for the one that has none."""
+async def test_empty_mesh_listings_still_validate_filters(route: str, accepted: str, refused: str) -> None:
+    """One of them takes no filter."""
     answer = await fetch_consul(MemoryNode(), "GET", f"/v1/{route}?filter={quote(accepted)}")
     assert (answer.status, answer.json) == (200, [])
     if refused:

@@ -1,4 +1,4 @@
-"""Regular expressions in filters: run by RE2 where it is installed, refused where it is not."""
+"""Regular expressions in filters: run by RE2 where it is installed, rejected where it is not."""
 
 import sys
 
@@ -14,9 +14,9 @@ from tests.api.filter.engines import HAS_RE2
 needs_re2 = pytest.mark.skipif(not HAS_RE2, reason="google-re2 is not installed")
 
 
-def test_matches_without_the_package_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without the package `matches` is refused with the name of the extra; all other operators work."""
-    monkeypatch.setitem(sys.modules, "re2", None)  # what an import then finds is nothing
+def test_matches_is_rejected_without_re2(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The error names the extra to install. All other operators work."""
+    monkeypatch.setitem(sys.modules, "re2", None)  # makes the import fail
     for text in ("Node matches n", "Node not matches n", "Node == n1 or Meta.rack matches `(`"):
         with pytest.raises(Problem) as refused:
             read_filter(text, NODE)
@@ -29,28 +29,26 @@ def test_matches_without_the_package_is_refused(monkeypatch: pytest.MonkeyPatch)
     ("text", "found"),
     [("^a.c$", True), ("b", True), ("", True), ("B", False), ("(?i)B", True), ("^c", False), (r"\pL+", True)],
 )
-def test_regexp_matches_anywhere(text: str, found: bool) -> None:
-    """An expression matches a part of a text unless it is anchored."""
+def test_regexp_matches_anywhere_unless_anchored(text: str, found: bool) -> None:
     assert Regexp(text, TimeSpent()).is_in("abc") is found
 
 
 @needs_re2
 def test_regexp_takes_linear_time() -> None:
-    """An expression that makes Python's `re` backtrack for ever returns at once."""
+    """An expression that makes Python's `re` backtrack forever returns immediately."""
     assert not Regexp("(a+)+$", TimeSpent()).is_in("a" * 4_000 + "b")
 
 
 @needs_re2
 @pytest.mark.parametrize("text", ["(a|b|.){500}", "((a{100}){100}){100}", r"\pL{100}", "(.{0,99}){99}"])
-def test_regexp_that_is_too_large_is_refused(text: str) -> None:
-    """An expression with too many steps, or too large for RE2, is refused."""
+def test_oversized_regexp_is_rejected(text: str) -> None:
+    """An expression with too many steps, or too large for RE2, is rejected."""
     with pytest.raises(BadRegexp, match=r"expression too large|invalid repeat count"):
         Regexp(text, TimeSpent())
 
 
 @needs_re2
-def test_regexp_has_so_much_time_in_one_listing(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An expression that exceeds its time makes the listing 500; the next request has the full time again."""
+def test_regexp_time_budget_is_per_request(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = iter(range(100))
     monkeypatch.setattr("shoal.node.runtime.regexp.perf_counter", lambda: next(clock))
     keep = read_filter("Node matches n", NODE)
@@ -63,8 +61,8 @@ def test_regexp_has_so_much_time_in_one_listing(monkeypatch: pytest.MonkeyPatch)
 
 
 @needs_re2
-def test_expressions_of_one_filter_share_their_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A filter has room for forty."""
+def test_regexps_in_one_filter_share_a_time_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A single filter can hold forty."""
     clock = iter(range(100))
     monkeypatch.setattr("shoal.node.runtime.regexp.perf_counter", lambda: next(clock))
     with pytest.raises(Problem):
@@ -73,8 +71,7 @@ def test_expressions_of_one_filter_share_their_time(monkeypatch: pytest.MonkeyPa
 
 @needs_re2
 @given(st.text(alphabet="ab()[]{}*+?|\\^$.,-:<>=!PpQEd01\u00e9\ud800", max_size=20), st.text(max_size=20))
-def test_regexp_is_compiled_or_refused(text: str, searched: str) -> None:
-    """Any text is an expression that works, or is refused in one line."""
+def test_any_regexp_is_compiled_or_rejected_in_one_line(text: str, searched: str) -> None:
     try:
         found = Regexp(text, TimeSpent()).is_in(searched)
     except BadRegexp as error:

@@ -1,4 +1,4 @@
-"""Malformed bodies: each is refused in one sentence, with JSON's names of types."""
+"""Malformed bodies: each is rejected with a one-line error, with JSON type names."""
 
 import json
 import re
@@ -38,8 +38,8 @@ PYTHON_WORD = re.compile(r"\b(str|int|float|bool|dict|list|None|NoneType|tuple|T
 
 
 @pytest.mark.parametrize(("method", "path", "body"), CASES)
-async def test_body_refusal_has_the_types_of_json(method: str, path: str, body: Any) -> None:
-    """No value of a wrong type puts a Python type into the answer, or causes an internal error."""
+async def test_body_errors_use_json_type_names(method: str, path: str, body: Any) -> None:
+    """No value of a wrong type puts a Python type into the response, or causes an internal error."""
     for asked in (fetch, fetch_consul):
         answer = await asked(MemoryNode(), method, path, headers=ADMIN, body=json.dumps(body).encode())
         assert answer.status != 500
@@ -57,14 +57,12 @@ async def test_body_refusal_has_the_types_of_json(method: str, path: str, body: 
         (b"{}", "the body is not what this route reads: object missing required field `address`"),
     ],
 )
-async def test_body_refusal_has_the_found_type(body: bytes, sentence: str) -> None:
-    """The refusal has the expected type, the found one, and the field."""
+async def test_body_error_names_the_field_and_both_types(body: bytes, sentence: str) -> None:
     answer = await fetch(MemoryNode(), "POST", "/v1/peers", headers=ADMIN, body=body)
     assert (answer.status, answer.json["error"]) == (400, sentence)
 
 
-def test_use_json_types_leaves_quotes() -> None:
-    """A field whose name is that of a Python type is quoted unchanged."""
+def test_field_named_like_a_python_type_is_quoted_unchanged() -> None:
     assert use_json_types("Object contains unknown field `str`") == "Object contains unknown field `str`"
     assert (
         use_json_types("Expected `str | None`, got `int` - at `$.int`")

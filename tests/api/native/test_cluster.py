@@ -24,8 +24,7 @@ from tests.api.memory_node import (
 from tests.api.observe import snapshot
 
 
-async def test_identity() -> None:
-    """The identity has what a stranger needs to be introduced, and no more."""
+async def test_identity_has_only_what_an_invitation_needs() -> None:
     answer = (await fetch(MemoryNode(), "GET", "/v1/cluster/identity")).json
     assert answer == {
         "peer_id": member_id(1),
@@ -50,8 +49,7 @@ async def test_members_show_suspicion() -> None:
     assert answer["members"][1]["rtt_s"] == 0.00125
 
 
-async def test_members_follow_changes() -> None:
-    """A change of the members is shown at once; counts beside the list are always current."""
+async def test_members_and_counts_are_always_current() -> None:
     view = MemoryNode()
     app = make_app(view)
     first = (await fetch_app(app, "GET", "/v1/cluster/members")).json
@@ -81,7 +79,7 @@ async def test_members_follow_changes() -> None:
     ],
 )
 async def test_members_are_filtered(query: str, shown: list[str]) -> None:
-    """Filters of one kind show members that have any of them, tags those that have all; kinds add up."""
+    """Repeated filters of one kind are ORed, except for tags. Tags and different kinds are ANDed."""
     view = MemoryNode()
     view.change_member(2, tags={"role": "web"})
     view.change_member(3, tags={"role": "db", "zone": "a"})
@@ -103,15 +101,14 @@ async def test_members_are_filtered(query: str, shown: list[str]) -> None:
         ("name=%zz", "the query has a % that is no escape in name"),
     ],
 )
-async def test_misspelt_filter_is_refused(query: str, sentence: str) -> None:
-    """A filter that nobody knows would show everybody: it is refused in one sentence."""
+async def test_misspelled_filter_is_rejected(query: str, sentence: str) -> None:
+    """Ignoring it would list every member."""
     answer = await fetch(MemoryNode(), "GET", f"/v1/cluster/members?{query}")
     assert (answer.status, answer.json["error"]) == (400, sentence)
 
 
 @pytest.mark.parametrize("node", ["n2", "n2.global", member_id(2)])
-async def test_explain(node: str) -> None:
-    """The evidence about a member is found by its name, name.region and id."""
+async def test_explain_finds_a_member_by_name_or_id(node: str) -> None:
     view = MemoryNode()
     view.set_status(2, Status.FAILED)
     answer = (await fetch(view, "GET", f"/v1/cluster/explain/{node}")).json
@@ -162,8 +159,7 @@ async def test_explain_uses_the_restart_grace(grace: str, timeout_s: float) -> N
 
 
 @pytest.mark.parametrize("node", ["n9", "a/b", "%00", "%ff", "x" * 500, "n2%2F", "..%2F..%2Fetc", "%F0%9F%90%9F"])
-async def test_explain_unknown(node: str) -> None:
-    """Evidence about an unknown name of any form is 404 with a sentence."""
+async def test_explain_returns_404_for_an_unknown_member(node: str) -> None:
     answer = await fetch(MemoryNode(), "GET", f"/v1/cluster/explain/{node}")
     assert (answer.status, answer.json["code"]) == (404, "NOT_FOUND")
     assert "\n" not in answer.json["error"]
@@ -178,8 +174,7 @@ async def test_leave(query: str, stay: bool) -> None:
     assert (view.node.is_leaving, view.node.ending.is_set()) == (True, not stay)
 
 
-async def test_leave_bad_stay() -> None:
-    """A `stay` that is no boolean is 400, and the node does not leave."""
+async def test_leave_rejects_an_invalid_stay() -> None:
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch(view, "POST", "/v1/cluster/leave?stay=perhaps", ADMIN)
@@ -188,8 +183,7 @@ async def test_leave_bad_stay() -> None:
     assert snapshot(view) == before
 
 
-async def test_tags_changed() -> None:
-    """Tags are set and deleted in one change, and the answer has all."""
+async def test_tags_are_set_and_deleted_in_one_request() -> None:
     view = MemoryNode()
     answer = await fetch(view, "PUT", "/v1/cluster/tags", ADMIN, b'{"set": {"zone": "b"}, "delete": ["rack"]}')
     assert answer.json == {"tags": {"zone": "b"}}
@@ -215,8 +209,7 @@ async def test_tags_changed() -> None:
         b"[" * 200_000,
     ],
 )
-async def test_tags_bad_body(body: bytes) -> None:
-    """A body that is not a change of tags is 400 with a sentence, and changes nothing."""
+async def test_invalid_tags_body_changes_nothing(body: bytes) -> None:
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch(view, "PUT", "/v1/cluster/tags", ADMIN, body)
@@ -238,8 +231,8 @@ async def test_tags_bad_body(body: bytes) -> None:
         (b'{"sett":{"a":"b"}}', "the body is not what this route reads: object contains unknown field `sett`"),
     ],
 )
-async def test_tags_bad_body_is_refused_plainly(body: bytes, sentence: str) -> None:
-    """The refusal of a body is in plain words, not the parser's; an unknown field is refused."""
+async def test_tags_errors_do_not_expose_parser_jargon(body: bytes, sentence: str) -> None:
+    """Unknown fields are rejected too."""
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch(view, "PUT", "/v1/cluster/tags", ADMIN, body)
@@ -247,8 +240,8 @@ async def test_tags_bad_body_is_refused_plainly(body: bytes, sentence: str) -> N
     assert snapshot(view) == before
 
 
-async def test_reload() -> None:
-    """A reload answers with each change and what takes a restart; one that is refused is 422 with the reason."""
+async def test_reload_reports_changes_and_required_restarts() -> None:
+    """A rejected reload is 422 with the reason."""
     view = MemoryNode()
     view._reload = AsyncMock(return_value=SimpleNamespace(changes=("service web: removed",), restart=("bind",)))
     answer = await fetch(view, "POST", "/v1/cluster/reload", ADMIN)
@@ -259,7 +252,6 @@ async def test_reload() -> None:
     assert answer.json == {"error": "log_level: 'loud' is not debug", "code": "CONFIGURATION_REFUSED"}
 
 
-async def test_unknown_native_path() -> None:
-    """An unknown path under /v1/cluster is a 404 in JSON."""
+async def test_unknown_native_path_returns_a_json_404() -> None:
     answer = await fetch(MemoryNode(), "GET", "/v1/cluster/nothing")
     assert (answer.status, answer.json["code"]) == (404, "NOT_FOUND")

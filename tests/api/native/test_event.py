@@ -41,7 +41,7 @@ def _parse(text: bytes) -> dict[str, str]:
 
 
 async def _take(stream: AsyncIterator[bytes], count: int) -> list[dict[str, Any]]:
-    """Read `count` pieces after the first, which only sets the id."""
+    """Read `count` pieces after the first, which only sets the ID."""
     pieces: list[dict[str, Any]] = []
     async for text in stream:
         pieces += [_parse(piece) for piece in text.split(b"\n\n") if piece]
@@ -50,14 +50,13 @@ async def _take(stream: AsyncIterator[bytes], count: int) -> list[dict[str, Any]
     return pieces[1 : count + 1]
 
 
-async def test_follow_begins_with_index() -> None:
-    """The first piece has the index, so that a client that gets no event can resume."""
+async def test_stream_begins_with_the_index() -> None:
+    """A client can then resume even if it receives no event."""
     async with aclosing(follow(EventBus(RING_START), RING_START, trio.Event(), _always)) as stream:
         assert await anext(stream) == b"retry: 2000\nid: %d\n\n" % RING_START
 
 
-async def test_follow_sends_events_after_index() -> None:
-    """Only events above the index are sent, in order, each with its id."""
+async def test_stream_sends_events_after_the_index_in_order() -> None:
     bus = EventBus(RING_START)
     for name in ("member-failed", "member-leave", "member-join"):
         _add(bus, name)
@@ -68,8 +67,7 @@ async def test_follow_sends_events_after_index() -> None:
     assert (data["name"], data["index"], data["status"]) == ("n2", RING_START + 2, "failed")
 
 
-async def test_follow_waits_for_events() -> None:
-    """An event that happens while the client waits is sent to it."""
+async def test_stream_waits_for_events() -> None:
     bus = EventBus(RING_START)
     found: list[dict[str, Any]] = []
 
@@ -84,7 +82,7 @@ async def test_follow_waits_for_events() -> None:
     assert found[0]["event"] == "member-join"
 
 
-async def test_many_events_go_out_together(autojump_clock: trio.testing.MockClock) -> None:
+async def test_bursts_of_events_are_batched(autojump_clock: trio.testing.MockClock) -> None:
     """While events follow each other quickly, a stream sends them together, ten times a second."""
     bus = EventBus(RING_START)
     texts: list[tuple[float, int]] = []
@@ -106,7 +104,7 @@ async def test_many_events_go_out_together(autojump_clock: trio.testing.MockCloc
 
 
 async def test_history_has_the_events_since_a_time() -> None:
-    """History lists the events that are held since a time, the oldest first, and since when none is missing."""
+    """They come oldest first, along with the time since which the history is complete."""
     view = MemoryNode(1)
     _add(view.events, "member-failed")
     _add(view.events, "member-join")
@@ -120,7 +118,7 @@ async def test_history_has_the_events_since_a_time() -> None:
 
 
 async def test_history_encodes_each_event_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What many clients read is encoded once: to encode a full ring for each would hold the detector up."""
+    """Encoding a full ring buffer for each client would delay the failure detector."""
     view, encoded, encode = MemoryNode(1), list[int](), event_module.event_answer
     for _ in range(100):
         _add(view.events)
@@ -132,35 +130,33 @@ async def test_history_encodes_each_event_once(monkeypatch: pytest.MonkeyPatch) 
 
 
 @pytest.mark.parametrize("since", ["yesterday", "5", "1970-01-01T00:00:00", "9" * 99])
-async def test_history_refuses_what_is_no_time(since: str) -> None:
-    """What is neither a duration nor a time with its zone is refused in one sentence."""
+async def test_history_rejects_an_invalid_time(since: str) -> None:
+    """`since` must be a duration or a timestamp with a time zone."""
     answer = await fetch(MemoryNode(1), "GET", f"/v1/cluster/history?since={since}")
     assert answer.status == 400
     assert "is no time" in answer.json["error"]
 
 
-async def test_follow_sends_gap(monkeypatch) -> None:
-    """When the ring has moved on, a gap is sent before the events that are still held."""
+async def test_stream_reports_a_gap_before_the_retained_events(monkeypatch) -> None:
     monkeypatch.setattr(bus_module, "RING_MAX", 2)
     bus = EventBus(RING_START)
     for _ in range(5):
         _add(bus)
     gap, first, second = await _take(follow(bus, RING_START + 1, trio.Event(), _always), 3)
     assert gap["event"] == "gap"
-    assert "id" not in gap  # a client whose stream breaks here must meet the gap again
+    assert "id" not in gap  # a client whose stream breaks here must see the gap again
     assert json.loads(gap["data"]) == {"since": RING_START + 1, "until": RING_START + 4}
     assert [int(first["id"]), int(second["id"])] == [RING_START + 4, RING_START + 5]
 
 
-async def test_follow_from_nothing_is_no_gap() -> None:
-    """Index 0 selects all events that are held, without a gap."""
+async def test_stream_from_index_zero_has_no_gap() -> None:
     bus = EventBus(RING_START)
     _add(bus)
     pieces = await _take(follow(bus, 0, trio.Event(), _always), 1)
     assert pieces[0]["event"] == "member-failed"
 
 
-async def test_follow_index_of_the_future() -> None:
+async def test_stream_from_a_future_index_reports_a_gap() -> None:
     """An index that this process never used is a gap, and the stream continues from now."""
     bus = EventBus(RING_START)
     found: list[dict[str, Any]] = []
@@ -175,8 +171,7 @@ async def test_follow_index_of_the_future() -> None:
     assert [piece["event"] for piece in found] == ["gap", "member-join"]
 
 
-async def test_event_that_comes_during_a_gap_is_sent() -> None:
-    """An event that comes while the client takes the gap of an empty ring is the next one."""
+async def test_event_published_while_a_gap_is_sent_is_not_lost() -> None:
     bus = EventBus(RING_START)
     async with aclosing(follow(bus, RING_START + 999, trio.Event(), _always)) as stream:
         await anext(stream)
@@ -185,8 +180,7 @@ async def test_event_that_comes_during_a_gap_is_sent() -> None:
         assert b"event: member-join" in await anext(stream)
 
 
-async def test_follow_heartbeat(autojump_clock: trio.testing.MockClock) -> None:
-    """A comment is sent at each heartbeat, and only then."""
+async def test_stream_sends_a_comment_only_at_each_heartbeat(autojump_clock: trio.testing.MockClock) -> None:
     async with aclosing(follow(EventBus(RING_START), RING_START, trio.Event(), _always)) as stream:
         await anext(stream)
         began = trio.current_time()
@@ -194,8 +188,8 @@ async def test_follow_heartbeat(autojump_clock: trio.testing.MockClock) -> None:
         assert trio.current_time() - began == HEARTBEAT_S
 
 
-async def test_follow_ends_with_its_right(autojump_clock: trio.testing.MockClock) -> None:
-    """The right is checked before each event and heartbeat; when it has ended, an `end` event is sent last."""
+async def test_stream_ends_when_access_is_lost(autojump_clock: trio.testing.MockClock) -> None:
+    """The token is checked before each event and heartbeat, and an `end` event is sent last."""
     bus, rights = EventBus(RING_START), [True, False]
     _add(bus)
     pieces = [text async for text in follow(bus, RING_START, trio.Event(), lambda: rights.pop(0))]
@@ -206,8 +200,7 @@ async def test_follow_ends_with_its_right(autojump_clock: trio.testing.MockClock
     assert json.loads(_parse(last)["data"]) == {"reason": "the right to follow has ended"}
 
 
-async def test_follow_ends_with_server() -> None:
-    """A stream that waits ends with the server."""
+async def test_stream_ends_on_shutdown() -> None:
     closing = trio.Event()
     pieces: list[bytes] = []
 
@@ -223,8 +216,7 @@ async def test_follow_ends_with_server() -> None:
 
 
 @pytest.mark.parametrize("index", ["-1", "x", "1.5", "9" * 40])
-async def test_events_bad_index(index: str) -> None:
-    """A malformed index is 400, in the query and in the header."""
+async def test_malformed_index_returns_400(index: str) -> None:
     for target, headers in ((f"?index={index}", {}), ("", {"Last-Event-ID": index})):
         answer = await fetch(MemoryNode(1), "GET", f"/v1/cluster/events{target}", headers)
         assert (answer.status, answer.json["code"]) == (400, "INVALID_REQUEST")
@@ -235,8 +227,8 @@ async def _open_stream(client: RawClient, extra: str = "", query: str = "") -> b
     return await client.read_until(b"\r\n\r\n")
 
 
-async def test_events_served() -> None:
-    """Over a socket the larger of index and Last-Event-ID counts, and events are sent as they happen."""
+async def test_events_are_streamed_over_a_socket() -> None:
+    """The larger of `index` and Last-Event-ID applies."""
     view = MemoryNode(1)
     start = view.events.index
     for _ in range(3):
@@ -251,8 +243,8 @@ async def test_events_served() -> None:
         assert b"event: member-reap" in await client.read_until(b"\n\n")
 
 
-async def test_events_streams_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stream beyond the limit is refused until a client disconnects; other requests are served meanwhile."""
+async def test_streams_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stream beyond the limit is rejected until a client disconnects; other requests are served meanwhile."""
     monkeypatch.setattr(event_module, "STREAMS_MAX", 2)
     view = MemoryNode(1)
     async with serving(make_app(view)) as address:
@@ -275,8 +267,7 @@ async def _is_refused(address: Any) -> bool:
     return b" 429 " in head
 
 
-async def test_events_do_not_hold_turns() -> None:
-    """Streams release their slot, so more than there are slots do not block other requests."""
+async def test_streams_do_not_hold_request_slots() -> None:
     assert STREAMS_MAX > 64
     view = MemoryNode(1)
     app = make_app(view)
@@ -293,7 +284,7 @@ async def test_events_do_not_hold_turns() -> None:
             await client.stream.aclose()
 
 
-async def test_service_and_check_events_reach_only_those_who_ask(nursery) -> None:
+async def test_service_and_check_events_are_opt_in(nursery) -> None:
     """The client gets the kinds that it selects, in order. The default stream and the history show only members."""
     view = MemoryNode()
     nursery.start_soon(view.node.catalog.run)

@@ -17,8 +17,7 @@ async def _states(view):
     return {key["id"]: key["state"] for key in (await fetch(view, "GET", KEYS, ADMIN)).json["keys"]}
 
 
-async def test_keys_listed() -> None:
-    """The list has the ids of the keys and how many members have shown each, never a key."""
+async def test_key_list_has_ids_and_counts_but_no_secrets() -> None:
     view = MemoryNode()
     primary = view.node.driver.keyring.primary.hex()
     answer = (await fetch(view, "GET", KEYS, ADMIN)).json
@@ -26,15 +25,13 @@ async def test_keys_listed() -> None:
 
 
 @pytest.mark.parametrize("body", [b"", b"  ", b"{}", b'{"key": null}'])
-async def test_key_made(body: bytes) -> None:
-    """Without a key in the body the node makes one."""
+async def test_key_is_generated_if_omitted(body: bytes) -> None:
     view = MemoryNode()
     answer = await fetch(view, "POST", KEYS, ADMIN, body)
     assert (answer.status, (await _states(view))[answer.json["id"]]) == (201, "held")
 
 
-async def test_key_given() -> None:
-    """A given key is added, and not repeated in the answer."""
+async def test_given_key_is_added_and_not_echoed() -> None:
     view = MemoryNode()
     text = base64.b64encode(b"x" * 32).decode()
     answer = await fetch(view, "POST", KEYS, ADMIN, f'{{"key": "{text}"}}'.encode())
@@ -55,16 +52,14 @@ async def test_key_given() -> None:
         b'{"key": "\xc3\xa4"}',
     ],
 )
-async def test_key_refused(body: bytes) -> None:
-    """A body that is not 32 bytes in base64 is 400."""
+async def test_malformed_key_returns_400(body: bytes) -> None:
     view = MemoryNode()
     before = snapshot(view)
     assert (await fetch(view, "POST", "/v1/cluster/keys", ADMIN, body)).status == 400
     assert snapshot(view) == before
 
 
-async def test_key_used(autojump_clock) -> None:
-    """A key that not all members have shown is refused, unless `force` is set."""
+async def test_using_an_unconfirmed_key_requires_force(autojump_clock) -> None:
     view = MemoryNode()
     id = (await fetch(view, "POST", KEYS, ADMIN)).json["id"]
     refused = await fetch(view, "POST", f"{KEYS}/{id}/use", ADMIN)
@@ -73,8 +68,7 @@ async def test_key_used(autojump_clock) -> None:
     assert forced.json["state"] == (await _states(view))[id] == "primary"
 
 
-async def test_key_retired() -> None:
-    """A key that is not in use is retired; the one in use is refused."""
+async def test_only_an_unused_key_can_be_retired() -> None:
     view = MemoryNode(1)
     [primary] = await _states(view)
     id = (await fetch(view, "POST", KEYS, ADMIN)).json["id"]
@@ -84,7 +78,6 @@ async def test_key_retired() -> None:
 
 
 @pytest.mark.parametrize("verb", ["use", "retire"])
-async def test_key_unknown(verb: str) -> None:
-    """An unknown key id is 404."""
+async def test_unknown_key_returns_404(verb: str) -> None:
     answer = await fetch(MemoryNode(), "POST", f"/v1/cluster/keys/%ffnope/{verb}", ADMIN)
     assert (answer.status, answer.json["code"]) == (404, "NOT_FOUND")

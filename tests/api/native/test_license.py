@@ -19,14 +19,12 @@ async def view(tmp_path) -> MemoryNode:
     return MemoryNode(license=tmp_path / "license")
 
 
-async def test_license_of_an_open_node_is_null() -> None:
-    """Under the open license the answer has a null license."""
+async def test_open_license_is_null() -> None:
     answer = await fetch(MemoryNode(), "GET", "/v1/cluster/license")
     assert (answer.status, answer.json) == (200, {"license": None})
 
 
-async def test_license_shown(view) -> None:
-    """The license is shown with its seats and warnings."""
+async def test_license_is_shown_with_seats_and_warnings(view) -> None:
     assert (await fetch(view, "GET", "/v1/cluster/license")).json["license"] == {
         "license_id": "acme",
         "identity": LICENSE.identity,
@@ -56,16 +54,14 @@ async def test_license_renewed(view) -> None:
         (RENEWAL.text.replace('"eyJsa', '"eyJsb').encode(), "damaged or was edited"),
     ],
 )
-async def test_license_refused(view, body: bytes, sentence: str) -> None:
-    """A refused renewal is 400 with one sentence, and changes nothing."""
+async def test_rejected_renewal_changes_nothing(view, body: bytes, sentence: str) -> None:
     answer = await fetch(view, "PUT", "/v1/cluster/license", ADMIN, body)
     assert (answer.status, answer.json["code"]) == (400, "INVALID_REQUEST")
     assert sentence in answer.json["error"]
     assert view.node.licensing.current == LICENSE
 
 
-async def test_license_that_the_disk_refuses(view) -> None:
-    """A renewal that the disk refuses is not in force, and the answer has the reason."""
+async def test_renewal_fails_if_it_cannot_be_stored(view) -> None:
     view.fill_disk()
     answer = await fetch(view, "PUT", "/v1/cluster/license", ADMIN, RENEWAL.text.encode())
     assert (answer.status, answer.json["code"]) == (500, "NOT_STORED")

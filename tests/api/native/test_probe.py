@@ -1,4 +1,4 @@
-"""The routes of supervisors and Prometheus."""
+"""The routes for supervisors and Prometheus."""
 
 import trio
 
@@ -10,15 +10,13 @@ from tests.api.memory_node import (
 from tests.support.licenses import START_MS, make_license
 
 
-async def test_probes_of_a_healthy_node() -> None:
-    """/livez and /readyz of a healthy node are 200."""
+async def test_healthy_node_passes_both_probes() -> None:
     for path in ("/livez", "/readyz"):
         answer = await fetch(MemoryNode(), "GET", path)
         assert (answer.status, answer.json) == (200, {"ok": True})
 
 
-async def test_probes_of_an_unhealthy_node() -> None:
-    """Each probe that fails is 503 with its own reason."""
+async def test_failing_probe_returns_503_with_its_reason() -> None:
     view = MemoryNode()
     view.stall()
     live = await fetch(view, "GET", "/livez")
@@ -29,8 +27,7 @@ async def test_probes_of_an_unhealthy_node() -> None:
     assert live.json["error"] != ready.json["error"]
 
 
-async def test_readyz_has_the_warnings(tmp_path) -> None:
-    """Warnings are shown whether the node is ready or not."""
+async def test_readyz_always_includes_warnings(tmp_path) -> None:
     (tmp_path / "license").write_text(make_license(expires_at_ms=START_MS + 1_000).text)
     view = MemoryNode(1, license=tmp_path / "license")
     ready = await fetch(view, "GET", "/readyz")
@@ -41,8 +38,7 @@ async def test_readyz_has_the_warnings(tmp_path) -> None:
     assert (ready.status, ready.json["code"], ready.json["warnings"]) == (503, "NOT_READY", [warning])
 
 
-async def test_metrics_text() -> None:
-    """Each kind of metric is written in Prometheus' format, with help and type."""
+async def test_metrics_use_the_prometheus_text_format() -> None:
     view = MemoryNode()
     for late_s in (0.002, 0.005):
         view.node.driver.lateness.add(late_s)
@@ -56,8 +52,7 @@ async def test_metrics_text() -> None:
     assert "shoal_timer_lateness_seconds_sum 0.007" in lines
 
 
-async def test_openmetrics_is_written_on_request() -> None:
-    """A client that prefers OpenMetrics gets that, with its end; the other format is what all others get."""
+async def test_openmetrics_is_served_only_on_request() -> None:
     accept = "application/openmetrics-text;version=1.0.0,text/plain;q=0.5"
     answer = await fetch(MemoryNode(), "GET", "/metrics", {"Accept": accept})
     assert answer.headers["content-type"].startswith("application/openmetrics-text")
@@ -68,7 +63,7 @@ async def test_openmetrics_is_written_on_request() -> None:
 
 
 async def test_requests_are_measured_by_route() -> None:
-    """Each answer counts for its route, with the time in which it was worked on: a wait is none."""
+    """The measured time excludes time spent waiting."""
     view = MemoryNode()
     async with serving(make_app(view)) as address:
         client, waiting, stream = [await RawClient.connect(address) for _ in range(3)]

@@ -32,8 +32,8 @@ def _body(**fields: Any) -> bytes:
     return json.dumps(fields).encode()
 
 
-async def test_revocation_is_answered_and_listed() -> None:
-    """The answer to a revocation is the one that counts, and it is listed; a reinstatement replaces it."""
+async def test_revocation_is_returned_and_listed() -> None:
+    """The response is the revocation in effect. A reinstatement replaces it."""
     view = MemoryNode()
     app = make_app(view)
     assert (await fetch_app(app, "GET", PATH)).json == {"revocations": []}
@@ -87,7 +87,7 @@ async def test_statement_signed_elsewhere_is_applied() -> None:
     ],
     ids=lambda body: ascii(body[:40]),
 )
-async def test_malformed_revocation_is_refused(body: bytes) -> None:
+async def test_malformed_revocation_is_rejected(body: bytes) -> None:
     """A malformed body is 400 in one line, and the node is not called."""
     view = MemoryNode()
     before = snapshot(view)
@@ -97,7 +97,7 @@ async def test_malformed_revocation_is_refused(body: bytes) -> None:
     assert snapshot(view) == before
 
 
-async def test_errors_of_the_node_have_their_own_status() -> None:
+async def test_node_errors_have_distinct_statuses() -> None:
     """A node that has left, needs the operator's key or cannot write says so with its own status and code."""
     left, full, body = MemoryNode(), MemoryNode(), _body(id=member_id(2), revoked=True)
     operated = MemoryNode(revocation_operator_key=format_public_key(identity(9).public_key))
@@ -131,15 +131,13 @@ async def test_key_is_rotated() -> None:
 
 
 async def test_incomplete_rotation_is_a_conflict() -> None:
-    """A rotation that cannot finish is 409."""
     view = MemoryNode()
     view.node.keyring.rotate = AsyncMock(side_effect=RotationIncomplete("n2 did not show the new key"))
     answer = await fetch(view, "POST", ROTATE, ADMIN)
     assert (answer.status, answer.json["code"]) == (409, "ROTATION_INCOMPLETE")
 
 
-async def test_revocation_is_finished_though_the_server_stops() -> None:
-    """Canceling the request's task does not interrupt a revocation."""
+async def test_revocation_completes_despite_cancellation() -> None:
     view = MemoryNode(2)
     begun, proceed, revoke = trio.Event(), trio.Event(), view.node.revoker.revoke
 

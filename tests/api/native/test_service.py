@@ -15,6 +15,7 @@ from shoal.protocol.status import Status
 from tests.api.http_client import HttpResponse, RawClient, fetch, fetch_app, make_app, serving
 from tests.api.memory_node import MemoryNode, member_id, place, token_of, token_without
 from tests.api.observe import Waiters
+from tests.support.polling import until
 
 PASSING, WARNING, CRITICAL = CheckStatus.PASSING, CheckStatus.WARNING, CheckStatus.CRITICAL
 LIST = "/v1/cluster/services"
@@ -61,22 +62,19 @@ async def test_services_are_counted_by_their_worst_check(view: MemoryNode) -> No
     }
 
 
-async def test_node_that_fails_has_no_service_that_passes(view: MemoryNode) -> None:
-    """A critical check of a node counts for all its services."""
+async def test_critical_node_check_applies_to_all_its_services(view: MemoryNode) -> None:
     view.set_status(3, Status.FAILED)
     assert listed(await fetch(view, "GET", LIST))["db"] == [1, 0, 0, 1, []]
     assert (await fetch(view, "GET", f"{LIST}/db")).json["instances"][0]["status"] == "critical"
 
 
-async def test_node_that_left_has_no_service(view: MemoryNode) -> None:
-    """The services of a node that has left are neither listed nor shown."""
+async def test_left_node_has_no_services(view: MemoryNode) -> None:
     view.set_status(3, Status.LEFT)
     assert list(listed(await fetch(view, "GET", LIST))) == ["web"]
     assert {one["node"] for one in (await fetch(view, "GET", WEB)).json["instances"]} == {"n2"}
 
 
-async def test_list_shows_each_change(view: MemoryNode) -> None:
-    """The cached list is built again once an instance or a check has changed."""
+async def test_cached_list_is_rebuilt_after_a_change(view: MemoryNode) -> None:
     app = make_app(view)
     first = await fetch_app(app, "GET", LIST)
     view.add_remote("n2", None, check("c1", CRITICAL, "web-1"))
@@ -89,7 +87,7 @@ async def test_list_shows_each_change(view: MemoryNode) -> None:
 
 
 async def test_instances_come_with_their_checks(view: MemoryNode) -> None:
-    """Instances are sorted by node and id; an empty address is the node's; other services' checks are not shown."""
+    """Instances are sorted by node and ID; an empty address is the node's; other services' checks are not shown."""
     answer = await fetch(view, "GET", WEB)
     assert set(answer.json) == {"index", "service", "instances"}
     assert answer.json["service"] == "web"
@@ -154,8 +152,8 @@ async def test_instances_are_filtered(view: MemoryNode, query: str, expected: li
     ("path", "name"),
     [("/a%2Fb%20c", "a/b c"), ("/a/b%20c", "a/b c"), ("/nobody", "nobody"), ("/%F0%9F%90%9F", "\U0001f41f")],
 )
-async def test_service_of_any_name(view: MemoryNode, path: str, name: str) -> None:
-    """A name may have slashes and spaces; an unknown one has no instance, and an index to wait from."""
+async def test_service_name_may_contain_slashes_and_spaces(view: MemoryNode, path: str, name: str) -> None:
+    """An unknown service has no instances, but has an index to block on."""
     answer = await fetch(view, "GET", LIST + path)
     assert (answer.status, answer.json["service"], answer.json["index"] > 0) == (200, name, True)
     assert len(answer.json["instances"]) == (name == "a/b c")
@@ -165,24 +163,21 @@ BAD = ("index=-1", "index=x", "wait=15", "wait=x", "index=1&wait=1h%205m", "pret
 
 
 @pytest.mark.parametrize("target", [f"{path}?{query}" for path in (LIST, WEB) for query in BAD] + [f"{WEB}?passing=x"])
-async def test_query_that_cannot_be_read_is_refused(view: MemoryNode, target: str) -> None:
-    """A malformed query is 400 with one sentence."""
+async def test_malformed_query_returns_400(view: MemoryNode, target: str) -> None:
     answer = await fetch(view, "GET", target)
     assert (answer.status, answer.json["code"]) == (400, "INVALID_REQUEST")
     assert "\n" not in answer.text
 
 
 @pytest.mark.parametrize("path", [LIST, WEB])
-async def test_pretty_is_indented(view: MemoryNode, path: str) -> None:
-    """`pretty` changes only the whitespace."""
+async def test_pretty_changes_only_whitespace(view: MemoryNode, path: str) -> None:
     plain, pretty = await fetch(view, "GET", path), await fetch(view, "GET", f"{path}?pretty")
     assert plain.json == pretty.json
     assert b"\n    " in pretty.body
 
 
 @pytest.mark.parametrize("path", [LIST, WEB, f"{LIST}/nobody"])
-async def test_right_to_read_services(view: MemoryNode, path: str) -> None:
-    """Under access control lists the routes require service:read or admin."""
+async def test_routes_require_service_read_under_acls(view: MemoryNode, path: str) -> None:
     assert (await fetch(view, "GET", path, acl=True)).status == 401
     for token, status in ((token_of(Scope.SERVICE_READ), 200), (token_without(Scope.SERVICE_READ), 403)):
         answer = await fetch(view, "GET", path, {"Authorization": f"Bearer {token}"}, acl=True)
@@ -190,7 +185,7 @@ async def test_right_to_read_services(view: MemoryNode, path: str) -> None:
 
 
 async def _begin(nursery: trio.Nursery, view: MemoryNode, target: str) -> list[HttpResponse]:
-    """Send a request, and return once it waits or has its answer."""
+    """Send a request, and return once it waits or has its response."""
     answers: list[HttpResponse] = []
 
     async def run() -> None:
@@ -214,8 +209,9 @@ async def _index(view: MemoryNode, path: str) -> int:
         (f"{LIST}/later", (service("later", "later"),)),
     ],
 )
-async def test_answer_waits_for_a_change(view: MemoryNode, autojump_clock: MockClock, path: str, news) -> None:
-    """An answer waits through changes that it does not show, and is sent with the index of the first that it does."""
+async def test_blocking_query_wakes_only_on_a_relevant_change(
+    view: MemoryNode, autojump_clock: MockClock, path: str, news
+) -> None:
     began, waiters, index = trio.current_time(), Waiters(view), await _index(view, path)
     async with trio.open_nursery() as nursery:
         answers = await _begin(nursery, view, f"{path}?index={index}&wait=60s")
@@ -247,18 +243,17 @@ async def test_answer_waits_for_a_change(view: MemoryNode, autojump_clock: MockC
     ],
 )
 @pytest.mark.parametrize("path", [LIST, WEB])
-async def test_answer_without_a_change_is_sent_after_its_wait(
+async def test_blocking_query_times_out(
     view: MemoryNode, autojump_clock: MockClock, path: str, query: str, shortest_s: float, longest_s: float
 ) -> None:
-    """Without an index, or with an older or unknown one, the answer is sent at once; else after `wait`."""
+    """Without an index, or with an older or unknown one, the response is sent immediately; else after `wait`."""
     began, index = trio.current_time(), await _index(view, path)
     answer = await fetch(view, "GET", f"{path}?{query.format(index=index, older=index - 1)}")
     assert (answer.status, answer.json["index"]) == (200, index)
     assert shortest_s <= trio.current_time() - began <= longest_s
 
 
-async def test_instances_by_name_in_any_case(view: MemoryNode) -> None:
-    """Instances of exactly this name are listed, or else those whose names differ in case."""
+async def test_instance_lookup_falls_back_to_ignoring_case(view: MemoryNode) -> None:
     assert len((await fetch(view, "GET", "/v1/cluster/services/WEB")).json["instances"]) == 3
     view.add_remote("n3", service("w", "WEB"))
     assert [one["id"] for one in (await fetch(view, "GET", "/v1/cluster/services/WEB")).json["instances"]] == ["w"]
@@ -266,16 +261,14 @@ async def test_instances_by_name_in_any_case(view: MemoryNode) -> None:
     assert len((await fetch(view, "GET", "/v1/cluster/services/Web")).json["instances"]) == 4
 
 
-async def test_waiting_answers_leave_room_for_others(view: MemoryNode) -> None:
-    """While more requests wait than may be in service, another one is answered; a change answers all."""
+async def test_blocking_queries_do_not_hold_request_slots(view: MemoryNode) -> None:
     waiters, index = Waiters(view), await _index(view, WEB)
     async with serving(make_app(view)) as address:
         clients = [await RawClient.connect(address) for _ in range(80)]
         for client in clients:
             await client.send(b"GET %b?index=%d HTTP/1.1\r\nHost: localhost\r\n\r\n" % (WEB.encode(), index))
         with trio.fail_after(20):
-            while waiters.count < len(clients):
-                await trio.sleep(0.01)
+            await until(lambda: waiters.count >= len(clients), timeout_s=20)
             assert (await (await RawClient.connect(address)).fetch("GET", LIST)).status == 200
             view.add_remote("n2", service("web-3", "web"))
             for client in clients:
@@ -283,8 +276,7 @@ async def test_waiting_answers_leave_room_for_others(view: MemoryNode) -> None:
                 await client.stream.aclose()
 
 
-async def test_command_reads_what_the_routes_answer(view: MemoryNode, monkeypatch: pytest.MonkeyPatch) -> None:
-    """`shoal services` shows what the routes answer; with --watch it waits at the agent and shows each change."""
+async def test_services_command_lists_and_watches(view: MemoryNode, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shoal.client.token_file.default_data_dir", lambda: None)
     ends, waiters = iter([False, True]), Waiters(view)
 
@@ -303,9 +295,7 @@ async def test_command_reads_what_the_routes_answer(view: MemoryNode, monkeypatc
             return result.stdout.splitlines()
 
         async def change_once_waited_for() -> None:
-            with trio.fail_after(20):
-                while not waiters.count:
-                    await trio.sleep(0.01)
+            await until(lambda: waiters.count, timeout_s=20)
             view.add_remote("n2", None, check("c1", PASSING, "web-1"))
 
         assert (await run())[-1].split() == ["web", "3", "1", "1", "1", "b,v1,v2"]

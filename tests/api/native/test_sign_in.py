@@ -21,8 +21,7 @@ def _body(code: str) -> bytes:
     return json.dumps({"code": code}).encode()
 
 
-async def test_code_is_exchanged_once_for_a_token_that_reads() -> None:
-    """The first exchange creates a short token; the second is refused."""
+async def test_code_is_exchanged_once_for_a_read_only_token() -> None:
     view = MemoryNode()
     app = make_app(view, acl=True)
     made = await fetch_app(app, "POST", CODES, ADMIN)
@@ -37,8 +36,7 @@ async def test_code_is_exchanged_once_for_a_token_that_reads() -> None:
     assert (again.status, again.json["code"]) == (401, "UNAUTHORIZED")
 
 
-async def test_old_or_displaced_code_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A code is of no use after its time, nor once so many newer ones exist; a made-up one never is."""
+async def test_expired_evicted_or_unknown_code_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     app = make_app(MemoryNode(), acl=True)
     codes = [(await fetch_app(app, "POST", CODES, ADMIN)).json["code"] for _ in range(CODES_MAX + 1)]
 

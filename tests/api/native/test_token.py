@@ -26,8 +26,8 @@ def _body(**fields: object) -> bytes:
     return json.dumps({"name": "ci", "scopes": ["node:read"]} | fields).encode()
 
 
-async def test_token_made() -> None:
-    """A new token is 201 with its secret; times are RFC 3339 in UTC, and the answer must not be cached."""
+async def test_token_is_created() -> None:
+    """A new token is 201 with its secret; times are RFC 3339 in UTC, and the response must not be cached."""
     view = MemoryNode()
     answer = await fetch(view, "POST", ROUTE, ADMIN, _body(scopes=["node:read", "peers.write"], expires_in="1h30m"))
     assert answer.status == 201
@@ -41,8 +41,7 @@ async def test_token_made() -> None:
 
 
 @pytest.mark.parametrize("fields", [{}, {"expires_in": None}])
-async def test_token_made_for_ever(fields: dict[str, object]) -> None:
-    """A token without an expiry never expires."""
+async def test_token_without_an_expiry_never_expires(fields: dict[str, object]) -> None:
     view = MemoryNode()
     answer = await fetch(view, "POST", ROUTE, ADMIN, _body(**fields))
     assert (answer.status, answer.json["expires_at"]) == (201, None)
@@ -70,8 +69,7 @@ async def test_token_made_for_ever(fields: dict[str, object]) -> None:
         b'{"name": "\xff", "scopes": []}',
     ],
 )
-async def test_token_refused(body: bytes) -> None:
-    """A malformed request for a token is 400, and no token is created."""
+async def test_malformed_request_creates_no_token(body: bytes) -> None:
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch(view, "POST", ROUTE, ADMIN, body)
@@ -79,8 +77,8 @@ async def test_token_refused(body: bytes) -> None:
     assert snapshot(view) == before
 
 
-async def test_tokens_listed(monkeypatch) -> None:
-    """All tokens are listed without their secrets; expired ones are marked."""
+async def test_tokens_are_listed_without_secrets(monkeypatch) -> None:
+    """Expired tokens are marked."""
     view = MemoryNode()
     secret = view.add_token(Scope.NODE_READ, expires_in_s=60.0)
     later = time.time() + 120
@@ -100,8 +98,7 @@ async def test_tokens_listed(monkeypatch) -> None:
     assert (last["id"], last["last_used_at"], last["expired"]) == (id_of(secret), None, True)
 
 
-async def test_token_revoked() -> None:
-    """A revoked token is gone; revoking it again is 404."""
+async def test_token_can_be_revoked_once() -> None:
     view = MemoryNode()
     app = make_app(view)
     answer = await fetch_app(app, "DELETE", f"{ROUTE}/{READER_ID}", ADMIN)
@@ -111,23 +108,21 @@ async def test_token_revoked() -> None:
 
 
 @pytest.mark.parametrize("id", ["nobody", "%00", "%ff", "x" * 500])
-async def test_token_unknown_id_is_not_repeated(id: str) -> None:
-    """An unknown id is 404, and not quoted, as by mistake it may be a secret."""
+async def test_unknown_token_id_is_not_echoed(id: str) -> None:
+    """The user may have passed a secret by mistake."""
     answer = await fetch(MemoryNode(), "DELETE", f"{ROUTE}/{id}", ADMIN)
     assert (answer.status, answer.json["code"]) == (404, "NOT_FOUND")
     assert id not in answer.text
 
 
-async def test_last_admin_token_is_kept() -> None:
-    """Revoking the last admin's token is 409."""
+async def test_revoking_the_last_admin_token_returns_409() -> None:
     view = MemoryNode()
     view.forget_token(token_of(Scope.ADMIN))
     answer = await fetch(view, "DELETE", f"{ROUTE}/{ADMIN_ID}", ADMIN)
     assert (answer.status, answer.json["code"]) == (409, "LAST_ADMIN_TOKEN")
 
 
-async def test_token_not_stored_is_500() -> None:
-    """A token that the disk refuses is 500, without a secret."""
+async def test_failed_token_write_returns_500_without_a_secret() -> None:
     view = MemoryNode()
     view.fill_disk()
     answer = await fetch(view, "POST", ROUTE, ADMIN, _body())
@@ -135,8 +130,7 @@ async def test_token_not_stored_is_500() -> None:
 
 
 @pytest.mark.parametrize(("method", "target"), [("POST", ROUTE), ("DELETE", f"{ROUTE}/{READER_ID}")])
-async def test_token_change_is_finished_though_the_client_hangs_up(method: str, target: str) -> None:
-    """A change is finished though its client disconnects."""
+async def test_token_change_completes_despite_a_disconnect(method: str, target: str) -> None:
     view = MemoryNode()
     begun, proceed, ended = trio.Event(), trio.Event(), trio.Event()
     act = view.node.tokens.create if method == "POST" else view.node.tokens.revoke

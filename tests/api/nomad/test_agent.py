@@ -42,8 +42,7 @@ async def test_self_shape() -> None:
     assert all(isinstance(value, str) for group in answer["stats"].values() for value in group.values())
 
 
-async def test_self_is_true() -> None:
-    """The configuration has the node's own values."""
+async def test_self_reports_the_actual_configuration() -> None:
     answer = (await fetch(MemoryNode(join=("127.0.0.1:4648",)), "GET", "/v1/agent/self")).json
     config: dict[str, Any] = answer["config"]
     assert config["NodeName"] == "n1"
@@ -60,8 +59,8 @@ async def test_self_is_true() -> None:
     assert answer["stats"]["nomad"]["leader"] == "true"
 
 
-async def test_self_has_the_names_of_a_nomad(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The node's id is the NodeID of its services, and the processor has Go's name."""
+async def test_self_uses_nomad_naming(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The node's ID is the NodeID of its services, and the architecture has its Go name."""
     view = MemoryNode()
     await view.services.register_service(Service("web", "web"), (), replace_checks=False, token_id="")
     own_id = (await fetch(view, "GET", "/v1/service/web")).json[0]["NodeID"]
@@ -92,8 +91,7 @@ async def test_members_shape() -> None:
     assert [member["Name"] for member in answer.json["Members"]] == ["n1.global", "n2.global", "n3.global"]
 
 
-async def test_members_encoded_once_per_generation() -> None:
-    """The same bytes are returned until something changes, and then at once the new ones."""
+async def test_members_are_encoded_once_per_change() -> None:
     view = MemoryNode()
     app, listings = make_app(view), count_calls(view.members, "all")
     for target in ("/v1/agent/members", "/v1/agent/members?pretty") * 3:
@@ -113,7 +111,7 @@ async def test_members_encoded_once_per_generation() -> None:
 )
 @pytest.mark.parametrize("path", ["self", "members", "servers", "health"])
 async def test_pretty(path: str, query: str, indented: bool) -> None:
-    """Any value of `pretty` but 0 indents by four, and ends the answer with a newline."""
+    """Any value of `pretty` but 0 indents by four, and ends the response with a newline."""
     answer = await fetch(MemoryNode(), "GET", f"/v1/agent/{path}{query}")
     assert (b"\n    " in answer.body) is answer.body.endswith(b"\n") is indented
 
@@ -128,8 +126,7 @@ async def test_pretty(path: str, query: str, indented: bool) -> None:
         ("index=%ff", "the query is not percent-encoded UTF-8 in index"),
     ],
 )
-async def test_bad_query_options(path: str, query: str, sentence: str) -> None:
-    """Malformed query options are 400 in plain text."""
+async def test_malformed_query_options_return_a_plain_text_400(path: str, query: str, sentence: str) -> None:
     answer = await fetch(MemoryNode(), "GET", f"/v1/agent/{path}?{query}")
     assert (answer.status, answer.text, answer.headers["content-type"]) == (400, sentence, TEXT)
 
@@ -147,8 +144,7 @@ async def test_servers_replaced(method: str) -> None:
     ("query", "sentence"),
     [("", "missing server address"), ("?address=gone.example", "gone.example cannot be resolved")],
 )
-async def test_servers_not_replaced(query: str, sentence: str) -> None:
-    """Without an address, or with none that answers, it is 400 and the servers stay."""
+async def test_servers_are_kept_without_a_reachable_address(query: str, sentence: str) -> None:
     view = MemoryNode()
     answer = await fetch(view, "PUT", f"/v1/agent/servers{query}")
     assert answer.status == 400
@@ -199,8 +195,7 @@ async def test_join_of_the_node_itself_counts(other: str, answer: dict[str, obje
     assert (await fetch(MemoryNode(), "POST", f"/v1/agent/join?address=127.0.0.1:4647&address={other}")).json == answer
 
 
-async def test_join_without_address() -> None:
-    """A join without an address is 400, and nothing is tried."""
+async def test_join_without_an_address_returns_400() -> None:
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch(view, "PUT", "/v1/agent/join?addres=127.0.0.1")
@@ -208,8 +203,7 @@ async def test_join_without_address() -> None:
     assert snapshot(view) == before
 
 
-async def test_join_too_many_addresses() -> None:
-    """A join with too many addresses is refused."""
+async def test_join_rejects_too_many_addresses() -> None:
     answer = await fetch(MemoryNode(), "POST", "/v1/agent/join?" + "&".join(["address=a"] * 65))
     assert (answer.status, answer.text) == (400, "65 addresses, at most 64")
 
@@ -224,8 +218,8 @@ async def test_join_too_many_addresses() -> None:
         (True, True, token_of(Scope.AGENT_WRITE), 200),
     ],
 )
-async def test_join_after_a_leave_requires_a_right(is_leaving: bool, acl: bool, token: str, status: int) -> None:
-    """Under access control lists a node that has left is joined only with agent:write; else no right is required."""
+async def test_join_after_a_leave_requires_agent_write(is_leaving: bool, acl: bool, token: str, status: int) -> None:
+    """This applies only under ACLs. Other joins need no scope."""
     view = MemoryNode()
     if is_leaving:
         view.set_status(1, Status.LEFT)
@@ -235,16 +229,14 @@ async def test_join_after_a_leave_requires_a_right(is_leaving: bool, acl: bool, 
     assert bool(view.dialed) == (status == 200)
 
 
-async def test_join_is_answered_in_time(autojump_clock: object) -> None:
-    """A join that hangs is answered before python-nomad hangs up."""
+async def test_hanging_join_responds_before_python_nomad_times_out(autojump_clock: object) -> None:
     view = MemoryNode()
     view.join_blocks = True
     answer = await fetch(view, "POST", "/v1/agent/join?address=127.0.0.1:4648")
     assert answer.json == {"num_joined": 0, "error": "no answer within 4.5 s"}
 
 
-async def test_join_without_report_of_why(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A join without a success and without a reason still has an error."""
+async def test_failed_join_always_reports_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     view = MemoryNode()
 
     async def silent(addresses: object, timeout_s: float) -> JoinReport:
@@ -283,8 +275,7 @@ async def test_force_leave(query: str, status: Status | None) -> None:
         ("node=n2&prune=maybe", "invalid prune value"),
     ],
 )
-async def test_force_leave_refused(query: str, sentence: str) -> None:
-    """Malformed arguments are 400 and change nothing."""
+async def test_force_leave_rejects_malformed_arguments(query: str, sentence: str) -> None:
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch(view, "PUT", f"/v1/agent/force-leave?{query}")
@@ -360,8 +351,7 @@ async def test_metrics_prometheus() -> None:
 
 
 @pytest.mark.parametrize("path", ["/v1", "/v1/agent", "/v1/agent/", "/v1/agent/self/", "/v1/agents", "/v1/jobs"])
-async def test_unknown_path(path: str) -> None:
-    """An unknown path is 404 in plain text."""
+async def test_unknown_path_returns_a_plain_text_404(path: str) -> None:
     answer = await fetch(MemoryNode(), "GET", path)
     assert (answer.status, answer.headers["content-type"]) == (404, TEXT)
 
@@ -373,16 +363,16 @@ PUTS = ("agent/join?address=127.0.0.1:4648", "agent/force-leave?node=n2", "agent
 
 @pytest.mark.parametrize("path", GETS)
 @pytest.mark.parametrize("method", ["HEAD", "OPTIONS", "DELETE", "PATCH"])
-async def test_method_wrong(method: str, path: str) -> None:
-    """HEAD and OPTIONS are 405 as every wrong method, with the allowed ones."""
+async def test_wrong_method_returns_405(method: str, path: str) -> None:
+    """This includes HEAD and OPTIONS. The response lists the allowed methods."""
     answer = await fetch(MemoryNode(), method, f"/v1/{path}")
     assert (answer.status, answer.text) == (405, "Invalid method")
     assert set(answer.headers["allow"].split(", ")) <= {"GET", "POST", "PUT"}
 
 
 @pytest.mark.parametrize(("method", "path"), [*(("GET", path) for path in GETS[:8]), *(("PUT", path) for path in PUTS)])
-async def test_region_without_members_is_refused(method: str, path: str) -> None:
-    """A region without members is refused; an empty one, and those of members, are answered."""
+async def test_region_without_members_is_rejected(method: str, path: str) -> None:
+    """A region without members is rejected; an empty one, and those of members, are answered."""
     view = MemoryNode()
     view.change_member(3, region="south")
     mark = "&" if "?" in path else "?"
@@ -393,8 +383,7 @@ async def test_region_without_members_is_refused(method: str, path: str) -> None
     assert (answer.status, answer.text, snapshot(view)) == (500, "No path to region", before)
 
 
-async def test_internal_error_is_one_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An exception in the node is a 500 without code or paths."""
+async def test_internal_error_exposes_no_code_or_paths(monkeypatch: pytest.MonkeyPatch) -> None:
     view = MemoryNode()
 
     def broken(_: object) -> None:

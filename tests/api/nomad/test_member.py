@@ -26,15 +26,14 @@ def _listed(view: MemoryNode) -> Any:
     ("status", "word"),
     [(Status.ALIVE, "alive"), (Status.SUSPECT, "alive"), (Status.FAILED, "failed"), (Status.LEFT, "left")],
 )
-async def test_member_status_word(status: Status, word: str) -> None:
+async def test_member_status_names(status: Status, word: str) -> None:
     """A suspect is shown as alive, as by Serf."""
     view = MemoryNode()
     view.set_status(2, status)
     assert _listed(view)[1]["Status"] == word
 
 
-async def test_member_has_eleven_keys() -> None:
-    """A member has the keys of Nomad's page, with their types."""
+async def test_member_has_the_keys_and_types_that_nomad_documents() -> None:
     answer = _listed(MemoryNode())[1]
     assert set(answer) == MEMBER_KEYS
     assert answer["Name"] == "n2.global"
@@ -42,7 +41,7 @@ async def test_member_has_eleven_keys() -> None:
     assert all(isinstance(answer[key], int) for key in MEMBER_KEYS if key.startswith(("Protocol", "Delegate", "Port")))
 
 
-async def test_member_tags_are_joined() -> None:
+async def test_member_tags_are_merged() -> None:
     """The user's tags are merged with those that Nomad's clients read; all are text."""
     tags = _listed(MemoryNode())[0]["Tags"]
     assert tags == {
@@ -60,8 +59,7 @@ async def test_member_tags_are_joined() -> None:
     }
 
 
-async def test_member_tags_of_the_dialect_are_its_own() -> None:
-    """A user's tag with a name of Nomad's servers does not replace theirs, and is not shown."""
+async def test_user_tags_do_not_override_nomad_tags() -> None:
     forged = dict.fromkeys(RESERVED_TAGS - {"dc", "region"}, "forged")  # the node itself rejects these two
     plain, tagged = MemoryNode(), MemoryNode(tags={"rack": "r1", **forged})
     tagged.change_member(2, tags={"rack": "r2", **forged})
@@ -69,8 +67,7 @@ async def test_member_tags_of_the_dialect_are_its_own() -> None:
     assert _listed(plain)[0]["Tags"].keys() - {"rack"} <= RESERVED_TAGS
 
 
-async def test_member_leaving_is_own_state(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Between its leave and its exit the node shows only itself as leaving."""
+async def test_only_the_local_member_is_shown_as_leaving(monkeypatch: pytest.MonkeyPatch) -> None:
     view = MemoryNode()
     monkeypatch.setattr(MemoryNode, "is_leaving", True)
     words = [member["Status"] for member in _listed(view)]
@@ -79,8 +76,7 @@ async def test_member_leaving_is_own_state(monkeypatch: pytest.MonkeyPatch) -> N
     assert local_answer(view)["Status"] == "left"
 
 
-async def test_suspect_accused_before_is_failed() -> None:
-    """A member that was accused before this node met it is failed, and no leader."""
+async def test_suspect_never_seen_alive_is_failed_and_not_leader() -> None:
     view = MemoryNode(2)
     view.add_member(0, accused=True)
     assert [member["Status"] for member in _listed(view)] == ["failed", "alive", "alive"]
@@ -88,7 +84,7 @@ async def test_suspect_accused_before_is_failed() -> None:
 
 
 async def test_leader_is_smallest_alive_id() -> None:
-    """The leader is the alive member with the smallest id; without an alive member there is none."""
+    """The leader is the alive member with the smallest ID; without an alive member there is none."""
     view = MemoryNode()
     assert leader_address(view) == "127.0.0.1:4647"
     view.add_member(0)

@@ -34,7 +34,7 @@ def _with_services() -> MemoryNode:
     return view
 
 
-async def test_services_as_prometheus_asks() -> None:
+async def test_service_list_as_prometheus_requests_it() -> None:
     """Services are listed in one namespace, each with all its tags; without services the list is empty."""
     answer = await fetch(_with_services(), "GET", f"/v1/services{QUERY}")
     assert answer.json == [
@@ -47,7 +47,7 @@ async def test_services_as_prometheus_asks() -> None:
 
 
 async def test_service_instances() -> None:
-    """An instance has every key that clients read; an empty address is the node's, and ids are unique."""
+    """An instance has every key that clients read; an empty address is the node's, and IDs are unique."""
     instances = (await fetch(_with_services(), "GET", f"/v1/service/db{QUERY}")).json
     assert instances[0] == {
         "ID": instances[0]["ID"],
@@ -74,14 +74,13 @@ async def test_service_by_name(path: str, count: int) -> None:
     assert (answer.status, len(answer.json)) == (200, count)
 
 
-async def test_other_namespace_has_nothing() -> None:
+async def test_other_namespaces_are_empty() -> None:
     """Any other namespace than `default` and `*` is empty."""
     assert (await fetch(_with_services(), "GET", "/v1/services?namespace=x")).json == []
     assert len((await fetch(_with_services(), "GET", "/v1/services?namespace=*")).json) == 1
 
 
-async def test_service_without_name() -> None:
-    """A path without a name is 400."""
+async def test_missing_service_name_returns_400() -> None:
     assert (await fetch(MemoryNode(), "GET", "/v1/service/")).status == 400
 
 
@@ -90,7 +89,7 @@ PATHS = ("/v1/services", "/v1/service/db")
 
 @pytest.mark.parametrize("path", PATHS)
 async def test_headers_and_parameters(path: str) -> None:
-    """The answer has Nomad's headers; unknown parameters are ignored."""
+    """The response has Nomad's headers; unknown parameters are ignored."""
     for query in ("", "prefix=d", "stale=", "stale=true", "reverse=true", "index=0&wait=60000ms", "region="):
         answer = await fetch(_with_services(), "GET", f"{path}?{query}")
         assert answer.status == 200
@@ -111,16 +110,16 @@ async def test_headers_and_parameters(path: str) -> None:
         ("region=nowhere", 500, "No path to region"),
     ],
 )
-async def test_refused_parameters(path: str, query: str, status: int, sentence: str) -> None:
-    """Malformed parameters are refused with Nomad's sentences."""
+async def test_malformed_parameters_are_rejected_with_nomad_messages(
+    path: str, query: str, status: int, sentence: str
+) -> None:
     answer = await fetch(_with_services(), "GET", f"{path}?{query}")
     assert answer.status == status
     assert answer.text.startswith(sentence)
 
 
 @pytest.mark.parametrize("path", PATHS)
-async def test_region_of_other_members(path: str) -> None:
-    """A region of any member is accepted, not only this node's own."""
+async def test_region_of_any_member_is_accepted(path: str) -> None:
     view = _with_services()
     view.change_member(3, region="eu")
     assert (await fetch(view, "GET", f"{path}?region=eu")).status == 200
@@ -140,8 +139,8 @@ async def test_region_of_other_members(path: str) -> None:
         *((f"choose={text}", 400, "failed to choose services: ") for text in ("1", "1|", "|a", "x|a", "-1|a", "1.5|a")),
     ],
 )
-async def test_refused_selection(query: str, status: int, sentence: str) -> None:
-    """Malformed filters, pages and choices are refused for instances; the list of names ignores them."""
+async def test_malformed_selection_is_rejected(query: str, status: int, sentence: str) -> None:
+    """Malformed filters, pages and choices are rejected for instances; the list of names ignores them."""
     answer = await fetch(_with_services(), "GET", f"/v1/service/db?{query}")
     assert answer.status == status
     assert answer.text.startswith(sentence)
@@ -157,15 +156,13 @@ async def test_refused_selection(query: str, status: int, sentence: str) -> None
         ("Datacenter == dc2", []),
     ],
 )
-async def test_filter(expression: str, ports: list[int]) -> None:
-    """A filter selects instances by their keys."""
+async def test_filter_selects_instances(expression: str, ports: list[int]) -> None:
     answer = await fetch(_with_services(), "GET", f"/v1/service/db?filter={quote(expression)}")
     assert [one["Port"] for one in answer.json] == ports
 
 
 @pytest.mark.skipif(not HAS_RE2, reason="needs the extra")
-async def test_filter_that_takes_too_long(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A regular expression that exceeds its time is refused in one sentence."""
+async def test_slow_regexp_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(regexp, "LISTING_S_MAX", -1.0)
     answer = await fetch(_with_services(), "GET", f"/v1/service/db?filter={quote('ServiceName matches d')}")
     assert (answer.status, answer.text) == (400, f"failed to read result page: {regexp.TOO_SLOW}")
@@ -217,8 +214,8 @@ async def test_choice_is_stable() -> None:
     assert (len(second), second[:2]) == (3, [first[0], first[2]])
 
 
-def test_choice_hashes_as_nomad() -> None:
-    """The choice uses Nomad's hash: SHA-256 over port, ids, namespace, address, name, tags and key."""
+def test_choice_uses_the_nomad_hash() -> None:
+    """The choice uses Nomad's hash: SHA-256 over port, IDs, namespace, address, name, tags and key."""
     row: dict[str, object] = {
         "ID": "_nomad-task-1", "ServiceName": "db", "Namespace": "default", "NodeID": "n", "Datacenter": "dc1",
         "JobID": "j", "AllocID": "alloc", "Tags": ("a", "b"), "Address": "10.0.0.1", "Port": 9_000,
@@ -243,8 +240,10 @@ def test_choice_hashes_as_nomad() -> None:
         ("index={never}&wait=60s", 0, 0),
     ],
 )
-async def test_wait(autojump_clock: MockClock, path: str, query: str, shortest_s: float, longest_s: float) -> None:
-    """Without an index, or with an older or unknown one, the answer is sent at once; else after `wait`."""
+async def test_blocking_query_times_out(
+    autojump_clock: MockClock, path: str, query: str, shortest_s: float, longest_s: float
+) -> None:
+    """Without an index, or with an older or unknown one, the response is sent immediately; else after `wait`."""
     view = _with_services()
     now = int((await fetch(view, "GET", path)).headers["x-nomad-index"])
     query = query.format(older=now - 1, now=now, never=view.catalog.newest + 1)
@@ -255,8 +254,8 @@ async def test_wait(autojump_clock: MockClock, path: str, query: str, shortest_s
 
 
 @pytest.mark.parametrize("path", [*PATHS, "/v1/service/new"])
-async def test_wait_ends_with_a_change(autojump_clock: MockClock, path: str) -> None:
-    """A change ends the wait, also for a service that did not exist; the right is checked again."""
+async def test_blocking_query_returns_on_a_change(autojump_clock: MockClock, path: str) -> None:
+    """The service need not exist beforehand. The token is checked again."""
     view = _with_services()
     index = (await fetch(view, "GET", path)).headers["x-nomad-index"]
     answers: list[HttpResponse] = []
@@ -277,16 +276,15 @@ async def test_wait_ends_with_a_change(autojump_clock: MockClock, path: str) -> 
     assert trio.current_time() == began
 
 
-async def test_name_is_found_by_its_very_letters() -> None:
-    """A name is compared with case, unlike in Consul's dialect."""
+async def test_service_name_is_case_sensitive() -> None:
+    """Consul's API, by contrast, ignores case."""
     view = _with_services()
     view.add_remote("n2", remote_service("other", "DB"))
     assert [one["ServiceName"] for one in (await fetch(view, "GET", "/v1/service/DB")).json] == ["DB"]
     assert (await fetch(view, "GET", "/v1/service/Db")).json == []
 
 
-async def test_right() -> None:
-    """With access control lists the routes require service:read."""
+async def test_routes_require_service_read_under_acls() -> None:
     assert (await fetch(_with_services(), "GET", "/v1/services", acl=True)).status == 403
     headers = {"X-Nomad-Token": token_of(Scope.SERVICE_READ)}
     assert (await fetch(_with_services(), "GET", "/v1/services", headers, acl=True)).status == 200

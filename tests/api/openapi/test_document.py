@@ -1,4 +1,4 @@
-"""The documentation beside what the handlers do: rights, parameters, bodies and answers of every route."""
+"""The documentation matches the handlers: scopes, parameters, bodies and responses of every route."""
 
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, get_args, get_type_hints
@@ -78,7 +78,7 @@ BODIES: dict[tuple[str, str], Any] = {
 }  # fmt: skip
 """Bodies with which a handler reads all that it can."""
 SPARES = {"/v1/cluster/sign-in", "/v1/cluster/license", "/v1/cluster/revocations"}
-"""Routes that need what only another answer contains: their own tests show their answers."""
+"""Routes that need what only another response contains: their own tests show their responses."""
 
 
 class Recorder:
@@ -108,7 +108,7 @@ class Recorder:
 
 
 async def ask(name: str, path: str, method: str, body: object = None, recorder: Recorder | None = None) -> HttpResponse:
-    """Ask a route so that it finds something, as an admin."""
+    """Request an existing resource from a route, as an admin."""
     target = target_of(path, NEEDED.get(path, "") if method != "GET" or path.startswith("/v1/kv") else "")
     if path in PATHS:
         target = target.replace(target_of(path).partition("?")[0], f"{path.partition('<')[0]}{PATHS[path]}", 1)
@@ -137,18 +137,16 @@ def _operation(name: str, path: str, method: str) -> Operation:
 
 
 @pytest.mark.parametrize("name", APPS)
-def test_documentation_has_every_route_with_its_right(name: str) -> None:
-    """All routes of an app are documented, each with the right that it requires."""
+def test_every_route_is_documented_with_its_scope(name: str) -> None:
     _, routes = APPS[name]
     stated = {key: route.operation.scope for key, route in ROUTES[name].items()}
     assert stated == {(path, method): scope for path, methods in routes.items() for method, scope in methods.items()}
 
 
 @pytest.mark.parametrize(("name", "path", "method"), CASES)
-async def test_documentation_has_what_a_handler_reads(
+async def test_handlers_read_exactly_the_documented_inputs(
     name: str, path: str, method: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A handler reads exactly the parameters, the type and the fields of a body that are documented."""
     recorder = Recorder(monkeypatch)
     answer = await ask(name, path, method, recorder=recorder)
     stated = _operation(name, path, method)
@@ -177,8 +175,7 @@ def _field_names(type_: Any) -> Iterator[str]:
 
 
 @pytest.mark.parametrize(("name", "path", "method"), CASES)
-async def test_answers_have_the_documented_type(name: str, path: str, method: str) -> None:
-    """An answer has the documented status and type, all its fields, and no other."""
+async def test_responses_match_their_documented_schemas(name: str, path: str, method: str) -> None:
     stated = _operation(name, path, method)
     answer = await ask(name, path, method)
     if path in SPARES and answer.status == 400:
@@ -193,8 +190,7 @@ async def test_answers_have_the_documented_type(name: str, path: str, method: st
         assert msgspec.to_builtins(typed) == msgspec.to_builtins(answer.json)
 
 
-def test_fields_keep_their_order_and_sentences() -> None:
-    """A schema has the fields as the source has them, each with the docstring behind it."""
+def test_schema_fields_keep_their_order_and_docstrings() -> None:
     (schema,), components = build_schemas([_operation("http", "/v1/cluster/members", "GET").answer])
     assert schema == {"$ref": "#/components/schemas/MembersAnswer"}
     fields = components["MembersAnswer"]["properties"]
@@ -203,16 +199,14 @@ def test_fields_keep_their_order_and_sentences() -> None:
 
 
 @pytest.mark.parametrize("path", ["/openapi.json", "/docs"])
-async def test_documentation_is_open(path: str) -> None:
-    """Both pages are shown to everybody, also under access control lists."""
+async def test_documentation_needs_no_token(path: str) -> None:
     answer = await fetch(MemoryNode(), "GET", path, acl=True)
     assert answer.status == 200
     assert "/v1/cluster/members" in answer.text
     assert ADMIN_TOKEN not in answer.text
 
 
-def test_operations_have_names_of_their_kind() -> None:
-    """No two operations of a document have one name, and each has a sentence."""
+def test_operations_have_unique_ids_and_a_summary() -> None:
     for build, _ in APPS.values():
         paths = build_document(build(MemoryNode(), False), "Shoal", "1")["paths"]
         operations = [operation for path in paths.values() for operation in path.values()]
@@ -221,13 +215,11 @@ def test_operations_have_names_of_their_kind() -> None:
         assert all(operation["summary"].endswith(".") for operation in operations)
 
 
-def test_page_of_routes_is_current() -> None:
-    """docs/http.md has all routes as they are."""
+def test_http_reference_is_up_to_date() -> None:
     assert PAGE.read_text() == render(), "python -m tools.pages.http_page writes it again"
 
 
-def test_undocumented_route_is_named() -> None:
-    """A route without documentation is an error that names it."""
+def test_undocumented_route_raises_an_error_that_names_it() -> None:
     app = APPS["http"][0](MemoryNode(), False)
     app.add_url_rule("/v1/new", "new", lambda: "", methods=("GET",))
     with pytest.raises(LookupError, match="/v1/new"):

@@ -1,4 +1,4 @@
-"""The Peers API: its answers, its refusals, and the order of its checks."""
+"""The Peers API: its responses, its errors, and the order of its checks."""
 
 import json
 import time
@@ -70,8 +70,7 @@ async def test_peers_are_filtered_by_is_local(query: str, numbers: list[int]) ->
 
 
 @pytest.mark.parametrize("text", ["", "yes", "tRUE", "2", "-1", "%00", "%20true", "null", "x" * 900])
-async def test_is_local_that_is_no_boolean_is_refused(text: str) -> None:
-    """An `is_local` that is no boolean is 400, in one short sentence that names the parameter."""
+async def test_invalid_is_local_returns_400(text: str) -> None:
     answer = await fetch(MemoryNode(), "GET", f"{PEERS}?is_local={text}", ADMIN)
     assert _code(answer) == (400, "INVALID_REQUEST")
     assert "is_local" in answer.json["error"]
@@ -79,7 +78,7 @@ async def test_is_local_that_is_no_boolean_is_refused(text: str) -> None:
 
 
 async def test_peers_are_encoded_once_per_change() -> None:
-    """The same bytes are returned until a peer is renamed, for each filter its own, and for `pretty`."""
+    """Each filter, and `pretty`, has its own cached response until a peer is renamed."""
     view = MemoryNode()
     app, listings = make_app(view), count_calls(view.peers, "list")
     for query in ("", "?is_local=true", "?is_local=false", "?pretty", ""):
@@ -91,7 +90,7 @@ async def test_peers_are_encoded_once_per_change() -> None:
 
 
 async def test_peer_is_shown() -> None:
-    """A peer is shown by its id; `pretty` indents."""
+    """A peer is shown by its ID; `pretty` indents."""
     assert (await fetch(MemoryNode(), "GET", f"{PEERS}/{member_id(2)}", ADMIN)).json == SECOND
     pretty = await fetch(MemoryNode(), "GET", f"{PEERS}/{member_id(2)}?pretty", ADMIN)
     assert pretty.json == SECOND
@@ -102,8 +101,7 @@ async def test_peer_is_shown() -> None:
     "shape", [UNKNOWN, "n2", "a/b", "a%2Fb", "%00", "%ff", "%F0%9F%90%9F", "%2F", "%2F%2F", "self/", "x" * 5_000, ""]
 )
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
-async def test_peer_of_any_other_shape_is_not_found(method: str, shape: str) -> None:
-    """An id of any other form is 404 with the same sentence, which does not quote it."""
+async def test_malformed_id_returns_404_without_being_echoed(method: str, shape: str) -> None:
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch(view, method, f"{PEERS}/{shape}", ADMIN, _body(name="x"))
@@ -113,8 +111,7 @@ async def test_peer_of_any_other_shape_is_not_found(method: str, shape: str) -> 
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
-async def test_slash_behind_an_id_is_named(method: str) -> None:
-    """An id with a slash behind it is 404, and the sentence says that the slash is too much."""
+async def test_trailing_slash_returns_404_with_a_hint(method: str) -> None:
     view = MemoryNode()
     answer = await fetch(view, method, f"{PEERS}/{member_id(2)}/", ADMIN, _body(name="x"))
     assert _code(answer) == (404, "NOT_FOUND")
@@ -125,7 +122,7 @@ async def test_slash_behind_an_id_is_named(method: str) -> None:
 
 
 @pytest.mark.parametrize("content_type", ["application/json", "text/plain", "application/x-www-form-urlencoded", ""])
-async def test_peer_is_added_whatever_the_content_type(content_type: str) -> None:
+async def test_peer_is_added_regardless_of_content_type(content_type: str) -> None:
     """A new peer is 201 whatever the Content-Type; other fields of the body are ignored."""
     view = MemoryNode()
     body = _body(address="127.0.0.1:4655", name="x", is_local=5)
@@ -141,7 +138,7 @@ async def test_peer_is_added_whatever_the_content_type(content_type: str) -> Non
      b"[" * 200_000, b'{"ADDRESS": "127.0.0.1:1"}', b'{"address": "nowhere"}'],
     ids=lambda body: ascii(body[:20]),
 )  # fmt: skip
-async def test_add_without_an_address_is_refused(body: bytes) -> None:
+async def test_add_without_an_address_is_rejected(body: bytes) -> None:
     """A body without an address is 400 in one line, and the node is not called."""
     view = MemoryNode()
     before = snapshot(view)
@@ -181,7 +178,7 @@ async def test_member_cannot_be_added_again_and_a_full_disk_is_reported() -> Non
 
 
 @pytest.mark.parametrize(("name", "shown"), [("Räck 3 🐟", "Räck 3 🐟"), ("", "n2"), (" ", " ")])
-async def test_peer_is_named(name: str, shown: str) -> None:
+async def test_peer_is_renamed(name: str, shown: str) -> None:
     """A renamed peer is 200 with the peer; other fields of the body change nothing."""
     view = MemoryNode()
     body = _body(name=name, id="x", is_local=True, address=5)
@@ -191,8 +188,7 @@ async def test_peer_is_named(name: str, shown: str) -> None:
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b'{"address": "x"}', b'{"name": null}'])
-async def test_peer_is_left_as_it_is_without_a_name(body: bytes) -> None:
-    """Without a name, or with null, the peer stays as it is."""
+async def test_missing_or_null_name_leaves_the_peer_unchanged(body: bytes) -> None:
     view = MemoryNode()
     before = snapshot(view)
     assert (await fetch(view, "PUT", f"{PEERS}/{member_id(2)}", ADMIN, body)).json == SECOND
@@ -200,7 +196,7 @@ async def test_peer_is_left_as_it_is_without_a_name(body: bytes) -> None:
 
 
 @pytest.mark.parametrize("body", [b'{"name": 5}', b'{"name": ["x"]}', b"[]", b"x", b'{"name": "\xff"}'])
-async def test_name_of_a_wrong_type_is_refused(body: bytes) -> None:
+async def test_name_of_a_wrong_type_is_rejected(body: bytes) -> None:
     """A name of a wrong type is 400 for a known peer; an unknown one is 404 whatever the body."""
     view = MemoryNode()
     before = snapshot(view)
@@ -223,7 +219,7 @@ async def test_peer_is_deleted_once() -> None:
 
 
 async def test_self_leaves() -> None:
-    """DELETE /v1/peers/self leaves, and answers with the last incarnation and its time; other methods are 404."""
+    """DELETE /v1/peers/self leaves, and responses with the last incarnation and its time; other methods are 404."""
     view = MemoryNode()
     answer = await fetch(view, "DELETE", f"{PEERS}/self", ADMIN)
     assert (answer.status, answer.json["peer_id"], answer.json["is_active"]) == (200, member_id(1), False)
@@ -250,8 +246,8 @@ ROUTES = [
 
 
 @pytest.mark.parametrize(("method", "path", "scope"), ROUTES)
-async def test_right_is_decided_before_existence_and_body(method: str, path: str, scope: Scope) -> None:
-    """The right is checked before existence and body: 401 without a known token, 403 without the scope."""
+async def test_scope_is_checked_before_existence_and_body(method: str, path: str, scope: Scope) -> None:
+    """An unknown token is 401, and a missing scope is 403."""
     for acl in (False, True):
         view = MemoryNode()
         before = snapshot(view)
@@ -273,8 +269,7 @@ async def test_right_is_decided_before_existence_and_body(method: str, path: str
             assert answer.status not in (401, 403)
 
 
-async def test_write_does_not_imply_read() -> None:
-    """The right to write does not include the right to read, nor the other way round."""
+async def test_read_and_write_scopes_are_independent() -> None:
     write, read = _bearer(token_of(Scope.PEERS_WRITE)), _bearer(token_of(Scope.PEERS_READ))
     assert (await fetch(MemoryNode(), "GET", PEERS, write)).status == 403
     assert (await fetch(MemoryNode(), "DELETE", f"{PEERS}/{member_id(2)}", read)).status == 403

@@ -17,7 +17,7 @@ async def statuses(client, **filters):
     return {one["Name"]: one["Status"] for one in (await client.get("members-filtered", filters))["Members"]}
 
 
-async def test_members_have_serfs_shape_and_are_never_suspect(autojump_clock, node):
+async def test_members_match_serf_and_are_never_suspect(autojump_clock, node):
     node.set_status(2, Status.SUSPECT)
     async with connect(node) as client:
         assert (await client.get("members"))["Members"][1] == {

@@ -1,4 +1,4 @@
-"""The page at /ui/ and its files: what browsers may do with them, and how large they are."""
+"""The dashboard and its assets: security headers, caching and size."""
 
 import gzip
 import re
@@ -13,14 +13,14 @@ from tests.api.memory_node import (
 )
 
 PACKED_MAX = 120 * 1024
-"""All of the page, compressed."""
+"""The compressed size of the whole dashboard."""
 FETCHES: dict[str, Callable[..., Awaitable[HttpResponse]]] = {"http": fetch, "consul": fetch_consul}
 NAMESPACE = "http://www.w3.org/2000/svg"
 
 
 @pytest.mark.parametrize("listener", FETCHES)
-async def test_page_may_load_only_what_the_node_serves(listener: str) -> None:
-    """On both listeners the page is HTML that browsers ask for anew, let nobody frame, and load nothing else for."""
+async def test_dashboard_has_strict_security_headers(listener: str) -> None:
+    """On both listeners, browsers must revalidate it, and may not frame it or load from other origins."""
     answer = await FETCHES[listener](MemoryNode(), "GET", "/ui/")
     assert (answer.status, answer.headers["content-type"]) == (200, "text/html; charset=utf-8")
     policy = dict(part.strip().split(" ", 1) for part in answer.headers["content-security-policy"].split(";"))
@@ -30,8 +30,7 @@ async def test_page_may_load_only_what_the_node_serves(listener: str) -> None:
     assert answer.headers["cache-control"] == "no-cache"
 
 
-async def test_files_that_the_page_names_are_kept_by_browsers() -> None:
-    """Each file behind the page's links and imports is there, for good, and compressed for who accepts that."""
+async def test_linked_assets_are_immutable_and_compressed() -> None:
     page = (await fetch(MemoryNode(), "GET", "/ui/")).text
     paths = re.findall(r'(?:href|src)="(/ui/[^"]+)"', page)
     assert {path.rpartition(".")[2] for path in paths} == {"css", "js", "svg"}
@@ -49,13 +48,12 @@ async def test_files_that_the_page_names_are_kept_by_browsers() -> None:
 
 
 @pytest.mark.parametrize("path", ["/ui/main.js", "/ui/0000000000000000/main.js", "/ui/{}/no.js", "/ui/{}/index.html"])
-async def test_file_of_another_version_is_not_found(path: str) -> None:
-    """A file that is not of this version is 404."""
+async def test_asset_of_another_version_returns_404(path: str) -> None:
     assert (await fetch(MemoryNode(), "GET", path.format(load_bundle().version))).status == 404
 
 
-async def test_root_leads_browsers_to_the_page() -> None:
-    """Nomad's root leads to the page, and Consul's does for browsers; programs get the agent's name."""
+async def test_root_redirects_browsers_to_the_dashboard() -> None:
+    """On Consul's listener, other clients get the agent's name."""
     answer = await fetch(MemoryNode(), "GET", "/")
     assert (answer.status, answer.headers["location"]) == (302, "/ui/")
     answer = await fetch_consul(MemoryNode(), "GET", "/", headers={"Accept": "text/html,application/xhtml+xml"})
@@ -63,8 +61,8 @@ async def test_root_leads_browsers_to_the_page() -> None:
     assert (await fetch_consul(MemoryNode(), "GET", "/")).text == "Consul Agent"
 
 
-def test_files_are_small_and_ask_nobody_else() -> None:
-    """Together the files are below their bound; none has a foreign address, inline script or inline style."""
+def test_assets_are_small_and_self_contained() -> None:
+    """They fit the size budget, and have no external URLs, inline scripts or inline styles."""
     bundle = load_bundle()
     assert sum(len(file.packed) for file in bundle.files.values()) <= PACKED_MAX
     for name, file in bundle.files.items():

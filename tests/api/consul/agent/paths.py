@@ -12,4 +12,4 @@ PATHS = [
     ("a%2520b", "a%20b"),
     ("x+y", "x+y"),
 ]
-"""Ids as clients write them into a path, and as they are."""
+"""Pairs of an ID as encoded in a path, and its decoded form."""

@@ -1,4 +1,4 @@
-"""Consul's routes of the agent itself: self, members, join, force-leave, leave, metrics, reload."""
+"""Consul's agent routes: self, members, join, force-leave, leave, metrics, reload."""
 
 import json
 import re
@@ -34,7 +34,7 @@ MEMBER_KEYS = {
 
 
 @pytest.mark.usefixtures("direct_asgi")
-async def test_self_has_the_keys_of_every_age() -> None:
+async def test_self_has_the_keys_of_every_consul_version() -> None:
     """/v1/agent/self has the whole configuration of 0.7, the six keys of later versions, and what clients compare."""
     answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/self")
     assert set(answer.json) == {"Config", "Coord", "DebugConfig", "Member", "Meta", "Stats"}
@@ -49,8 +49,8 @@ async def test_self_has_the_keys_of_every_age() -> None:
     assert all(isinstance(value, str) for group in answer.json["Stats"].values() for value in group.values())
 
 
-async def test_self_names_the_version_that_is_spoken() -> None:
-    """/v1/agent/self names the version of Consul that is implemented, which programs depend on, beside Shoal's own."""
+async def test_self_reports_the_emulated_consul_version() -> None:
+    """Clients depend on the Consul version, so Shoal's own is reported separately."""
     found = (await fetch_consul(MemoryNode(), "GET", "/v1/agent/self")).json
     assert (found["Config"]["Version"], found["Config"]["Revision"]) == ("1.8.7", VERSION)
     assert found["Stats"]["build"] == {"prerelease": "", "revision": VERSION, "version": "1.8.7"}
@@ -60,8 +60,8 @@ async def test_self_names_the_version_that_is_spoken() -> None:
 
 
 @pytest.mark.parametrize("path", ["/v1/agent/members", "/v1/agent/members?wan=1"])
-async def test_member_tags_of_the_dialect_are_its_own(path: str) -> None:
-    """A user's tag with a name of Consul's agents does not replace theirs; it is in the node's metadata."""
+async def test_user_tags_do_not_override_consul_tags(path: str) -> None:
+    """The user's value appears in the node's metadata instead."""
     forged = dict.fromkeys((*RESERVED_TAGS, "sl_alpha", "ft_fs"), "forged")
     del forged["dc"]  # the node itself rejects it
     plain, tagged = MemoryNode(), MemoryNode(tags={**forged, "rack": "r1"})
@@ -75,8 +75,7 @@ async def test_member_tags_of_the_dialect_are_its_own(path: str) -> None:
     assert found == {**forged, "rack": "r1", "shoal-version": VERSION}
 
 
-async def test_self_member_is_on_the_list() -> None:
-    """/v1/agent/self shows the member as the list does, and the node's id as the catalog does."""
+async def test_self_agrees_with_the_member_list_and_the_catalog() -> None:
     view = MemoryNode()
     me = (await fetch_consul(view, "GET", "/v1/agent/self")).json
     assert me["Member"] in (await fetch_consul(view, "GET", "/v1/agent/members")).json
@@ -84,8 +83,7 @@ async def test_self_member_is_on_the_list() -> None:
     assert me["Config"]["NodeID"] == nodes[0]["ID"] == me["Member"]["Tags"]["id"]
 
 
-async def test_self_coordinate(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A coordinate has eight numbers; without one it is null."""
+async def test_self_coordinate_has_eight_dimensions_or_is_null(monkeypatch: pytest.MonkeyPatch) -> None:
     view = MemoryNode()
     monkeypatch.setattr(type(view.node.engine), "coordinate", place(0.5, height=0.25, adjustment=-0.125))
     coordinate = (await fetch_consul(view, "GET", "/v1/agent/self")).json["Coord"]
@@ -94,16 +92,14 @@ async def test_self_coordinate(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (await fetch_consul(view, "GET", "/v1/agent/self")).json["Coord"] is None
 
 
-async def test_self_has_no_secret() -> None:
-    """/v1/agent/self has no key named after a token or an encryption key, and no token's secret."""
+async def test_self_exposes_no_secrets() -> None:
     text = (await fetch_consul(MemoryNode(), "GET", "/v1/agent/self", headers=ADMIN)).text
     assert "Token" not in text
     assert "Encrypt" not in text
     assert ADMIN["Authorization"].split()[1] not in text
 
 
-async def test_members_shape_and_status() -> None:
-    """/v1/agent/members is a list whose status is a number, and members that have left are on it."""
+async def test_members_have_a_numeric_status_and_include_left_members() -> None:
     view = MemoryNode(5)
     view.set_status(2, Status.SUSPECT)
     view.set_status(3, Status.FAILED)
@@ -119,15 +115,13 @@ async def test_members_shape_and_status() -> None:
     assert "bootstrap" not in members[1]["Tags"]
 
 
-async def test_members_accused_before_this_node_met_them_are_failed() -> None:
-    """A suspect is alive to Consul's clients, unless this node has never found it alive."""
+async def test_suspect_is_alive_unless_it_was_never_seen_alive() -> None:
     view = MemoryNode(2)
     view.add_member(3, accused=True)
     assert [member["Status"] for member in (await fetch_consul(view, "GET", "/v1/agent/members")).json] == [1, 1, 4]
 
 
-async def test_members_leaving(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node that has announced its leave and still runs has the status leaving."""
+async def test_node_is_leaving_between_its_announcement_and_its_exit(monkeypatch: pytest.MonkeyPatch) -> None:
     view = MemoryNode()
     monkeypatch.setattr(MemoryNode, "is_leaving", True)
     assert (await fetch_consul(view, "GET", "/v1/agent/members")).json[0]["Status"] == 2
@@ -136,8 +130,8 @@ async def test_members_leaving(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("query", "name"), [("?wan=1", "n1.dc1"), ("?wan=false", "n1.dc1"), ("?wan", "n1"), ("?wan=", "n1"), ("", "n1")]
 )
-async def test_members_of_the_wide_area(query: str, name: str) -> None:
-    """With any value of `wan` the names end in the data centre; without a value it is the local area."""
+async def test_wan_members_have_a_datacenter_suffix(query: str, name: str) -> None:
+    """Any nonempty value of `wan` selects the WAN form."""
     assert (await fetch_consul(MemoryNode(), "GET", f"/v1/agent/members{query}")).json[0]["Name"] == name
 
 
@@ -148,7 +142,6 @@ async def test_members_segment() -> None:
 
 
 async def test_members_are_encoded_once_per_change() -> None:
-    """The same bytes are returned until the list changes."""
     view = MemoryNode()
     app, listings = make_consul_app(view), count_calls(view.members, "all")
     for _ in range(3):
@@ -160,7 +153,6 @@ async def test_members_are_encoded_once_per_change() -> None:
 
 
 async def test_members_filter() -> None:
-    """A filter selects members."""
     answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/members?filter=Name%20==%20%22n2%22%20and%20Status==1")
     assert [member["Name"] for member in answer.json] == ["n2"]
 
@@ -174,8 +166,7 @@ async def test_join(method: str) -> None:
     assert status_of(view, 4) is Status.ALIVE
 
 
-async def test_join_failure_has_the_reason() -> None:
-    """A join that fails is 500 with the reason."""
+async def test_failed_join_returns_500_with_the_reason() -> None:
     answer = await fetch_consul(MemoryNode(), "PUT", "/v1/agent/join/10.9.9.9")
     assert answer.status == 500
     assert answer.text.startswith("1 error occurred: * Failed to join 10.9.9.9: ")
@@ -219,8 +210,8 @@ async def test_force_leave_prunes_on_demand(query: str, is_pruned: bool) -> None
 @pytest.mark.parametrize(
     ("query", "third", "evicted"), [("?wan=1", "n3", 2), ("", "n3", 2), ("?wan=1", "n2.dc1", 2), ("", "n2.dc1", 3)]
 )
-async def test_force_leave_by_the_name_of_the_wide_area(query: str, third: str, evicted: int) -> None:
-    """force-leave takes a name with the data centre behind it; without `wan` a member of that very name comes first."""
+async def test_force_leave_accepts_a_wan_name(query: str, third: str, evicted: int) -> None:
+    """Without `wan`, an exact match takes precedence over name.datacenter."""
     view = MemoryNode()
     view.change_member(3, name=third)
     for number in (2, 3):
@@ -229,8 +220,7 @@ async def test_force_leave_by_the_name_of_the_wide_area(query: str, third: str, 
     assert [number for number in (2, 3) if status_of(view, number) is Status.LEFT] == [evicted]
 
 
-async def test_metrics() -> None:
-    """Metrics are JSON with five keys, or Prometheus' text."""
+async def test_metrics_in_json_and_prometheus_format() -> None:
     answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/metrics")
     assert set(answer.json) == {"Timestamp", "Gauges", "Points", "Counters", "Samples"}
     answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/metrics?format=prometheus")
@@ -238,8 +228,7 @@ async def test_metrics() -> None:
     assert 'shoal_members{status="alive"} 3.0' in answer.text
 
 
-async def test_reload() -> None:
-    """A reload reads the configuration again; one that is refused is answered 500 with the reason."""
+async def test_reload_succeeds_or_returns_500_with_the_reason() -> None:
     view = MemoryNode()
     view._reload = reload = AsyncMock(side_effect=[DEFAULT, InvalidRequest("log_level: 'loud' is not debug")])
     answer = await fetch_consul(view, "PUT", "/v1/agent/reload")
@@ -248,8 +237,8 @@ async def test_reload() -> None:
     assert (answer.status, answer.text) == (500, "log_level: 'loud' is not debug")
 
 
-async def test_token_update() -> None:
-    """Setting a token is 401 without access control lists; with them it is refused, as an agent needs none."""
+async def test_agent_token_update_is_rejected() -> None:
+    """It is 401 without ACLs, and unsupported with them because an agent needs no token."""
     answer = await fetch_consul(MemoryNode(), "PUT", "/v1/agent/token/default", {"Token": "x"})
     assert (answer.status, answer.text) == (401, "ACL support disabled")
     answer = await fetch_consul(MemoryNode(), "PUT", "/v1/agent/token/default", {"Token": "x"}, ADMIN, acl=True)
@@ -258,7 +247,7 @@ async def test_token_update() -> None:
 
 
 async def test_root_and_unknown_paths() -> None:
-    """The root names the dialect; an unknown path is 404 with a sentence and the index that clients read."""
+    """The root identifies the API. An unknown path is 404 with a message and the index header that clients read."""
     assert (await fetch_consul(MemoryNode(), "GET", "/")).text == "Consul Agent"
     for path in ("/v1/jobs", "/v1/catalog/nodes/", "/v1/agent", "/x"):
         answer = await fetch_consul(MemoryNode(), "GET", path)
@@ -270,18 +259,17 @@ async def test_root_and_unknown_paths() -> None:
     "path",
     [
         *("/v1/agent/join", "/v1/catalog/service", "/v1/agent/check/pass"),
-        *("/v1/agent/service/maintenance", "/v1/agent/service/deregister"),  # no ids of services
+        *("/v1/agent/service/maintenance", "/v1/agent/service/deregister"),  # no IDs of services
     ],
 )
-async def test_prefix_without_slash_is_redirected(path: str) -> None:
-    """A prefix without its slash is redirected (301) to the path with it, the query kept."""
+async def test_prefix_without_slash_is_redirected_with_its_query(path: str) -> None:
     answer = await fetch_consul(MemoryNode(), "PUT", f"{path}?wan=1&x=%20")
     assert (answer.status, answer.headers["location"]) == (301, f"{path}/?wan=1&x=%20")
     assert ("this is Nomad's API" in answer.text) is (path == "/v1/agent/join")
 
 
-async def test_methods() -> None:
-    """A wrong method is refused with the allowed ones; OPTIONS lists them; only the root answers HEAD."""
+async def test_wrong_method_is_rejected_with_the_allowed_methods() -> None:
+    """OPTIONS lists them too, and only the root accepts HEAD."""
     answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/service/register")
     assert (answer.status, answer.text, answer.headers["allow"]) == (405, "method GET not allowed", "OPTIONS,PUT")
     answer = await fetch_consul(MemoryNode(), "OPTIONS", "/v1/agent/join/x")
@@ -292,8 +280,7 @@ async def test_methods() -> None:
 
 @pytest.mark.parametrize("query", ["?pretty", "?pretty=1", "?pretty=0"])
 @pytest.mark.parametrize("path", ["self", "members", "services", "checks", "metrics"])
-async def test_pretty(path: str, query: str) -> None:
-    """`pretty` indents with any value, and without one; a newline ends the answer."""
+async def test_pretty_indents_with_or_without_a_value(path: str, query: str) -> None:
     view = MemoryNode()
     plain = await fetch_consul(view, "GET", f"/v1/agent/{path}")
     pretty = await fetch_consul(view, "GET", f"/v1/agent/{path}{query}")
@@ -303,29 +290,27 @@ async def test_pretty(path: str, query: str) -> None:
         assert json.loads(pretty.body) == plain.json
 
 
-async def test_native_routes_are_served_here_too() -> None:
-    """The native routes answer on this listener too, with their own refusals."""
+async def test_native_routes_are_served_with_their_own_errors() -> None:
     assert (await fetch_consul(MemoryNode(), "GET", "/v1/cluster/members")).json["members"]
     answer = await fetch_consul(MemoryNode(), "POST", "/v1/cluster/members")
     assert (answer.status, answer.json["code"]) == (405, "INVALID_METHOD")
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS", "PUT", "POST", "DELETE"])
-async def test_root_answers_every_method(method: str) -> None:
-    """The root answers every method, as in Consul: load balancers send HEAD."""
+async def test_root_accepts_every_method(method: str) -> None:
+    """Consul does too, and load balancers send HEAD."""
     answer = await fetch_consul(MemoryNode(), method, "/")
     assert (answer.status, answer.headers["content-type"]) == (200, "text/plain; charset=utf-8")
-    assert answer.text == "Consul Agent"  # the server omits the body of the answer to a HEAD
+    assert answer.text == "Consul Agent"  # the server omits the body of the response to a HEAD
 
 
-async def test_self_lets_consul_debug_begin() -> None:
-    """/v1/agent/self has the key about profiles that `consul debug` needs."""
+async def test_self_has_the_profiling_key_that_consul_debug_needs() -> None:
     answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/self")
     assert answer.json["DebugConfig"]["EnableDebug"] is False
 
 
 @pytest.mark.usefixtures("direct_asgi")
-async def test_self_has_the_addresses_of_its_ports() -> None:
+async def test_self_reports_its_listen_addresses() -> None:
     """DebugConfig has the addresses of gossip and HTTP, which Go programs read."""
     view = MemoryNode()
     config = view.config
@@ -338,8 +323,7 @@ async def test_self_has_the_addresses_of_its_ports() -> None:
 
 
 @pytest.mark.usefixtures("direct_asgi")
-async def test_self_shows_tls(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With a certificate the port is one of HTTPS, and there is none of HTTP."""
+async def test_self_reports_only_an_https_port_under_tls(monkeypatch: pytest.MonkeyPatch) -> None:
     view = MemoryNode()
     view.node.config = replace(view.node.config, http_tls_cert=Path("a.pem"), http_tls_key=Path("a.key"))
     answer = (await fetch_consul(view, "GET", "/v1/agent/self")).json
@@ -350,15 +334,14 @@ async def test_self_shows_tls(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("name", ["alloc_bytes", "sys_bytes", "num_goroutines"])
-async def test_metrics_have_gauges_of_the_runtime(name: str) -> None:
-    """The metrics include gauges of Go's runtime, which dashboards look for by name."""
+async def test_metrics_include_go_runtime_gauges(name: str) -> None:
+    """Dashboards look for them by name."""
     gauges = (await fetch_consul(MemoryNode(), "GET", "/v1/agent/metrics")).json["Gauges"]
     (value,) = [gauge["Value"] for gauge in gauges if gauge["Name"] == f"consul.runtime.{name}"]
     assert value > 0
 
 
-async def test_head_is_a_wrong_method_and_options_names_the_right_ones() -> None:
-    """On each of Consul's routes HEAD is 405 and OPTIONS is 200; both list the allowed methods."""
+async def test_head_is_405_and_options_lists_the_allowed_methods() -> None:
     app = make_consul_app(MemoryNode())
     methods = defaultdict[str, set[str]](set)
     for rule in app.url_map.iter_rules():

@@ -44,8 +44,8 @@ def _result(view: MemoryNode) -> tuple[CheckStatus, str]:
     return check.status, check.output
 
 
-async def test_register_example_of_the_page() -> None:
-    """The example of Consul's page is accepted: of its kinds of check the TTL counts."""
+async def test_register_accepts_the_example_from_the_consul_docs() -> None:
+    """It specifies several kinds of check, and the TTL wins."""
     view = MemoryNode()
     answer = await fetch_consul(view, "PUT", REGISTER, PAGE_BODY)
     assert (answer.status, answer.body) == (200, b"")
@@ -55,7 +55,7 @@ async def test_register_example_of_the_page() -> None:
 
 
 async def test_register_then_list() -> None:
-    """A check's id defaults to its name, its status to critical, and the list has the keys of every version."""
+    """A check's ID defaults to its name, its status to critical, and the list has the keys of every version."""
     view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"name": "mem", "ttl": "10s", "notes": "n"})
     assert (await fetch_consul(view, "GET", "/v1/agent/checks")).json == {
@@ -152,8 +152,8 @@ async def test_register_kinds(kind: dict[str, object], wanted: CheckDefinition) 
         ),
     ],
 )
-async def test_register_refused(body: object, sentence: str) -> None:
-    """A malformed check is 400 with Consul's sentence, in Consul's order, and nothing is registered."""
+async def test_malformed_check_is_rejected(body: object, sentence: str) -> None:
+    """Validation uses Consul's messages and order, and nothing is registered."""
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch_consul(view, "PUT", REGISTER, body)
@@ -162,8 +162,7 @@ async def test_register_refused(body: object, sentence: str) -> None:
 
 
 @pytest.mark.parametrize("key", ["ServiceID", "serviceid", "service_id"])
-async def test_register_for_a_service(key: str) -> None:
-    """A check can belong to a service, which must be registered."""
+async def test_service_check_requires_a_registered_service(key: str) -> None:
     view = MemoryNode()
     body = {"Name": "c", "TTL": "1s", key: "web"}
     answer = await fetch_consul(view, "PUT", REGISTER, body)
@@ -177,8 +176,7 @@ async def test_register_for_a_service(key: str) -> None:
 @pytest.mark.parametrize("method", ["GET", "PUT"])
 @pytest.mark.parametrize(("word", "status"), [("pass", "passing"), ("warn", "warning"), ("fail", "critical")])
 @pytest.mark.parametrize(("query", "output"), [("?note=all+is%20well", "all is well"), ("", ""), ("?note=", "")])
-async def test_ttl_by_note(method: str, word: str, status: str, query: str, output: str) -> None:
-    """The note of pass, warn and fail becomes the output; without one the output is empty."""
+async def test_ttl_note_becomes_the_output(method: str, word: str, status: str, query: str, output: str) -> None:
     view = MemoryNode()
     await _with_ttl(view, "a/c")
     answer = await fetch_consul(view, method, f"/v1/agent/check/{word}/a%2Fc{query}")
@@ -188,8 +186,7 @@ async def test_ttl_by_note(method: str, word: str, status: str, query: str, outp
 
 
 @pytest.mark.parametrize("id", ["nobody", "http", ""])
-async def test_ttl_of_another_kind(id: str) -> None:
-    """An update of an unknown check, or of one without a TTL, is 500 with its id."""
+async def test_updating_an_unknown_or_non_ttl_check_returns_500(id: str) -> None:
     view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "http", "HTTP": "u", "Interval": "1s"})
     for target in (f"pass/{id}", f"update/{id}"):
@@ -210,8 +207,7 @@ async def test_update_reads_the_body() -> None:
 @pytest.mark.parametrize(
     ("sent", "shown"), [("Passing", "Passing"), ("", ""), ("unknown", "unknown"), ("a\nb", r"a\nb")]
 )
-async def test_update_status_is_exact(sent: str, shown: str) -> None:
-    """Only exactly passing, warning and critical are statuses."""
+async def test_update_accepts_only_exact_statuses(sent: str, shown: str) -> None:
     view = MemoryNode()
     await _with_ttl(view)
     answer = await fetch_consul(view, "PUT", "/v1/agent/check/update/c", {"Status": sent})
@@ -237,8 +233,8 @@ async def test_update_status_is_exact(sent: str, shown: str) -> None:
     ],
     ids=lambda value: ascii(value[:60]),
 )
-async def test_update_output_may_have_any_bytes(body: bytes, output: str) -> None:
-    """An output that is not Unicode has U+FFFD for each bad byte, as in Consul 1.8.7; the node clips a long one."""
+async def test_update_output_accepts_arbitrary_bytes(body: bytes, output: str) -> None:
+    """Each invalid byte becomes U+FFFD, as in Consul 1.8.7. Long output is truncated."""
     view = MemoryNode()
     await _with_ttl(view)
     assert (await fetch_consul(view, "PUT", "/v1/agent/check/update/c", body)).status == 200
@@ -265,8 +261,8 @@ async def test_update_output_may_have_any_bytes(body: bytes, output: str) -> Non
     ids=lambda value: ascii(value[:40]),
 )
 @pytest.mark.parametrize(("verb", "status"), [("pass", "passing"), ("warn", "warning"), ("fail", "critical")])
-async def test_note_may_have_any_bytes(query: str, output: str, verb: str, status: str) -> None:
-    """A note with any bytes is accepted, as by Consul 1.8.7."""
+async def test_note_accepts_arbitrary_bytes(query: str, output: str, verb: str, status: str) -> None:
+    """This matches Consul 1.8.7."""
     view = MemoryNode()
     await _with_ttl(view)
     assert (await fetch_consul(view, "PUT", f"/v1/agent/check/{verb}/c?{query}")).status == 200
@@ -274,8 +270,8 @@ async def test_note_may_have_any_bytes(query: str, output: str, verb: str, statu
 
 
 @pytest.mark.parametrize("query", ["note=a%zzb", "note=%", "note=%2", "x=%zz&note=ok", "%zz=x&note=ok"])
-async def test_query_with_a_malformed_escape_is_refused(query: str) -> None:
-    """Every route of Consul's refuses a malformed escape in the query before anything else, as Consul 1.8.7 does."""
+async def test_malformed_query_escape_is_rejected_first(query: str) -> None:
+    """This matches Consul 1.8.7 on every route."""
     view = MemoryNode()
     await _with_ttl(view)
     before = snapshot(view)
@@ -294,8 +290,8 @@ async def test_query_with_a_malformed_escape_is_refused(query: str) -> None:
 
 @pytest.mark.parametrize("raw", [b"\xe9", b"\\ud800"], ids=ascii)
 @pytest.mark.parametrize("key", ["Name", "ID", "ServiceID"])
-async def test_names_and_ids_are_strict(key: str, raw: bytes) -> None:
-    """A name or id that is not Unicode is refused with its key: two of them would become one."""
+async def test_names_and_ids_must_be_valid_unicode(key: str, raw: bytes) -> None:
+    """Replacing invalid bytes could make two of them collide."""
     view = MemoryNode()
     before = snapshot(view)
     fields = {"Name": b"n", "TTL": b"1s"} | {key: raw}
@@ -307,7 +303,7 @@ async def test_names_and_ids_are_strict(key: str, raw: bytes) -> None:
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])
 async def test_deregister(method: str) -> None:
-    """A check is removed and its service stays; an unknown id is 200, a missing one 500."""
+    """A check is removed and its service stays; an unknown ID is 200, a missing one 500."""
     view = MemoryNode()
     body = {"Name": "web", "Check": {"TTL": "1s"}}
     await fetch_consul(view, "PUT", "/v1/agent/service/register", body)
@@ -320,7 +316,6 @@ async def test_deregister(method: str) -> None:
 
 
 async def test_list_filter() -> None:
-    """A filter selects checks."""
     view = MemoryNode()
     for name, status in (("a", "passing"), ("b", "warning")):
         await fetch_consul(view, "PUT", REGISTER, {"Name": name, "TTL": "1s", "Status": status})

@@ -1,4 +1,4 @@
-"""Durations in a registration, with the refusals of Go and so of Consul."""
+"""Durations in a registration, with the errors of Go's parser, as in Consul."""
 
 import pytest
 
@@ -25,8 +25,7 @@ from tests.api.memory_node import MemoryNode
     ],
 )
 @pytest.mark.parametrize("field", ["TTL", "Interval", "Timeout"])
-async def test_malformed_duration_is_refused(field: str, text: str, words: str) -> None:
-    """A malformed duration in any field is refused, and nothing is registered."""
+async def test_malformed_duration_is_rejected(field: str, text: str, words: str) -> None:
     view = MemoryNode()
     body = {"Name": "c", "TTL": "1s", field: text}
     answer = await fetch_consul(view, "PUT", "/v1/agent/check/register", body)
@@ -34,7 +33,6 @@ async def test_malformed_duration_is_refused(field: str, text: str, words: str) 
     assert not view.catalog.local_checks()
 
 
-def test_duration() -> None:
-    """Valid durations are read as everywhere else."""
+def test_valid_duration_is_accepted() -> None:
     assert read_duration("1h30m") == 5_400 * 10**9
     assert read_duration("1.h") == 3_600 * 10**9

@@ -38,7 +38,6 @@ CPUINFO = (
 
 
 async def test_host_has_every_key() -> None:
-    """All keys are there on every system, without an error."""
     answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/host")
     assert answer.status == 200
     assert set(answer.json) == {"Memory", "CPU", "Host", "Disk", "CollectionTime", "Errors"}
@@ -50,14 +49,13 @@ async def test_host_has_every_key() -> None:
     assert answer.json["Host"]["hostname"] == os.uname().nodename
 
 
-async def test_host_requires_the_right() -> None:
-    """Under access control /v1/agent/host requires agent:read."""
+async def test_host_requires_agent_read() -> None:
     answer = await fetch_consul(MemoryNode(), "GET", "/v1/agent/host", acl=True)
     assert (answer.status, answer.text) == (403, "Permission denied")
 
 
-def test_host_reads_figures(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Memory is in bytes, reclaimable memory counts as cached, and only blocks of a processor count as one."""
+def test_host_parses_memory_and_cpu_info(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Memory is in bytes, reclaimable memory counts as cached, and only processor blocks count as CPUs."""
     files = {"/proc/meminfo": MEMINFO.decode(), "/proc/cpuinfo": CPUINFO.decode()}
     monkeypatch.setattr(host, "_read", lambda path: files.get(path, ""))
     found = read_host()
@@ -68,8 +66,7 @@ def test_host_reads_figures(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (cpu["modelName"], cpu["mhz"], cpu["cacheSize"], cpu["flags"]) == ("One: CPU", 2.5, 16, ["a", "b"])
 
 
-def test_host_of_a_system_without_these_files(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a system without /proc the keys are the same, with zeros and empty texts."""
+def test_host_without_proc_reports_empty_values(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(host, "_read", lambda path: "")
 
     def missing(path: str) -> None:
@@ -84,7 +81,7 @@ def test_host_of_a_system_without_these_files(monkeypatch: pytest.MonkeyPatch) -
     assert (found["Host"]["uptime"], found["Host"]["bootTime"]) == (0, 0)
 
 
-def test_host_reads_a_bounded_part(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_host_file_reads_are_bounded(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """An endless file is read up to the limit, and one that cannot be read is empty."""
     monkeypatch.setattr(host, "READ_SIZE_MAX", 4)
     (tmp_path / "long").write_bytes(b"abcdefgh")

@@ -1,4 +1,4 @@
-"""The health of the agent's own services, by id and by name: status codes, words and JSON of Consul 1.8.7."""
+"""The health of the agent's own services, by ID and by name: status codes, words and JSON of Consul 1.8.7."""
 
 from typing import Any
 
@@ -16,7 +16,7 @@ UNKNOWN = {"AggregatedStatus": "critical", "Service": None, "Checks": None}
 
 
 async def _view(**statuses: str) -> MemoryNode:
-    """Return a node with the services `web` of these ids, each with a TTL check of that status."""
+    """Return a node with the services `web` of these IDs, each with a TTL check of that status."""
     view = MemoryNode()
     for id, status in statuses.items():
         check = {"TTL": "10m", "Status": status}
@@ -25,8 +25,8 @@ async def _view(**statuses: str) -> MemoryNode:
 
 
 @pytest.mark.parametrize(("status", "code"), [("passing", 200), ("warning", 429), ("critical", 503)])
-async def test_service_by_id_answers_by_its_status(status: str, code: int) -> None:
-    """The worst status of a service's checks is the code, the reason header and the word in the body."""
+async def test_service_by_id_reports_its_worst_check(status: str, code: int) -> None:
+    """The status appears in the HTTP code, the reason header and the body."""
     view = await _view(w1=status)
     answer = await fetch_consul(view, "GET", f"{BY_ID}/w1")
     assert (answer.status, answer.headers["x-consul-reason"]) == (code, status)
@@ -42,8 +42,7 @@ async def test_service_by_id_answers_by_its_status(status: str, code: int) -> No
 @pytest.mark.parametrize(
     "how", [{"query": "?format=text"}, {"accept": "text/plain"}, {"accept": "text/plain;q=1, */*"}]
 )
-async def test_service_health_as_text(path: str, how: dict[str, str]) -> None:
-    """The answer is the word alone where the query or the Accept header asks for text."""
+async def test_query_or_accept_header_selects_plain_text(path: str, how: dict[str, str]) -> None:
     view = await _view(w1="warning")
     headers = {"Accept": how["accept"]} if "accept" in how else {}
     answer = await fetch_consul(view, "GET", path + how.get("query", ""), headers=headers)
@@ -51,8 +50,7 @@ async def test_service_health_as_text(path: str, how: dict[str, str]) -> None:
 
 
 @pytest.mark.parametrize("query", ["?format=json", "?format=", "?format=TEXT", "?format", ""])
-async def test_service_health_is_json_otherwise(query: str) -> None:
-    """Any other format is JSON."""
+async def test_service_health_defaults_to_json(query: str) -> None:
     answer = await fetch_consul(await _view(w1="passing"), "GET", f"{BY_ID}/w1{query}")
     assert answer.headers["content-type"] == "application/json"
     assert answer.json["AggregatedStatus"] == "passing"
@@ -69,8 +67,8 @@ async def test_service_health_is_json_otherwise(query: str) -> None:
         (f"{BY_NAME}/consul", "ServiceName consul Not Found", []),
     ],
 )
-async def test_service_unknown_is_critical(path: str, reason: str, shape: Any) -> None:
-    """An unknown service is 404 with the status critical; ids and names are compared exactly."""
+async def test_unknown_service_is_critical(path: str, reason: str, shape: Any) -> None:
+    """An unknown service is 404 with the status critical; IDs and names are compared exactly."""
     answer = await fetch_consul(await _view(w1="passing"), "GET", path)
     assert (answer.status, answer.json, answer.headers["x-consul-reason"]) == (404, shape, reason)
     text = await fetch_consul(await _view(w1="passing"), "GET", f"{path}?format=text")
@@ -82,8 +80,8 @@ async def test_service_unknown_is_critical(path: str, reason: str, shape: Any) -
     ("path", "sentence"),
     [(f"{BY_ID}/", "Bad request: Missing serviceID"), (f"{BY_NAME}/", "Bad request: Missing service Name")],
 )
-async def test_service_missing(path: str, sentence: str) -> None:
-    """A request without an id or a name is 500, as in Consul."""
+async def test_missing_service_id_or_name_returns_500(path: str, sentence: str) -> None:
+    """This matches Consul."""
     answer = await fetch_consul(MemoryNode(), "GET", path)
     assert (answer.status, answer.text) == (500, sentence)
 
@@ -96,8 +94,7 @@ async def test_service_missing(path: str, sentence: str) -> None:
         ({"w1": "critical", "w2": "warning", "w3": "passing"}, 503, "critical"),
     ],
 )
-async def test_services_by_name_answer_by_the_worst(statuses: dict[str, str], code: int, word: str) -> None:
-    """By name all instances are listed, each with its status; the worst is the answer's."""
+async def test_services_by_name_report_the_worst_instance(statuses: dict[str, str], code: int, word: str) -> None:
     answer = await fetch_consul(await _view(**statuses), "GET", f"{BY_NAME}/web")
     assert (answer.status, answer.headers["x-consul-reason"]) == (code, word)
     assert {one["Service"]["ID"]: one["AggregatedStatus"] for one in answer.json} == statuses
@@ -113,7 +110,7 @@ async def test_service_under_maintenance(target: str) -> None:
 
 
 async def test_node_check_counts_for_every_service() -> None:
-    """A check of the node counts for every service, also for one without checks; another service's check does not."""
+    """A check of the node counts forevery service, also for one without checks; another service's check does not."""
     view = await _view(w1="passing", w2="critical")
     await fetch_consul(view, "PUT", "/v1/agent/service/register", {"Name": "bare"})
     answer = await fetch_consul(view, "GET", f"{BY_ID}/bare")
@@ -126,14 +123,13 @@ async def test_node_check_counts_for_every_service() -> None:
 
 
 @pytest.mark.parametrize("path", [f"{BY_ID}/w1", f"{BY_NAME}/web", f"{BY_ID}/none"])
-async def test_service_health_requires_the_right(path: str) -> None:
-    """Under access control the right service:read is checked before the service's existence."""
+async def test_service_health_checks_the_scope_before_existence(path: str) -> None:
     answer = await fetch_consul(await _view(w1="passing"), "GET", path, acl=True)
     assert (answer.status, answer.text) == (403, "Permission denied")
 
 
-async def test_service_id_with_slash_and_strange_letters() -> None:
-    """An id may contain a slash, and no character of it can end the header that quotes it."""
+async def test_service_id_with_special_characters() -> None:
+    """An ID may contain a slash, and no character of it can end the header that quotes it."""
     view = await _view(**{"a/b": "passing"})
     assert (await fetch_consul(view, "GET", f"{BY_ID}/a/b")).status == 200
     assert (await fetch_consul(view, "GET", f"{BY_ID}/a%2Fb")).status == 200
@@ -141,8 +137,7 @@ async def test_service_id_with_slash_and_strange_letters() -> None:
     assert (answer.status, answer.headers["x-consul-reason"]) == (404, r"ServiceId x\ny? not found")
 
 
-async def test_prefix_of_service_health_leads_to_the_route() -> None:
-    """A path without the last slash is redirected to the route."""
+async def test_service_health_prefix_is_redirected() -> None:
     answer = await fetch_consul(MemoryNode(), "GET", BY_ID)
     assert (answer.status, answer.headers["location"]) == (301, f"{BY_ID}/")
 
@@ -184,8 +179,7 @@ async def test_service_address_is_tagged_by_its_family(address: str, names: set[
     assert entry["Service"].get("TaggedAddresses", {}) == wanted
 
 
-async def test_service_tagged_address_given_goes_before_the_one_made() -> None:
-    """A registered address under such a name is not replaced."""
+async def test_explicit_tagged_address_overrides_the_generated_one() -> None:
     view = MemoryNode()
     given = {"lan_ipv4": {"Address": "192.0.2.7", "Port": 7}, "virtual": {"Address": "192.0.2.8", "Port": 8}}
     service = {"Name": "web", "Address": "10.0.0.1", "Port": 80, "TaggedAddresses": given}

@@ -17,8 +17,7 @@ async def _with_service() -> MemoryNode:
 
 
 @pytest.mark.parametrize("word", ["1", "t", "T", "TRUE", "true", "True"])
-async def test_maintenance_begins(word: str) -> None:
-    """Maintenance begins with every spelling of true in Go and Python; the reason is text."""
+async def test_maintenance_is_enabled_by_every_spelling_of_true(word: str) -> None:
     view = await _with_service()
     assert (await fetch_consul(view, "PUT", f"{NODE}?enable={word}&reason=a%20b")).status == 200
     answer = await fetch_consul(view, "PUT", f"{SERVICE}/w%2F1?enable={word}")
@@ -29,8 +28,7 @@ async def test_maintenance_begins(word: str) -> None:
 
 
 @pytest.mark.parametrize("word", ["0", "f", "F", "FALSE", "false", "False"])
-async def test_maintenance_ends(word: str) -> None:
-    """Maintenance ends with every spelling of false."""
+async def test_maintenance_is_disabled_by_every_spelling_of_false(word: str) -> None:
     view = await _with_service()
     for target in (NODE, f"{SERVICE}/w%2F1"):
         assert (await fetch_consul(view, "PUT", f"{target}?enable=true")).status == 200
@@ -52,8 +50,7 @@ async def test_maintenance_ends(word: str) -> None:
         (f"{SERVICE}/w?enable=tRue", 400, 'Invalid value for enable: "tRue"'),
     ],
 )
-async def test_maintenance_arguments_come_before_the_right(target: str, status: int, text: str, acl: bool) -> None:
-    """Malformed arguments are refused before the right is checked."""
+async def test_maintenance_checks_arguments_before_the_scope(target: str, status: int, text: str, acl: bool) -> None:
     view = await _with_service()
     before = snapshot(view)
     answer = await fetch_consul(view, "PUT", target, acl=acl)
@@ -62,16 +59,15 @@ async def test_maintenance_arguments_come_before_the_right(target: str, status: 
 
 
 @pytest.mark.parametrize("word", ["true", "false"])
-async def test_maintenance_right_is_checked_before_existence(word: str) -> None:
-    """The right is checked before the service's existence; an unknown service is 404, also to end a maintenance."""
+async def test_maintenance_checks_the_scope_before_existence(word: str) -> None:
+    """An unknown service is 404, even when disabling maintenance."""
     answer = await fetch_consul(MemoryNode(), "PUT", f"{SERVICE}/x?enable={word}", acl=True)
     assert (answer.status, answer.text) == (403, "Permission denied: Missing service:write")
     answer = await fetch_consul(MemoryNode(), "PUT", f"{SERVICE}/x?enable={word}")
     assert (answer.status, answer.text) == (404, 'No service registered with ID "x"')
 
 
-async def test_maintenance_allows_put_alone() -> None:
-    """GET is 405 before anything else."""
+async def test_maintenance_allows_only_put() -> None:
     for target in (NODE, f"{SERVICE}/", f"{SERVICE}/x?enable=true"):
         answer = await fetch_consul(MemoryNode(), "GET", target)
         assert (answer.status, answer.headers["allow"]) == (405, "OPTIONS,PUT")

@@ -1,4 +1,4 @@
-"""The stream of the log: its lines, its limits, its end."""
+"""The log stream: line format, limits and termination."""
 
 import json
 import logging
@@ -24,8 +24,7 @@ _log = logging.getLogger("shoal.test")
 
 
 @pytest.mark.parametrize("level", ["x", "8", "information", "warning", "off"])
-async def test_monitor_level_unknown(level: str) -> None:
-    """A level that Consul does not have is 400."""
+async def test_unknown_monitor_level_returns_400(level: str) -> None:
     answer = await fetch_consul(MemoryNode(), "GET", f"/v1/agent/monitor?loglevel={level}")
     assert (answer.status, answer.text) == (400, f"Bad request: Unknown log level: {level}")
 
@@ -66,8 +65,7 @@ async def test_monitor_ends_when_its_token_is_revoked() -> None:
             assert b"secret" not in await client.read_until(b"0\r\n\r\n")
 
 
-async def test_monitor_bounds_its_streams() -> None:
-    """Beyond the limit of streams a further one is 429, until one ends."""
+async def test_monitor_streams_over_the_limit_get_429() -> None:
     with trio.fail_after(10):
         async with serving(make_consul_app(MemoryNode())) as address:
             clients = [await _open(address) for _ in range(LOG_STREAMS_MAX)]
@@ -78,8 +76,7 @@ async def test_monitor_bounds_its_streams() -> None:
                 await trio.testing.wait_all_tasks_blocked()
 
 
-async def test_monitor_counts_what_is_lost() -> None:
-    """A client that reads too slowly gets the number of lost lines."""
+async def test_monitor_reports_dropped_lines_to_a_slow_client() -> None:
     lines = LogFollower(logging.INFO)
     for number in range(LINES_MAX + 3):
         lines.emit(logging.LogRecord("shoal", logging.INFO, "", 0, "line %d", (number,), None))
@@ -113,7 +110,7 @@ async def test_monitor_shows_the_fields_of_an_event_as_json(query: str) -> None:
 
 
 async def test_monitor_shows_the_fields_of_an_event_as_text() -> None:
-    """As text the event's name is followed by name, id, address and incarnation."""
+    """As text the event's name is followed by name, ID, address and incarnation."""
     with trio.fail_after(10):
         async with serving(make_consul_app(MemoryNode())) as address:
             client = await _open(address)
@@ -132,8 +129,7 @@ def _record(level: int, message: str, fields: dict[str, Any]) -> logging.LogReco
     return record
 
 
-def test_fields_are_those_of_the_log() -> None:
-    """The node's own log keeps an event's fields under the same attribute."""
+def test_monitor_and_node_log_share_the_fields_attribute() -> None:
     assert FIELDS == log.FIELDS
 
 
@@ -147,16 +143,15 @@ def test_fields_are_those_of_the_log() -> None:
         (logging.CRITICAL, "[ERROR] shoal", "error"),
     ],
 )
-def test_line_has_the_level(level: int, mark: str, word: str) -> None:
-    """Levels are written as Consul writes them."""
+def test_line_uses_consul_level_names(level: int, mark: str, word: str) -> None:
     record = _record(level, "x", {})
     assert mark in TextLine().format(record)
     assert json.loads(JsonLine().format(record))["@level"] == word
 
 
 @given(st.text(), st.dictionaries(st.text(min_size=1), st.text() | st.integers() | st.floats() | st.none()))
-def test_line_is_one_line_whatever_is_logged(message: str, fields: dict[str, Any]) -> None:
-    """A record is one line whatever message and values contain, and JSON can be parsed strictly."""
+def test_record_is_always_one_line(message: str, fields: dict[str, Any]) -> None:
+    """The JSON form must also survive a strict parser."""
     record = _record(logging.INFO, message, {f"f{number}": value for number, value in enumerate(fields.values())})
     assert TextLine().format(record).isprintable()
     line = JsonLine().format(record)
@@ -170,8 +165,7 @@ def test_line_quotes_ambiguous_values() -> None:
     assert TextLine().format(record).endswith(r': e: a="x b=y" c=l\nm d="" e="q\"" f=plain')
 
 
-def test_line_of_a_failure_has_the_error() -> None:
-    """The line of an exception has its type and its message."""
+def test_exception_line_has_the_type_and_message() -> None:
     try:
         raise OSError("disk is full")
     except OSError:

@@ -30,8 +30,8 @@ PAGE_BODY = {
 }
 
 
-async def test_register_example_of_the_page() -> None:
-    """The example of Consul's page is accepted: of its kinds of check the TTL counts."""
+async def test_register_accepts_the_example_from_the_consul_docs() -> None:
+    """It specifies several kinds of check, and the TTL wins."""
     view = MemoryNode()
     answer = await fetch_consul(view, "PUT", REGISTER, PAGE_BODY)
     assert (answer.status, answer.body) == (200, b"")
@@ -42,7 +42,7 @@ async def test_register_example_of_the_page() -> None:
 
 
 async def test_register_then_list() -> None:
-    """A registered service is listed at once, with empty values instead of null."""
+    """A registered service is listed immediately, with empty values instead of null."""
     view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "web"})
     assert (await fetch_consul(view, "GET", "/v1/agent/services")).json == {
@@ -117,14 +117,13 @@ async def test_register_spellings(body: dict[str, object]) -> None:
 
 @pytest.mark.parametrize("content_type", [None, "application/json", "application/x-www-form-urlencoded", "text/plain"])
 async def test_register_ignores_the_content_type(content_type: str | None) -> None:
-    """The body is read as JSON whatever its Content-Type."""
     view = MemoryNode()
     headers = {"Content-Type": content_type} if content_type else {}
     assert (await fetch_consul(view, "PUT", REGISTER, {"Name": "web"}, headers)).status == 200
     assert "web" in view.services.services()
 
 
-async def test_register_with_everything() -> None:
+async def test_register_with_all_fields() -> None:
     """Meta keeps its keys as they are, weights and tags are read, and `Check` comes before `Checks`, as in Consul."""
     view = MemoryNode()
     body = {
@@ -204,8 +203,7 @@ async def test_register_with_everything() -> None:
         (b'{"Name":' + b"[" * 100_000, "Request decode failed: the body is nested too deeply"),
     ],
 )
-async def test_register_refused(body: object, sentence: str) -> None:
-    """A malformed service is 400 with Consul's sentence, and nothing is registered."""
+async def test_malformed_service_is_rejected_with_the_consul_message(body: object, sentence: str) -> None:
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch_consul(view, "PUT", REGISTER, body)
@@ -220,8 +218,8 @@ async def test_register_ignores_an_empty_check() -> None:
     assert view.catalog.local_checks() == {}
 
 
-async def test_register_refused_by_the_node() -> None:
-    """Scripts that are not enabled are 400, a disk that refuses the write is 500."""
+async def test_register_reports_node_errors() -> None:
+    """A script check is 400 while scripts are disabled, and a failed disk write is 500."""
     view = MemoryNode()
     body = {"Name": "w", "Check": {"Args": ["true"], "Interval": "1s"}}
     answer = await fetch_consul(view, "PUT", REGISTER, body)
@@ -232,8 +230,7 @@ async def test_register_refused_by_the_node() -> None:
 
 
 @pytest.mark.parametrize("acl", [False, True], ids=["open", "acl"])
-async def test_register_keeps_the_id_of_its_token(acl: bool) -> None:
-    """The id of the token that authorized a registration is stored, and neither it nor a secret is ever shown."""
+async def test_register_stores_the_token_id_without_exposing_it(acl: bool) -> None:
     view = MemoryNode()
     secret = "secret-of-mine"
     for path, body in (
@@ -255,8 +252,7 @@ async def test_register_keeps_the_id_of_its_token(acl: bool) -> None:
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])
 @pytest.mark.parametrize(("sent", "id"), PATHS)
-async def test_deregister_decodes_once(method: str, sent: str, id: str) -> None:
-    """What follows the prefix is the id, decoded once, whatever characters it has."""
+async def test_deregister_decodes_the_id_once(method: str, sent: str, id: str) -> None:
     view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, {"Name": "w", "ID": id, "Check": {"TTL": "1s"}})
     answer = await fetch_consul(view, method, f"/v1/agent/service/deregister/{sent}")
@@ -265,8 +261,8 @@ async def test_deregister_decodes_once(method: str, sent: str, id: str) -> None:
     assert view.catalog.local_checks() == {}
 
 
-async def test_deregister_unknown_and_impossible() -> None:
-    """An unknown service is 200, a missing id 500, and the node's own service cannot be removed."""
+async def test_deregister_unknown_missing_and_builtin_service() -> None:
+    """An unknown service is 200, a missing ID 500, and the node's own service cannot be removed."""
     for path, status, text in (
         ("nobody", 200, ""),
         ("", 500, "ServiceID missing"),
@@ -278,7 +274,6 @@ async def test_deregister_unknown_and_impossible() -> None:
 
 
 async def test_deregister_id_may_contain_the_replacement_character() -> None:
-    """An id may contain U+FFFD, if the client sent that."""
     view = MemoryNode()
     assert (await fetch_consul(view, "PUT", REGISTER, {"Name": "\ufffd"})).status == 200
     assert (await fetch_consul(view, "PUT", "/v1/agent/service/deregister/%EF%BF%BD")).status == 200
@@ -286,7 +281,6 @@ async def test_deregister_id_may_contain_the_replacement_character() -> None:
 
 
 async def test_list_filter() -> None:
-    """A filter selects services."""
     view = MemoryNode()
     for name, tags in (("web", ["v1"]), ("db", [])):
         await fetch_consul(view, "PUT", REGISTER, {"Name": name, "Tags": tags})

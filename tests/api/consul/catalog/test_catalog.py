@@ -1,4 +1,4 @@
-"""The routes of catalog and status: which nodes and services they list, and in which order."""
+"""The catalog and status routes: which nodes and services they list, and in which order."""
 
 from unittest.mock import ANY
 
@@ -39,14 +39,12 @@ def _with_services() -> MemoryNode:
     return view
 
 
-async def test_datacenters() -> None:
-    """This node's data centre is the first."""
+async def test_local_datacenter_is_listed_first() -> None:
     answer = await fetch_consul(_with_services(), "GET", "/v1/catalog/datacenters")
     assert answer.json == ["dc1", "dc2"]
 
 
-async def test_nodes() -> None:
-    """The nodes of the data centre are listed with every key, failed ones too, but not those that have left."""
+async def test_nodes_include_failed_but_not_left_members() -> None:
     view = _with_services()
     view.set_status(2, Status.FAILED)
     view.set_status(3, Status.LEFT)
@@ -71,8 +69,7 @@ async def test_services() -> None:
     assert answer.json == {"consul": [], "db": ["Master", "v1"]}
 
 
-async def test_services_of_one_data_centre() -> None:
-    """Each data centre has its own services; an unknown one is 500."""
+async def test_services_are_listed_per_datacenter() -> None:
     view = _with_services()
     assert (await fetch_consul(view, "GET", "/v1/catalog/services?dc=dc2")).json == {"consul": [], "web": []}
     assert (await fetch_consul(view, "GET", "/v1/catalog/service/web")).json == []
@@ -82,14 +79,12 @@ async def test_services_of_one_data_centre() -> None:
 
 
 @pytest.mark.parametrize("path", [*LISTINGS, "/v1/status/leader", "/v1/status/peers"])
-async def test_unknown_data_centre(path: str) -> None:
-    """An unknown data centre is 500 on every route."""
+async def test_unknown_datacenter_returns_500(path: str) -> None:
     answer = await fetch_consul(_with_services(), "GET", f"{path}?dc=dc9")
     assert (answer.status, answer.text) == (500, "No path to datacenter")
 
 
-async def test_service() -> None:
-    """Each instance of a service is one object with its node."""
+async def test_service_lists_each_instance_with_its_node() -> None:
     view = _with_services()
     instances = (await fetch_consul(view, "GET", "/v1/catalog/service/db")).json
     assert [(one["Node"], one["ServiceID"]) for one in instances] == [("n2", "db1"), ("n2", "db2"), ("n3", "db1")]
@@ -118,23 +113,20 @@ async def test_service() -> None:
     ("query", "count"),
     [("tag=v1", 2), ("tag=v1&tag=master", 1), ("tag=MASTER", 1), ("tag=v2", 0), ("tag=v1&tag=v2", 0), ("tag=", 0)],
 )
-async def test_service_by_tags(query: str, count: int) -> None:
-    """An instance is listed if it has all the wanted tags, in any case."""
+async def test_tag_filter_requires_all_tags_and_ignores_case(query: str, count: int) -> None:
     view = _with_services()
     assert len((await fetch_consul(view, "GET", f"/v1/catalog/service/db?{query}")).json) == count
     assert len((await fetch_consul(view, "GET", f"/v1/health/service/db?{query}")).json) == count
 
 
-async def test_service_consul_is_on_every_node() -> None:
-    """Every node offers `consul` without a registration, at the port of its gossip."""
+async def test_every_node_offers_the_consul_service_on_its_gossip_port() -> None:
     instances = (await fetch_consul(MemoryNode(), "GET", "/v1/catalog/service/consul")).json
     assert [(one["Node"], one["ServicePort"]) for one in instances] == [("n1", 4647), ("n2", 4648), ("n3", 4649)]
     entries = (await fetch_consul(MemoryNode(), "GET", "/v1/health/service/consul?passing")).json
     assert [entry["Checks"][0]["CheckID"] for entry in entries] == ["serfHealth"] * 3
 
 
-async def test_service_with_strange_name() -> None:
-    """A name may contain characters that a path must escape."""
+async def test_service_name_may_need_escaping() -> None:
     view = MemoryNode()
     view.add_remote("n2", remote_service("1", "a#b/c d"))
     for path in ("catalog/service", "health/service"):
@@ -142,7 +134,7 @@ async def test_service_with_strange_name() -> None:
 
 
 async def test_node() -> None:
-    """A node is shown with its services by id; an unknown one is null."""
+    """A node is shown with its services by ID; an unknown one is null."""
     view = _with_services()
     answer = (await fetch_consul(view, "GET", "/v1/catalog/node/n2")).json
     assert answer["Node"]["Node"] == "n2"
@@ -179,8 +171,7 @@ async def test_node_services() -> None:
         assert int(unknown.headers["x-consul-index"]) > 0
 
 
-async def test_names_in_any_case() -> None:
-    """A service is found by its name in any case, and shown with the case that it was registered with."""
+async def test_service_lookup_ignores_and_preserves_case() -> None:
     view = MemoryNode()
     view.add_remote("n2", remote_service("a", "Web", ("A",)))
     view.add_remote("n2", remote_service("b", "web", ("b",)))
@@ -201,8 +192,7 @@ async def test_names_in_any_case() -> None:
     assert len((await fetch_app(app, "GET", "/v1/catalog/service/web?tag=a")).json) == 1
 
 
-async def test_checks_of_names_in_any_case() -> None:
-    """Checks are found by the name of their service in any case; states are case-sensitive."""
+async def test_check_lookup_ignores_the_case_of_services_but_not_states() -> None:
     view = MemoryNode()
     await fetch_consul(view, "PUT", "/v1/agent/service/register", {"Name": "Web", "ID": "A", "Check": {"TTL": "9s"}})
     for name in ("web", "WEB"):
@@ -215,8 +205,7 @@ async def test_checks_of_names_in_any_case() -> None:
 @pytest.mark.parametrize(
     "path", ["catalog/node/N2", "catalog/node-services/N2", "health/node/N2", "coordinate/node/N2"]
 )
-async def test_node_names_in_any_case(path: str) -> None:
-    """A node is found by its name in any case, and shown with its own case."""
+async def test_node_lookup_ignores_and_preserves_case(path: str) -> None:
     view = MemoryNode()
     view.set_coordinate(2, place(0.5))
     answer = (await fetch_consul(view, "GET", f"/v1/{path}")).json
@@ -239,8 +228,7 @@ async def test_node_names_in_any_case(path: str) -> None:
         ("/v1/catalog/node/%ff", "the path is not percent-encoded UTF-8"),
     ],
 )
-async def test_missing_name(path: str, sentence: str) -> None:
-    """A path that ends at the prefix is 400."""
+async def test_missing_name_returns_400(path: str, sentence: str) -> None:
     answer = await fetch_consul(MemoryNode(), "GET", path)
     assert (answer.status, answer.text) == (400, sentence)
 
@@ -259,16 +247,14 @@ async def test_missing_name(path: str, sentence: str) -> None:
         ("stale=1&consistent=1", "Cannot specify ?stale with ?consistent, conflicting semantics."),
     ],
 )
-async def test_bad_options(path: str, query: str, sentence: str) -> None:
-    """Every listing refuses the same malformed options with the same sentences."""
+async def test_all_listings_reject_malformed_options_alike(path: str, query: str, sentence: str) -> None:
     answer = await fetch_consul(MemoryNode(), "GET", f"{path}?{query}")
     assert (answer.status, answer.text) == (400, sentence)
 
 
 @pytest.mark.parametrize("path", LISTINGS)
 @pytest.mark.parametrize("query", ["", "stale=", "consistent=1", "index=0", "index=&wait=", "pretty", "dc=dc1", "dc="])
-async def test_headers(path: str, query: str) -> None:
-    """Every listing has the headers that clients require, whatever the request."""
+async def test_all_listings_have_the_required_headers(path: str, query: str) -> None:
     answer = await fetch_consul(MemoryNode(), "GET", f"{path}?{query}")
     assert answer.status == 200
     assert answer.headers["content-type"] == "application/json"
@@ -291,8 +277,7 @@ async def test_headers(path: str, query: str) -> None:
         ("/v1/health/node/n1", False),
     ],
 )
-async def test_cached(path: str, is_cached: bool) -> None:
-    """With `cached` the headers of a cached answer are sent on the routes that Consul's agent caches, and no other."""
+async def test_cache_headers_appear_only_on_routes_that_consul_caches(path: str, is_cached: bool) -> None:
     answer = await fetch_consul(MemoryNode(), "GET", f"{path}?cached")
     wanted = ("HIT", "0") if is_cached else (None, None)
     assert (answer.headers.get("x-cache"), answer.headers.get("age")) == wanted
@@ -300,8 +285,7 @@ async def test_cached(path: str, is_cached: bool) -> None:
     assert not {"x-cache", "age"} & set(plain.headers)
 
 
-async def test_no_leader_is_known() -> None:
-    """Where no member is alive, the header reports no leader."""
+async def test_header_reports_no_leader_without_an_alive_member() -> None:
     view = MemoryNode(1)
     view.set_status(1, Status.LEFT)
     assert (await fetch_consul(view, "GET", "/v1/catalog/nodes")).headers["x-consul-knownleader"] == "false"
@@ -343,7 +327,7 @@ async def test_near(near: str, order: str) -> None:
     assert " ".join(check["Node"] for check in checks) == order
 
 
-async def test_nearest_to_a_node_is_itself() -> None:
+async def test_node_is_nearest_to_itself() -> None:
     """A node is the nearest to itself, though its height counts twice and an adjustment may be negative."""
     view = MemoryNode(3)
     view.set_coordinate(2, place(0.0, 0.001))
@@ -353,15 +337,14 @@ async def test_nearest_to_a_node_is_itself() -> None:
 
 
 @pytest.mark.parametrize("near", ["nobody", "n4", ""])
-async def test_near_a_node_without_a_coordinate(near: str) -> None:
-    """Near a node that is unknown, or has no coordinate, the order is by name."""
+async def test_near_a_node_without_a_coordinate_sorts_by_name(near: str) -> None:
     view = await _on_a_line()
     nodes = (await fetch_consul(view, "GET", f"/v1/catalog/nodes?near={near}")).json
     assert [node["Node"] for node in nodes] == ["n1", "n2", "n3", "n4"]
 
 
-async def test_near_is_hardly_stale(mock_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Coordinates change without a new index, so an answer with `near` is cached only for a moment."""
+async def test_near_is_cached_only_briefly(mock_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Coordinates change without raising the index."""
     view = await _on_a_line()
     app = make_consul_app(view)
     assert [node["Node"] for node in (await fetch_app(app, "GET", "/v1/catalog/nodes?near=n1")).json][1] == "n3"
@@ -370,8 +353,7 @@ async def test_near_is_hardly_stale(mock_clock: MockClock, monkeypatch: pytest.M
     assert [node["Node"] for node in (await fetch_app(app, "GET", "/v1/catalog/nodes?near=n1")).json][1] == "n2"
 
 
-async def test_answers_are_kept_while_their_index_stands() -> None:
-    """The same request gets the same bytes until the index changes; another request does not."""
+async def test_responses_are_cached_until_the_index_changes() -> None:
     view = _with_services()
     app = make_consul_app(view)
     first = await fetch_app(app, "GET", "/v1/catalog/service/db")
@@ -388,8 +370,7 @@ async def test_answers_are_kept_while_their_index_stands() -> None:
     ]
 
 
-async def test_filters() -> None:
-    """Every listing applies its filter."""
+async def test_every_listing_applies_its_filter() -> None:
     view = _with_services()
     cases = {
         "catalog/nodes?filter=Meta.rack==r2": ["n2"],
@@ -410,7 +391,7 @@ async def test_filters() -> None:
 
 
 async def test_status() -> None:
-    """The leader is the alive member with the smallest id, the peers are the alive members; neither has an index."""
+    """The leader is the alive member with the smallest ID, the peers are the alive members; neither has an index."""
     view = MemoryNode()
     answer = await fetch_consul(view, "GET", "/v1/status/leader")
     assert answer.json == "127.0.0.1:4647"

@@ -1,4 +1,4 @@
-"""The hash of a service: equal to that of a Consul for the same registrations."""
+"""A service's content hash matches Consul's for the same registration."""
 
 from typing import Any
 
@@ -30,8 +30,7 @@ CASES: list[tuple[dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("body", "wanted"), CASES)
-async def test_content_hash_is_a_consuls(body: dict[str, Any], wanted: str) -> None:
-    """The hash in the body and in the header is that of Consul."""
+async def test_content_hash_matches_consul(body: dict[str, Any], wanted: str) -> None:
     view = MemoryNode()
     assert (await fetch_consul(view, "PUT", REGISTER, body)).status == 200
     answer = await fetch_consul(view, "GET", f"/v1/agent/service/{body['Name']}")

@@ -25,8 +25,8 @@ def _placed() -> MemoryNode:
     return view
 
 
-async def test_nodes_with_their_places() -> None:
-    """Nodes with a coordinate are listed by name, in the one segment; `dc` selects another data centre."""
+async def test_nodes_are_listed_with_their_coordinates() -> None:
+    """Nodes with a coordinate are listed by name, in the one segment; `dc` selects another datacenter."""
     answer = await fetch_consul(_placed(), "GET", "/v1/coordinate/nodes")
     assert answer.json == [
         {"Node": "n1", "Segment": "", "Coord": N1},
@@ -37,15 +37,13 @@ async def test_nodes_with_their_places() -> None:
     assert [one["Node"] for one in elsewhere] == ["n4"]
 
 
-async def test_one_node_with_its_coordinate() -> None:
-    """One node's coordinate is a list of one."""
+async def test_single_node_coordinate_is_a_list_of_one() -> None:
     answer = await fetch_consul(_placed(), "GET", "/v1/coordinate/node/n2")
     assert answer.json == [{"Node": "n2", "Segment": "", "Coord": N2}]
 
 
 @pytest.mark.parametrize("path", ["nobody", "n3", "n4", "", "n2?segment=x", "n2?dc=dc2"])
-async def test_node_without_a_coordinate(path: str) -> None:
-    """Without a coordinate, for an unknown node or segment the answer is an empty 404 with an index."""
+async def test_missing_coordinate_is_an_empty_404_with_an_index(path: str) -> None:
     answer = await fetch_consul(_placed(), "GET", f"/v1/coordinate/node/{path}")
     assert (answer.status, answer.body) == (404, b"")
     assert int(answer.headers["x-consul-index"]) > 0
@@ -58,8 +56,8 @@ async def test_node_without_a_coordinate(path: str) -> None:
         *(("filter=((", 2), ("node-meta=rack:r9", 2), ("stale", 2), ("pretty", 2)),
     ],
 )
-async def test_parameters_of_nodes(query: str, count: int) -> None:
-    """The segment is checked; options that select and sort elsewhere are ignored, as in Consul."""
+async def test_nodes_validate_the_segment_and_ignore_other_options(query: str, count: int) -> None:
+    """This matches Consul."""
     answer = await fetch_consul(_placed(), "GET", f"/v1/coordinate/nodes?{query}")
     assert (answer.status, [one["Node"] for one in answer.json]) == (200, ["n1", "n2"][:count])
 
@@ -74,22 +72,19 @@ async def test_parameters_of_nodes(query: str, count: int) -> None:
         ("stale&consistent", 400, "Cannot specify ?stale with ?consistent, conflicting semantics."),
     ],
 )
-async def test_bad_options(path: str, query: str, status: int, sentence: str) -> None:
-    """Malformed options are refused as on every list."""
+async def test_malformed_options_are_rejected(path: str, query: str, status: int, sentence: str) -> None:
     answer = await fetch_consul(_placed(), "GET", f"/v1/coordinate/{path}?{query}")
     assert (answer.status, answer.text) == (status, sentence)
 
 
-async def test_data_centres() -> None:
-    """Data centres are listed with the coordinates of their nodes, this node's own first, whatever the options."""
+async def test_datacenters_list_coordinates_with_the_local_one_first() -> None:
     for query in ("", "?dc=dc9", "?stale&consistent"):
         answer = await fetch_consul(_placed(), "GET", f"/v1/coordinate/datacenters{query}")
         assert [(one["Datacenter"], one["AreaID"]) for one in answer.json] == [("dc1", "wan"), ("dc2", "wan")]
         assert [[place["Node"] for place in one["Coordinates"]] for one in answer.json] == [["n1", "n2"], ["n4"]]
 
 
-async def test_coordinates_are_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where coordinates are off no node has one."""
+async def test_no_node_has_a_coordinate_when_they_are_disabled(monkeypatch: pytest.MonkeyPatch) -> None:
     view = MemoryNode()
     monkeypatch.setattr(type(view.node.engine), "coordinate", None)
     assert (await fetch_consul(view, "GET", "/v1/coordinate/nodes")).json == []
@@ -97,8 +92,8 @@ async def test_coordinates_are_off(monkeypatch: pytest.MonkeyPatch) -> None:
     assert answer == [{"Datacenter": "dc1", "AreaID": "wan", "Coordinates": []}]
 
 
-async def test_places_are_hardly_stale(mock_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A coordinate changes without a new index, and is shown at most a moment later."""
+async def test_coordinates_are_cached_only_briefly(mock_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> None:
+    """They change without raising the index."""
     view = _placed()
     app = make_consul_app(view)
     first = await fetch_app(app, "GET", "/v1/coordinate/node/n1")
@@ -108,7 +103,6 @@ async def test_places_are_hardly_stale(mock_clock: MockClock, monkeypatch: pytes
 
 
 @pytest.mark.parametrize("path", ["datacenters", "nodes", "node/n1"])
-async def test_places_are_not_written(path: str) -> None:
-    """Writes are 405, with the one allowed method."""
+async def test_coordinate_listings_reject_writes(path: str) -> None:
     answer = await fetch_consul(_placed(), "PUT", f"/v1/coordinate/{path}")
     assert (answer.status, answer.headers["allow"]) == (405, "OPTIONS,GET")

@@ -1,4 +1,4 @@
-"""Writes to the catalog: how bodies are read, what is refused, and that members cannot be registered."""
+"""Writes to the catalog: how bodies are read, what is rejected, and that members cannot be registered."""
 
 from typing import Any
 
@@ -44,8 +44,8 @@ async def test_whole_registration_is_read() -> None:
 
 
 @pytest.mark.parametrize("path", [REGISTER, "/v1/agent/service/register"])
-async def test_objects_are_counted_before_they_are_read(path: str) -> None:
-    """A body with 100,000 checks took twenty seconds to be refused."""
+async def test_objects_are_counted_before_they_are_parsed(path: str) -> None:
+    """Parsing 100,000 checks only to reject them would take twenty seconds."""
     addresses = {"TaggedAddresses": {str(number): None for number in range(PARTS_MAX + 1)}}
     surplus: list[dict[str, Any]] = [
         {"Checks": [{}] * (PARTS_MAX + 1)},
@@ -59,15 +59,14 @@ async def test_objects_are_counted_before_they_are_read(path: str) -> None:
         assert answer.text.endswith(f"has {PARTS_MAX + 1} objects, at most {PARTS_MAX}")
 
 
-async def test_own_data_centre_is_not_searched_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    """To list the data centres reads every member."""
+async def test_local_datacenter_needs_no_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Listing the datacenters scans every member."""
     view = MemoryNode()
     monkeypatch.setattr(view.catalog, "datacenters", pytest.fail)
     assert [(await fetch_consul(view, "PUT", path, DB)).status for path in (REGISTER, DEREGISTER)] == [200, 200]
 
 
-async def test_service_alone_leaves_the_node_as_it_is() -> None:
-    """With SkipNodeUpdate a service is registered without the node's address."""
+async def test_skip_node_update_needs_no_address() -> None:
     view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, DB)
     body = {"Node": "db1", "SkipNodeUpdate": True, "Service": {"Service": "pg"}}
@@ -94,8 +93,7 @@ async def test_service_alone_leaves_the_node_as_it_is() -> None:
     ],
     ids=lambda value: str(value)[:50],
 )
-async def test_registration_is_refused_with_consuls_sentence(body: Any, status: int, words: str) -> None:
-    """A malformed registration is refused with Consul's sentence, and changes nothing."""
+async def test_malformed_registration_is_rejected_with_the_consul_message(body: Any, status: int, words: str) -> None:
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch_consul(view, "PUT", REGISTER, body)
@@ -103,8 +101,7 @@ async def test_registration_is_refused_with_consuls_sentence(body: Any, status: 
     assert words in answer.text
 
 
-async def test_write_about_a_member_is_refused() -> None:
-    """A write about a member is 400 with one sentence, why and what to use instead; nothing is changed."""
+async def test_write_for_a_member_is_rejected_with_an_alternative() -> None:
     view = MemoryNode()
     before = snapshot(view)
     for path, verb in ((REGISTER, "register"), (DEREGISTER, "deregister")):
@@ -139,8 +136,7 @@ async def test_deregistration_removes_service_check_or_node() -> None:
         assert (node and (len(view.catalog.services_of(node)), len(view.catalog.checks_of(node)))) == left
 
 
-async def test_coordinate_is_read() -> None:
-    """A coordinate is read from integers and floats, and a malformed one is refused."""
+async def test_coordinate_update_is_parsed_and_validated() -> None:
     view = MemoryNode()
     await fetch_consul(view, "PUT", REGISTER, DB)
     coordinate = {"Vec": [0, 0.5, 0, 0, 0, 0, 0, 0], "Error": 1.5, "Adjustment": 0, "Height": 0.5}

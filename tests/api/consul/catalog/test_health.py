@@ -46,22 +46,20 @@ async def test_fresh_agent_has_one_check() -> None:
 
 
 async def test_node_checks() -> None:
-    """All checks of a node are listed by id; an unknown node has none."""
+    """All checks of a node are listed by ID; an unknown node has none."""
     view = await _with_web()
     assert await _ids(view, "/v1/health/node/n1") == ["disk", "serfHealth", "service:w1", "service:w2"]
     assert await _ids(view, "/v1/health/node/n9") == []
 
 
-async def test_service_checks_are_the_services_alone() -> None:
-    """The checks of a service do not include serfHealth or those of its node."""
+async def test_service_checks_exclude_node_checks() -> None:
     view = await _with_web()
     assert await _ids(view, "/v1/health/checks/web") == ["service:w1", "service:w2"]
     assert await _ids(view, "/v1/health/checks/nobody") == []
 
 
 @pytest.mark.parametrize(("state", "count"), [("any", 5), ("passing", 4), ("critical", 1), ("warning", 0), ("bad", 0)])
-async def test_state(state: str, count: int) -> None:
-    """The checks of all nodes are selected by status; an unknown status has none."""
+async def test_checks_are_selected_by_state(state: str, count: int) -> None:
     view = await _with_web()
     view.set_status(2, Status.FAILED)
     assert len(await _ids(view, f"/v1/health/state/{state}")) == count
@@ -83,8 +81,7 @@ async def test_service_entries() -> None:
 @pytest.mark.parametrize(
     ("query", "count"), [("?passing", 1), ("?passing=", 1), ("?passing=1", 1), ("?passing=True", 1)]
 )
-async def test_service_passing(query: str, count: int) -> None:
-    """With `passing` an instance with a warning is left out too."""
+async def test_passing_excludes_instances_with_warnings(query: str, count: int) -> None:
     view = await _with_web()
     assert len((await fetch_consul(view, "GET", f"/v1/health/service/web{query}")).json) == 2
     await fetch_consul(view, "PUT", "/v1/agent/check/warn/service:w1")
@@ -92,16 +89,14 @@ async def test_service_passing(query: str, count: int) -> None:
 
 
 @pytest.mark.parametrize("query", ["", "?passing=0", "?passing=false", "?passing=F"])
-async def test_service_not_only_passing(query: str) -> None:
-    """Without `passing`, or with a false value, all instances are listed."""
+async def test_all_instances_are_listed_without_passing(query: str) -> None:
     view = await _with_web()
     await fetch_consul(view, "PUT", "/v1/agent/check/fail/service:w1")
     assert len((await fetch_consul(view, "GET", f"/v1/health/service/web{query}")).json) == 2
 
 
 @pytest.mark.parametrize("value", ["yes", "2", "tRUE"])
-async def test_service_passing_unreadable(value: str) -> None:
-    """A `passing` that is no boolean is 400."""
+async def test_invalid_passing_value_returns_400(value: str) -> None:
     answer = await fetch_consul(MemoryNode(), "GET", f"/v1/health/service/web?passing={value}")
     assert (answer.status, answer.text) == (400, "Invalid value for ?passing")
 
@@ -140,7 +135,7 @@ async def test_failed_member_is_critical() -> None:
 )
 @pytest.mark.parametrize("target", ["service/web", "checks/web", "node/n1", "state/any"])
 async def test_change_raises_the_index(change: tuple[str, str, object], target: str) -> None:
-    """Each change raises the index of the answers that show it, and of no other service's."""
+    """Each change raises the index of the responses that show it, and of no other service's."""
     view = await _with_web()
     before = int((await fetch_consul(view, "GET", f"/v1/health/{target}")).headers["x-consul-index"])
     other = await fetch_consul(view, "GET", "/v1/health/service/other")
