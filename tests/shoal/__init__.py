@@ -1,1 +1,1 @@
-"""Tests of the installed names that have no folder beside this one."""
+"""Tests of the CLI, the agent, the client and the embedding libraries."""

@@ -49,7 +49,7 @@ class CatalogHarness:
         self.view: CatalogView = CatalogView(cast(Node, node))
 
     def apps(self) -> tuple[QuartTrio, QuartTrio]:
-        """Return both apps over this catalog, without cached answers."""
+        """Return both apps over this catalog, without cached responses."""
         fake: Any = MemoryNode(1)
         fake.catalog = self.view
         return make_consul_app(fake), make_app(fake)

@@ -219,7 +219,7 @@ class History:
 
 
 def find_targets(apps, rng):
-    """Return a request for every read route of both listeners, and further ones with a sample of the queries."""
+    """Return a request forevery read route of both listeners, and further ones with a sample of the queries."""
     targets = []
     for name, app in apps.items():
         rules = {rule.rule for rule in app.url_map.iter_rules() if "GET" in rule.methods}

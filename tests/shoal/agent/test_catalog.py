@@ -37,8 +37,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
         yield node
 
 
-async def test_own_service_is_the_same_in_both_but_for_its_indexes(node: Node) -> None:
-    """The registry and the catalog have equal values of a service; only the catalog has indexes."""
+async def test_registry_and_catalog_agree_on_a_local_service_except_for_indexes(node: Node) -> None:
     services, catalog = node.services, CatalogView(node)
     local = catalog.node("n1")
     assert local is not None
@@ -50,8 +49,8 @@ async def test_own_service_is_the_same_in_both_but_for_its_indexes(node: Node) -
     assert list(catalog.instances("web")) == [(local, [held])]
 
 
-async def test_own_check_is_shown_as_it_stands_now(node: Node) -> None:
-    """The catalog lists a node's own check with its current status and whole output; only the beginning travels."""
+async def test_local_check_shows_its_current_status_and_full_output(node: Node) -> None:
+    """Only a prefix of the output is gossiped."""
     services, catalog = node.services, CatalogView(node)
     local = catalog.node("n1")
     assert local is not None
@@ -65,7 +64,7 @@ async def test_own_check_is_shown_as_it_stands_now(node: Node) -> None:
     assert catalog.checks_of(local)[1].check.output == "less"
 
 
-async def test_maintenance_check_has_a_kind_of_its_own(node: Node) -> None:
+async def test_maintenance_check_has_its_own_type(node: Node) -> None:
     """The type of a maintenance check is `maintenance`; serfHealth has none, and a user's check its own."""
     services, catalog = node.services, CatalogView(node)
     await services.set_maintenance(None, enabled=True, reason="", token_id="")
@@ -80,8 +79,7 @@ async def test_maintenance_check_has_a_kind_of_its_own(node: Node) -> None:
     }
 
 
-async def test_alias_check_mirrors_a_service(node: Node) -> None:
-    """An alias follows the checks of its service from its registration on, in the registry and in the catalog."""
+async def test_alias_check_mirrors_its_service_in_the_registry_and_the_catalog(node: Node) -> None:
     services, catalog = node.services, CatalogView(node)
     alias = CheckDefinition(name="of web", alias_service="web/1")
     watch = TopicWatch("service", "proxy")
@@ -101,8 +99,8 @@ async def test_alias_check_mirrors_a_service(node: Node) -> None:
     assert catalog.local_checks()["service:proxy"].check.type_name == "alias"
 
 
-def test_leader_is_known_without_looking_at_all_members() -> None:
-    """Whether there is a leader is known without a pass over all members, which every answer would pay for."""
+def test_leader_lookup_does_not_scan_the_members() -> None:
+    """Every response would pay for the scan."""
     harness = CatalogHarness()
     for index in range(10, 510):
         harness.membership.apply(0.0, Claim(author(index).record()))

@@ -1,4 +1,4 @@
-"""Laws of waiting, over the real catalog and both apps: no change is missed, and no client spins."""
+"""Properties of blocking queries on the real catalog and both apps: no change is missed, and no client spins."""
 
 from typing import Any
 
@@ -47,7 +47,7 @@ def app_of(apps: tuple[QuartTrio, QuartTrio], path: str) -> QuartTrio:
 
 
 def index_in(answer: HttpResponse) -> int:
-    """Return an answer's index, in either dialect."""
+    """Return a response's index, in either dialect."""
     for name in ("x-consul-index", "x-nomad-index"):
         if name in answer.headers:
             return int(answer.headers[name])
@@ -55,17 +55,16 @@ def index_in(answer: HttpResponse) -> int:
 
 
 def shown_in(answer: HttpResponse) -> Any:
-    """Return what an answer shows, without its index."""
+    """Return what a response shows, without its index."""
     shown = answer.json if answer.headers["content-type"] == "application/json" else answer.text
     return {key: value for key, value in shown.items() if key != "index"} if isinstance(shown, dict) else shown
 
 
 @settings(max_examples=examples(60), deadline=None, suppress_health_check=list(HealthCheck))
 @given(ACTS, _some_paths)
-async def test_answer_changes_only_with_a_larger_index(
+async def test_index_grows_with_every_change_and_never_decreases(
     monkeypatch: pytest.MonkeyPatch, acts: list[tuple[Any, ...]], paths: list[str]
 ) -> None:
-    """On each route an answer changes only with a larger index, and an index never falls."""
     monkeypatch.setattr(response_cache, "ENTRIES_MAX", 0)
     harness = begun()
     apps = harness.apps()
@@ -84,7 +83,7 @@ async def test_answer_changes_only_with_a_larger_index(
 
 
 class Follower:
-    """A client that waits: it sends the index of its last answer, or 0 if that has fallen."""
+    """A blocking client. It sends the index of its last response, or 0 if the index went backward."""
 
     def __init__(self, app: QuartTrio, path: str, index: int) -> None:
         self._app = app
@@ -94,7 +93,7 @@ class Follower:
         self.shown: Any = None
 
     async def follow(self) -> None:
-        """Repeat the request for ever."""
+        """Repeat the request forever."""
         while True:
             answer = await fetch_app(self._app, "GET", f"/v1/{self._path}index={self._index}&wait=60s")
             self.count += 1
@@ -104,16 +103,16 @@ class Follower:
 
 
 RENAMED_AS_IT_LEFT: list[tuple[Any, ...]] = [("member", 1, "web", {}), ("remove_service", 1, "a"), ("leave", 1, "n2")]
-"""It returns its former name to another member, whose services are shown under it from then on."""
+"""The rename frees a name for another member, whose services are then listed under it."""
 
 
 @settings(max_examples=examples(40), deadline=None, suppress_health_check=list(HealthCheck))
 @given(ACTS, st.integers(0, 2**40), _some_paths)
 @example(RENAMED_AS_IT_LEFT, 0, ["catalog/service/web?"])
-async def test_follower_misses_nothing_and_does_not_spin(
+async def test_blocking_client_misses_nothing_and_does_not_spin(
     autojump_clock: trio.testing.MockClock, acts: list[tuple[Any, ...]], index: int, paths: list[str]
 ) -> None:
-    """From any index a waiting client ends with the current answer, after one request a change and two at first."""
+    """From any index, a client catches up with two initial requests and one more per change."""
     harness = begun()
     apps = harness.apps()
     followers = [Follower(app_of(apps, path), path, index) for path in paths]
@@ -134,8 +133,9 @@ async def test_follower_misses_nothing_and_does_not_spin(
 
 
 @pytest.mark.parametrize("path", long_except(PATHS, *PATHS[::3]))
-async def test_follower_at_rest_sends_one_request_per_wait(path: str, autojump_clock: trio.testing.MockClock) -> None:
-    """Three minutes without a change are three requests with a wait of a minute, whatever the first index is."""
+async def test_idle_blocking_client_sends_one_request_per_wait(
+    path: str, autojump_clock: trio.testing.MockClock
+) -> None:
     for index in (0, 1, 2, FIRST_INDEX, FIRST_INDEX + 1, FIRST_INDEX + 2, FIRST_INDEX + 3, 2**63, 2**64 - 1):
         harness = begun()
         follower = Follower(app_of(harness.apps(), path), path, index)
@@ -163,10 +163,9 @@ async def test_follower_at_rest_sends_one_request_per_wait(path: str, autojump_c
     ],
     ids=["returns with other tags", "service with other tags", "fails", "other data centre", "other coordinate"],
 )
-async def test_change_has_an_index_on_each_list_that_shows_it(
+async def test_change_raises_the_index_of_every_list_that_shows_it(
     before: tuple[Any, ...], after: tuple[Any, ...], paths: tuple[str, ...]
 ) -> None:
-    """A change that shows in the lists of other things raises their indexes too."""
     harness = begun()
     app = harness.apps()[0]
     act(harness, before)

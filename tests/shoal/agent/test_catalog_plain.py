@@ -1,4 +1,4 @@
-"""The catalog against a plain one that compares everything after each change: both raise the same indexes."""
+"""The catalog raises the same indexes as a reference implementation that compares everything after each change."""
 
 from collections.abc import Iterable
 from typing import Any, cast
@@ -17,7 +17,7 @@ from tests.support.effort import examples
 
 
 class PlainCatalog(Catalog):
-    """Touches each answer that shows a change, and compares every member after each change of one."""
+    """Invalidates every response that shows a change, and compares all members whenever one changes."""
 
     def __init__(self, harness: CatalogHarness) -> None:
         super().__init__(harness.membership, 0)
@@ -27,21 +27,21 @@ class PlainCatalog(Catalog):
 
 class PlainNodeList(NodeList):
     def update_member(self, subject: MemberId) -> None:
-        """Compare all members, the subject first, as the change is its own."""
+        """Compare all members, starting with the one that changed."""
         super().update_member(subject)
         for member in self._membership:
             super().update_member(member.id)
 
 
 class PlainIndex(TopicIndex):
-    """Has no sources: every answer that shows one is touched by itself."""
+    """Tracks no sources, so each response is invalidated individually."""
 
     def __init__(self, catalog: PlainCatalog) -> None:
         super().__init__(0)
         self._catalog = catalog
 
     def touch(self, topics: Iterable[Topic], sources: Iterable[Topic] = ()) -> int:
-        """Touch the answers found by a pass over all services."""
+        """Touch the responses found by a pass over all services."""
         offers = [
             (id, held.value.name.lower())
             for id, one in self._catalog.listings.nodes.items()
@@ -80,8 +80,7 @@ TOPICS: tuple[Topic, ...] = (
 
 @settings(max_examples=examples(200), deadline=None)
 @given(ACTS)
-def test_catalog_raises_the_indexes_that_a_full_comparison_finds(acts: list[tuple[Any, ...]]) -> None:
-    """After each step both catalogs have raised the same indexes, and show the same names."""
+def test_incremental_indexes_match_a_full_comparison(acts: list[tuple[Any, ...]]) -> None:
     harness = CatalogHarness()
     catalog, plain = harness.catalog, PlainCatalog(harness)
     harness.catalog = cast(Catalog, Both(catalog, plain))

@@ -1,4 +1,4 @@
-"""What a catalog registration says is what every node returns."""
+"""Every node returns the fields of a catalog registration unchanged."""
 
 import json
 from contextlib import asynccontextmanager

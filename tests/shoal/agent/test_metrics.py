@@ -1,4 +1,4 @@
-"""What a node measures, the page that lists it, and the alert rules that use it."""
+"""A node's metrics, their reference page, and the alert rules that use them."""
 
 import re
 import shutil
@@ -27,8 +27,7 @@ MEASURED_WITHIN_S = 20.0
 """Real seconds; a probe takes place within one."""
 
 
-async def test_page_lists_what_a_node_measures(tmp_path: Path) -> None:
-    """docs/metrics.md is that of a running node; every metric in the alert rules is one of them."""
+async def test_metrics_page_and_alert_rules_match_the_exported_metrics(tmp_path: Path) -> None:
     metrics = await all_metrics(tmp_path)
     assert PAGE.read_text() == render(metrics), "python -m tools.pages.metrics_page writes it again"
     series = {metric.name + ("_bucket" if metric.kind == "histogram" else "") for metric in metrics}
@@ -38,8 +37,7 @@ async def test_page_lists_what_a_node_measures(tmp_path: Path) -> None:
     assert named <= series
 
 
-async def test_number_of_series_does_not_grow_with_the_cluster(tmp_path: Path) -> None:
-    """Twenty more members add no series, unless there is to be one for each."""
+async def test_series_count_does_not_grow_with_the_cluster_by_default(tmp_path: Path) -> None:
     async with bring_up(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
         alone = _series_count(node)
         for number in range(MEMBERS):
@@ -50,7 +48,6 @@ async def test_number_of_series_does_not_grow_with_the_cluster(tmp_path: Path) -
 
 
 async def test_failed_send_is_counted_and_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """Each failure counts, and one warning names the address and the error."""
     async with bring_up(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
         for _ in range(50):
             node.driver.datagrams.send(bytes(70_000), node.address)
@@ -60,8 +57,7 @@ async def test_failed_send_is_counted_and_logged_once(tmp_path: Path, caplog: py
     assert str(node.address) in warning
 
 
-async def test_each_counter_of_the_engine_is_measured(tmp_path: Path) -> None:
-    """Each number that the engine counts is the value of a series."""
+async def test_every_engine_counter_is_exported(tmp_path: Path) -> None:
     async with bring_up(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
         counters = node.engine.counters
         counted = {one.name: 1_000_000 + place for place, one in enumerate(fields(Counters)) if one.type is int}
@@ -72,8 +68,7 @@ async def test_each_counter_of_the_engine_is_measured(tmp_path: Path) -> None:
     assert {name for name, value in counted.items() if value not in shown} == set()
 
 
-async def test_round_trips_are_measured_per_member_on_request(tmp_path: Path) -> None:
-    """Two nodes that probe each other show the round trip of all probes, and with the setting that of the member."""
+async def test_per_member_round_trip_metrics_are_opt_in(tmp_path: Path) -> None:
     config = Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path / "n1", metrics_per_member=True)
     async with bring_up(config) as first:
         key_file = config.data_dir / "cluster.key"
@@ -91,8 +86,7 @@ async def test_round_trips_are_measured_per_member_on_request(tmp_path: Path) ->
     assert 0 < histogram.sum < histogram.count
 
 
-def test_alert_rules_fire_when_they_should() -> None:
-    """A dead node and a partition raise alerts, a rolling upgrade raises none: Prometheus' own tool says so."""
+def test_alerts_fire_for_a_dead_node_or_partition_but_not_a_rolling_upgrade() -> None:
     promtool = shutil.which("promtool")
     if promtool is None:
         pytest.skip("promtool is not installed: it comes with Prometheus")
@@ -105,8 +99,7 @@ def _series_count(node: Node) -> int:
     return sum(len(metric.samples) for metric in measure(node))
 
 
-async def test_metrics_are_offered_while_the_setting_is_on(tmp_path: Path) -> None:
-    """The service `shoal` has the listener's port and dialect; without the setting the stored one is removed."""
+async def test_metrics_service_is_registered_only_while_enabled(tmp_path: Path) -> None:
     config = Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path, offer_metrics=True)
     async with bring_up(config) as node:
         await offer_metrics(Facade(node), node.config, Address("127.0.0.1", 4646), Address("127.0.0.1", 8500))

@@ -1,4 +1,4 @@
-"""Readiness never lags behind the list: while that has a live member, the node is ready."""
+"""A node is ready whenever its member list contains a live member."""
 
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
@@ -90,7 +90,7 @@ class SeedAndMember:
         self._answers.send_nowait(Attempt(peer=self._other.identity.id, met=self._other.identity.id))
 
     def refuse(self) -> None:
-        """Have the seed refuse for now."""
+        """Have the seed reject the join temporarily."""
         self._answers.send_nowait(Attempt(refusal=Refusal.BUSY, reason="busy"))
 
     def replace_seeds(self) -> None:
@@ -105,7 +105,6 @@ class SeedAndMember:
 
 
 async def test_node_is_ready_while_its_list_has_a_live_member(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node is ready while its list has a live member, in every order of joins, gossip and failures."""
     for number in range(ORDERS):
         rng = Random(number)
         peers = SeedAndMember(node, monkeypatch)
@@ -122,10 +121,9 @@ async def test_node_is_ready_while_its_list_has_a_live_member(node: Node, monkey
         peers.check()
 
 
-async def test_node_without_an_answer_is_unready_until_a_member_joins(
+async def test_node_with_unreachable_seeds_is_not_ready_until_a_member_joins(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A node that no seed answered is not ready, and names its seeds; it is ready as soon as a member joins."""
     peers = SeedAndMember(node, monkeypatch)
     node.seeds.replace([SEED])
     assert peers.view.health().reason == f"not joined yet: none of {SEED} has answered"

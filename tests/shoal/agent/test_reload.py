@@ -1,4 +1,4 @@
-"""Reading the configuration again while the node runs: what is applied, what is logged, and refusals."""
+"""Reloading the configuration: what is applied, logged and rejected."""
 
 import logging
 from dataclasses import replace
@@ -31,7 +31,7 @@ ttl = "1h"
 
 
 async def test_reload_logs_a_line_for_each_change(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """Each setting, tag, service and check that changed is a line; what takes a restart is named without its value."""
+    """Settings that require a restart are logged without their values."""
     caplog.set_level(logging.INFO, "shoal")
     async with reloading(tmp_path, '[tags]\nrole = "web"\nrack = "a"\n' + WEB) as me:
         text = (
@@ -51,8 +51,7 @@ async def test_reload_logs_a_line_for_each_change(tmp_path: Path, caplog: pytest
     assert "secret" not in caplog.text
 
 
-async def test_reload_is_shown(tmp_path: Path) -> None:
-    """/v1/agent/self has the files and the settings that are in force, also after a reload."""
+async def test_agent_self_reflects_a_reload(tmp_path: Path) -> None:
     async with reloading(tmp_path, 'datacenter = "d1"') as me:
         view = Facade(me.node)
         first = view.config
@@ -61,8 +60,8 @@ async def test_reload_is_shown(tmp_path: Path) -> None:
         assert view.config == replace(first, log_level="warning")
 
 
-async def test_reload_leaves_what_others_registered(tmp_path: Path) -> None:
-    """A reload changes the services of files alone; one that was registered over HTTP and in a file is the file's."""
+async def test_reload_keeps_services_registered_over_http(tmp_path: Path) -> None:
+    """If a file defines the same service, the file takes ownership."""
     async with reloading(tmp_path, WEB) as me:
         services = me.node.services
         await services.register_service(Service("db", "db"), [CheckDefinition("db-up", ttl_s=60.0)])
@@ -75,8 +74,7 @@ async def test_reload_leaves_what_others_registered(tmp_path: Path) -> None:
         assert services.services()["api"].port == 2
 
 
-async def test_reload_of_tags_that_were_changed_while_the_node_ran(tmp_path: Path) -> None:
-    """A tag that `shoal tags` set stays, and the line says so."""
+async def test_reload_keeps_and_reports_tags_set_at_runtime(tmp_path: Path) -> None:
     async with reloading(tmp_path, '[tags]\nrole = "web"\n') as me:
         await me.node.set_tags({"role": "db"})
         assert await me.write('[tags]\nrole = "api"\n') == (
@@ -97,8 +95,7 @@ async def test_reload_of_tags_that_were_changed_while_the_node_ran(tmp_path: Pat
         ("[tags]\n" + "".join(f'k{number} = "{"v" * 200}"\n' for number in range(30)), "tags"),
     ],
 )
-async def test_reload_that_is_refused_changes_nothing(text: str, sentence: str, tmp_path: Path) -> None:
-    """Whatever is wrong, tags, services and the configuration stay, and the reason is raised."""
+async def test_rejected_reload_changes_nothing(text: str, sentence: str, tmp_path: Path) -> None:
     async with reloading(tmp_path, '[tags]\nrole = "web"\n' + WEB) as me:
         before = me.node.config, me.node.services.services()
         with pytest.raises(InvalidRequest, match="the configuration stays as it was") as refused:
@@ -110,7 +107,6 @@ async def test_reload_that_is_refused_changes_nothing(text: str, sentence: str, 
 
 
 async def test_reload_with_an_unusable_certificate_changes_nothing(tmp_path: Path) -> None:
-    """A certificate that cannot be used keeps everything else as it was, too."""
 
     def refuse(_: Config) -> NoReturn:
         raise InvalidRequest("TLS cannot use it")
@@ -123,7 +119,6 @@ async def test_reload_with_an_unusable_certificate_changes_nothing(tmp_path: Pat
 
 
 async def test_reload_on_a_full_disk_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If the disk does not take the services, tags and log level stay as well."""
 
     def commit(store: object, batch: Any) -> None:
         batch.failure, batch.done = "the disk is full", True
@@ -137,8 +132,7 @@ async def test_reload_on_a_full_disk_changes_nothing(tmp_path: Path, monkeypatch
         assert me.node.config.log_level == "info"
 
 
-async def test_reload_by_http_reports_what_changed(tmp_path: Path) -> None:
-    """The API's view of a node reports changes and settings that wait; a node that cannot read again refuses."""
+async def test_reload_over_http_reports_changes_and_pending_restarts(tmp_path: Path) -> None:
     async with reloading(tmp_path, WEB) as me:
         me.file.write_text('region = "eu"')
         report = await Facade(me.node, me.reloader.reload).reload()
@@ -147,8 +141,7 @@ async def test_reload_by_http_reports_what_changed(tmp_path: Path) -> None:
             await Facade(me.node).reload()
 
 
-async def test_reload_keeps_the_status_of_checks(tmp_path: Path) -> None:
-    """A check whose definition did not change keeps its status and its time, though its service changed."""
+async def test_reload_keeps_the_status_of_unchanged_checks(tmp_path: Path) -> None:
     async with reloading(tmp_path, WEB) as me:
         services = me.node.services
         await services.update_ttl("up", CheckStatus.PASSING, "fine")

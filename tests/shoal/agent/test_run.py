@@ -36,10 +36,9 @@ def _raising(error: Exception) -> object:
         ExceptionGroup("tasks", [ExceptionGroup("more", [JoinRefused("the peer refuses")])]),
     ],
 )
-async def test_known_failure_is_one_sentence_and_exit_code_1(
+async def test_known_failure_exits_1_without_a_traceback(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], error: Exception
 ) -> None:
-    """A known failure, however deep in exception groups, is one line and exit code 1, without a traceback."""
     monkeypatch.setattr(run, "bring_up", _raising(error))
     config = Config.local(name="n1", data_dir=tmp_path, http="off", log_json=True)
     assert await run.run_agent(config) == 1
@@ -49,8 +48,7 @@ async def test_known_failure_is_one_sentence_and_exit_code_1(
     assert "Traceback" not in captured.out + captured.err
 
 
-async def test_unknown_failure_is_not_hidden(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An unknown exception is raised as it is."""
+async def test_unknown_exception_propagates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run, "bring_up", _raising(KeyError("a bug")))
     with pytest.raises(KeyError, match="a bug"):
         await run.run_agent(Config.local(name="n1", data_dir=tmp_path, http="off"))
@@ -74,8 +72,9 @@ async def test_http_is_imported_before_the_node_starts(
     assert http == "off" or "shoal.agent.http" in sys.modules
 
 
-async def test_failure_at_once_is_no_traceback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A failure before the signal handler's task has started is no traceback."""
+async def test_failure_before_the_signal_handler_starts_prints_no_traceback(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
 
     async def refuse(self: object, nursery: object) -> None:
         raise InvalidRequest("HTTP cannot listen")

@@ -1,4 +1,4 @@
-"""An HTTP server that answers as an agent, or in ways that no agent does."""
+"""An HTTP server that imitates an agent, or misbehaves on request."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -31,7 +31,7 @@ class Asked:
 
 @dataclass
 class Reply:
-    """An answer; `pieces` are sent one by one, and `holds` keeps the connection open afterwards."""
+    """A response; `pieces` are sent one by one, and `holds` keeps the connection open afterwards."""
 
     status: int = 200
     body: bytes = b""
@@ -50,7 +50,7 @@ class FakeAgent:
     closing: Event = field(default_factory=Event)
 
     def answer(self, route: str, value: Any, status: int = 200) -> None:
-        """Set the JSON answer of "METHOD /path"."""
+        """Set the JSON response of "METHOD /path"."""
         self.routes[route] = Reply(status, msgspec.json.encode(value))
 
     def last(self) -> Asked:
@@ -108,12 +108,12 @@ def serve(tls: SSLContext | None = None) -> Iterator[FakeAgent]:
 
 
 def moment(unix_time: float) -> str:
-    """Return a time as in an agent's answers."""
+    """Return a time as in an agent's responses."""
     return format_utc(round(unix_time * 1000))
 
 
 def member(member_id: str, name: str, status: str = "alive", **changes: Any) -> dict[str, Any]:
-    """Return a member as in the answer of /v1/cluster/members."""
+    """Return a member as in the response of /v1/cluster/members."""
     port = 7940 + int(name[-1])
     return {
         "id": member_id,
@@ -137,7 +137,7 @@ def member(member_id: str, name: str, status: str = "alive", **changes: Any) -> 
 
 
 def listing(*members: dict[str, Any]) -> dict[str, Any]:
-    """Return the whole answer of /v1/cluster/members."""
+    """Return the whole response of /v1/cluster/members."""
     head = {"cluster_id": ID_1, "local_id": ID_1, "index": 1, "generation": 1, "is_leaving": False, "awareness": 0}
     return head | {"members": list(members)}
 

@@ -22,7 +22,7 @@ from tests.support import ROOT
 
 @pytest.fixture
 def configs(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
-    """Replace the node by a function that notes the config, as loaded and as reloaded, and returns exit code 3."""
+    """Replace the node with a function that records the loaded and reloaded configuration, and returns 3."""
     seen: list[Config] = []
 
     async def run_agent(config: Config, reload: Callable[[], Config]) -> int:
@@ -59,8 +59,7 @@ def test_agent_passes_settings_on_and_returns_the_nodes_exit_code(
     "arguments",
     [["--bind", "nowhere"], ["--profile", "moon"], ["--nope"], ["--tag", "x"], ["--config", "/no/such.toml"]],
 )
-def test_agent_refuses_wrong_settings_with_exit_code_2(run: Run, configs: list[Config], arguments: list[str]) -> None:
-    """A wrong setting is one sentence on stderr with exit code 2, and no node is started."""
+def test_agent_rejects_invalid_settings_with_exit_code_2(run: Run, configs: list[Config], arguments: list[str]) -> None:
     result = run("agent", *arguments)
 
     assert result.exit_code == 2
@@ -69,8 +68,9 @@ def test_agent_refuses_wrong_settings_with_exit_code_2(run: Run, configs: list[C
     assert configs == []
 
 
-def test_agent_refuses_an_unknown_variable(run: Run, configs: list[Config], monkeypatch: pytest.MonkeyPatch) -> None:
-    """An unknown SHOAL_ variable is refused, and the nearest known one is suggested."""
+def test_agent_rejects_an_unknown_variable_and_suggests_the_nearest(
+    run: Run, configs: list[Config], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("SHOAL_NAMEE", "x")
 
     result = run("agent")
@@ -80,8 +80,7 @@ def test_agent_refuses_an_unknown_variable(run: Run, configs: list[Config], monk
     assert configs == []
 
 
-def test_agent_path_imports_no_http_client_and_no_tables() -> None:
-    """An agent without HTTP imports click and the node, but no HTTP client and no tables."""
+def test_agent_without_http_imports_no_client_or_tables() -> None:
     program = (
         "import sys, types\n"
         "fake = types.ModuleType('shoal.agent')\n"
@@ -102,8 +101,7 @@ def test_agent_path_imports_no_http_client_and_no_tables() -> None:
     assert done.stdout.strip() == "[]"
 
 
-def test_process_whose_parent_is_gone_ends_at_once() -> None:
-    """A process whose parent ended before it was tied to it ends at once."""
+def test_process_exits_if_its_parent_is_already_gone() -> None:
     program = "from shoal.node.process import parent_death; parent_death.die_with_parent(); print('alive')"
     environ = os.environ | {parent_death.VARIABLE: "1" if os.getpid() != 1 else "2"}
 
@@ -112,8 +110,7 @@ def test_process_whose_parent_is_gone_ends_at_once() -> None:
     assert (done.returncode, done.stdout) == (1, "")
 
 
-def test_process_ends_with_its_parent() -> None:
-    """When the parent is killed, a process that is tied to it ends."""
+def test_process_exits_when_its_parent_is_killed() -> None:
     child = (
         "from shoal.node.process import parent_death; import time\n"
         "parent_death.die_with_parent(); print('held', flush=True); time.sleep(300)"
@@ -137,8 +134,7 @@ def test_process_ends_with_its_parent() -> None:
     wait_for_end(pid)
 
 
-def test_process_without_the_variable_outlives_its_parent(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An agent that was started without SHOAL_DIE_WITH_PARENT outlives its parent."""
+def test_process_outlives_its_parent_by_default(monkeypatch: pytest.MonkeyPatch) -> None:
     environ = {"OTHER": "1"}
     monkeypatch.setattr(os, "_exit", pytest.fail)
 
@@ -147,8 +143,7 @@ def test_process_without_the_variable_outlives_its_parent(monkeypatch: pytest.Mo
     assert environ == {"OTHER": "1"}
 
 
-def test_every_command_of_the_table_exists() -> None:
-    """Each command exists under its name in the table, with the same first line of help."""
+def test_command_table_matches_the_commands_and_their_help() -> None:
     from shoal.cli.root import shoal
 
     for name in COMMANDS:
@@ -158,8 +153,7 @@ def test_every_command_of_the_table_exists() -> None:
         assert command.help
 
 
-def test_version_is_the_packages() -> None:
-    """`shoal version` prints the version of the package."""
+def test_version_matches_the_package() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 
     assert project.get("version", VERSION) == VERSION

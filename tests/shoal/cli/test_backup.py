@@ -18,8 +18,7 @@ async def _make_node(directory: Path) -> str:
 
 
 @pytest.mark.parametrize("inner", ["", "shoal"], ids=["directory", "inner directory"])
-def test_backup_and_restore_name_the_node(run: Run, tmp_path: Path, inner: str) -> None:
-    """Both print whose data they wrote, and the second that the former node must not run."""
+def test_backup_and_restore_identify_the_node(run: Run, tmp_path: Path, inner: str) -> None:
     id = trio.run(_make_node, tmp_path / "former" / inner)
     written = run("backup", str(tmp_path / "file"), "--data-dir", str(tmp_path / "former"))
     assert (written.exit_code, id in written.stdout) == (0, True)
@@ -38,8 +37,9 @@ def test_backup_and_restore_name_the_node(run: Run, tmp_path: Path, inner: str) 
     ],
     ids=["no node", "no backup", "no directory", "no file"],
 )
-def test_bad_input_is_one_sentence(run: Run, tmp_path: Path, words: tuple[str, ...], code: int, sentence: str) -> None:
-    """A missing file or argument ends the command with a sentence that names it, and writes nothing."""
+def test_bad_input_is_reported_and_nothing_is_written(
+    run: Run, tmp_path: Path, words: tuple[str, ...], code: int, sentence: str
+) -> None:
     result = run(*(word.format(tmp_path) for word in words))
     assert result.exit_code == code
     assert sentence in result.stderr

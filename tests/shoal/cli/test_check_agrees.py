@@ -90,7 +90,7 @@ def test_key_file_of_another_cluster(starts, tmp_path):
     assert not starts(f"--key-file={tmp_path / 'b'}")
 
 
-def test_stored_tags_count_and_a_running_agent_is_no_error(starts, run, config):
+def test_stored_tags_count_and_a_running_agent_is_allowed(starts, run, config):
     async def set_tags():
         async with open_node(config) as node:
             await node.set_tags({"a": "x" * 250})
@@ -103,7 +103,7 @@ def test_stored_tags_count_and_a_running_agent_is_no_error(starts, run, config):
     assert not starts("--tag=b=" + "x" * 250)
 
 
-async def test_tag_limit_counts_only_the_tags_of_the_user(config):
+async def test_tag_limit_counts_only_user_tags(config):
     async with open_node(config) as node:
         await node.set_tags({f"k{number}": "" for number in range(30)})
         await node.set_tags({"new": ""}, ["k0"])

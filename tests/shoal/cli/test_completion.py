@@ -1,4 +1,4 @@
-"""What a shell completes: commands without an import, and names that the agent knows."""
+"""Shell completion of commands, and of names that the agent knows."""
 
 import os
 import socket
@@ -33,12 +33,12 @@ NAMES = {
     "token rev": ["revoke"],
     "me": ["members"],
 }
-"""By what is typed: the words that follow."""
+"""The expected completions for each command line."""
 
 
 @pytest.fixture
 def complete(agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> Complete:
-    """Return the function that completes a line behind `shoal`, with an agent that has a name of each kind."""
+    """Return a function that completes the arguments of `shoal`, against an agent with one name of each kind."""
     monkeypatch.setenv("SHOAL_HTTP_ADDR", agent.url)
     monkeypatch.setattr("shoal.client.token_file.default_data_dir", lambda: None)
     agent.answer("GET /v1/cluster/members", three_members())
@@ -61,13 +61,11 @@ def complete(agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> Complete:
 
 
 @pytest.mark.parametrize("line", NAMES)
-def test_completion_offers_what_the_agent_knows(complete: Complete, line: str) -> None:
-    """Members, services, keys, peers and tokens are completed; names that a shell would read otherwise are not."""
+def test_completion_offers_shell_safe_names_from_the_agent(complete: Complete, line: str) -> None:
     assert complete(line) == NAMES[line]
 
 
-def test_completion_uses_the_options_typed_before(complete: Complete, agent: FakeAgent, closed_address: str) -> None:
-    """--http and --token of the unfinished line count."""
+def test_completion_uses_earlier_options(complete: Complete, agent: FakeAgent, closed_address: str) -> None:
     complete(f"explain --http {agent.url} --token t n")
     assert agent.last().headers["Authorization"] == "Bearer t"
     assert complete(f"explain --http {closed_address} n") == []
@@ -76,10 +74,9 @@ def test_completion_uses_the_options_typed_before(complete: Complete, agent: Fak
 @pytest.mark.parametrize(
     "line", ["explain --http ftp://x n", "explain --token a --token-file b n", "explain --data-dir /nowhere n"]
 )
-def test_completion_with_wrong_options_is_empty(
+def test_completion_with_invalid_options_is_empty(
     complete: Complete, line: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """Options that the command would refuse complete nothing, and print nothing."""
     assert complete(line) == []
     assert capfd.readouterr() == ("", "")
 
@@ -87,10 +84,9 @@ def test_completion_with_wrong_options_is_empty(
 @pytest.mark.parametrize(
     "reply", [Reply(403, b"Permission denied"), Reply(200, b"<html>"), Reply(200, b'{"members":3}')]
 )
-def test_completion_of_a_refusal_is_empty(
+def test_completion_ignores_error_responses(
     complete: Complete, agent: FakeAgent, reply: Reply, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """An agent that refuses, or another server, completes nothing, and no error is shown."""
     agent.routes["GET /v1/cluster/members"] = reply
     assert complete("explain n") == []
     assert capfd.readouterr() == ("", "")
@@ -98,20 +94,18 @@ def test_completion_of_a_refusal_is_empty(
 
 @pytest.fixture
 def silent_server() -> Iterator[str]:
-    """Listen on a port and never answer."""
+    """Listen on a port and never respond."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         yield f"http://127.0.0.1:{server.getsockname()[1]}"
 
 
-def test_completion_gives_up_on_a_silent_agent(complete: Complete, silent_server: str) -> None:
-    """An agent that does not answer is given up after 0.3 s."""
+def test_completion_times_out_on_an_unresponsive_agent(complete: Complete, silent_server: str) -> None:
     begun = time.monotonic()
     assert complete(f"explain --http {silent_server} n") == []
     assert 0.3 <= time.monotonic() - begun < 2
 
 
-def test_completion_of_a_bash_line(complete: Complete, agent: FakeAgent, tmp_path: Path) -> None:
-    """The program itself answers as bash asks it, and imports no command to complete the name of one."""
+def test_bash_completion_imports_no_command(complete: Complete, agent: FakeAgent, tmp_path: Path) -> None:
     program = (
         "import sys\nfrom shoal.cli.root import run\n"
         "try:\n    run()\nfinally:\n    print('msgspec' in sys.modules, file=sys.stderr)\n"

@@ -54,7 +54,7 @@ PIECES = ("\n", *'x0"[]{}=,é', "-1", "true", "null", "1e400", "\\ud800", "\x00"
 
 @pytest.fixture(autouse=True)
 def starts(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
-    """Note each configuration that an agent would begin to run with, and end it there."""
+    """Record the configuration of each agent instead of starting it."""
     seen: list[Config] = []
 
     @asynccontextmanager
@@ -77,7 +77,7 @@ def directory(tmp_path: Path) -> Path:
 
 
 def _mutate(rng: random.Random, text: str) -> str:
-    """Change a text in one place: a piece is deleted, doubled, moved, or another one stands there."""
+    """Delete, duplicate, move or replace one piece of the text."""
     begin = rng.randrange(len(text))
     end = min(len(text), begin + rng.choice((1, 1, 2, 5, 20)))
     lines = text.splitlines(keepends=True)
@@ -96,8 +96,7 @@ def _mutate(rng: random.Random, text: str) -> str:
     )
 
 
-def test_check_says_what_the_agent_says(run: Run, starts: list[Config], directory: Path) -> None:
-    """For 200 changes of valid files the check has the agent's sentence and exit code, or passes where it starts."""
+def test_check_and_agent_report_the_same_error_and_exit_code(run: Run, starts: list[Config], directory: Path) -> None:
     rng = random.Random(SEED)
     refused = 0
     for number in range(MUTATIONS):
@@ -132,8 +131,7 @@ def test_check_says_what_the_agent_says(run: Run, starts: list[Config], director
         (["--config-dir", "/no/conf.d"], "the config directory /no/conf.d cannot be read: No such file"),
     ],
 )
-def test_check_finds_what_a_start_would(run: Run, arguments: list[str], sentence: str) -> None:
-    """Files that settings name are read, too; each refusal is one sentence with exit code 2."""
+def test_check_validates_referenced_files(run: Run, arguments: list[str], sentence: str) -> None:
     result = run("config", "check", *arguments)
     assert result.exit_code == 2
     assert sentence in result.stderr
@@ -153,8 +151,7 @@ def test_check_prints_warnings_and_succeeds(run: Run, directory: Path) -> None:
     assert (result.exit_code, result.stderr.count("bootstrap_expect"), result.stderr.count("owner")) == (0, 1, 1)
 
 
-def test_check_starts_and_writes_nothing(run: Run, starts: list[Config], directory: Path, tmp_path: Path) -> None:
-    """A valid configuration is exit code 0, and neither data directory nor key file is touched."""
+def test_check_has_no_side_effects(run: Run, starts: list[Config], directory: Path, tmp_path: Path) -> None:
     write_key_file(tmp_path / "cluster.key")
     flags = (
         "--config-dir",
@@ -172,7 +169,6 @@ def test_check_starts_and_writes_nothing(run: Run, starts: list[Config], directo
 
 
 def test_show_names_the_source_of_each_setting(run: Run, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each setting is shown with its value and where it is from: flag, variable, file or default."""
     monkeypatch.setenv("SHOAL_DATACENTER", "eu1")
     monkeypatch.setenv("SHOAL_CONFIG_DIR", str(directory))
     arguments = ("config", "show", "--name", "n9")
@@ -208,8 +204,7 @@ def test_show_masks_secrets(run: Run, tmp_path: Path) -> None:
         assert "http://***@h/x?***" in result.stdout
 
 
-def test_reload_prints_each_change(agent: FakeAgent, run: Run) -> None:
-    """`shoal reload` prints the changes, and what takes a restart; a refusal is one sentence and exit code 1."""
+def test_reload_prints_changes_pending_restarts_and_errors(agent: FakeAgent, run: Run) -> None:
     agent.answer("POST /v1/cluster/reload", {"changes": ["tags.role: web -> api"], "restart": ["bind", "name"]})
     result = run("reload", "--http", agent.url)
     assert result.exit_code == 0

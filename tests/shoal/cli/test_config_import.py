@@ -59,7 +59,7 @@ def test_files_are_merged_in_order(convert):
     assert settings["join"] == ["127.0.0.1:1", "127.0.0.1:2"]
 
 
-def test_whatever_is_left_out_is_named(convert):
+def test_skipped_settings_are_reported(convert):
     rejected = {"node_name": "a b", "bind": "a:b:c", "tombstone_timeout": "soon", "event_handlers": ["x=y", "\ud800"]}
     serf = dict.fromkeys([*NO_COUNTERPART, "encrypt"], SECRET) | rejected | {"tags": {"long": "x" * 300, "ok": "1"}}
     settings, result = convert(serf | {"line\nbreak\x7f": 1})

@@ -1,4 +1,4 @@
-"""Answers with control characters: each command prints lines of printable letters."""
+"""Commands escape control characters in responses."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -90,7 +90,7 @@ def _spiteful(agent: FakeAgent) -> None:
 
 
 def lines_of(text: str) -> Iterator[str]:
-    """Return the lines without their colours, after checking that they are printable."""
+    """Return the lines without their colors, after checking that they are printable."""
     for line in COLOUR.sub("", text).removesuffix("\n").split("\n"):
         assert line.isprintable(), ascii(line)
         yield line
@@ -101,7 +101,6 @@ def lines_of(text: str) -> Iterator[str]:
 def test_command_escapes_control_characters(
     run: Run, monkeypatch: pytest.MonkeyPatch, arguments: str, is_terminal: bool
 ) -> None:
-    """Control characters in tables, sentences and refusals are printed as escapes."""
     monkeypatch.setattr(output, "is_terminal", lambda: is_terminal)
     monkeypatch.setenv("COLUMNS", "8000")
     if is_terminal:
@@ -113,8 +112,7 @@ def test_command_escapes_control_characters(
 
 
 @pytest.mark.parametrize("arguments", COMMANDS)
-def test_command_writes_json_of_printable_letters(run: Run, arguments: str) -> None:
-    """JSON output has control characters escaped, and decodes to the same value."""
+def test_json_output_escapes_control_characters_and_round_trips(run: Run, arguments: str) -> None:
     result = run(*arguments.split(), "--json")
     assert len(list(lines_of(result.stdout))) > 0
     list(lines_of(result.stderr))
@@ -124,8 +122,7 @@ def test_command_writes_json_of_printable_letters(run: Run, arguments: str) -> N
 
 @pytest.mark.parametrize("body", [msgspec.json.encode({"error": SPITE, "code": SPITE}), SPITE.encode(), b"\xff\x9b[2J"])
 @pytest.mark.parametrize("arguments", COMMANDS)
-def test_refusal_is_one_line(agent: FakeAgent, run: Run, arguments: str, body: bytes) -> None:
-    """A refusal's reason, as JSON or as text, is printed on one line with single blanks."""
+def test_error_response_is_printed_on_one_line(agent: FakeAgent, run: Run, arguments: str, body: bytes) -> None:
     agent.routes = {route: Reply(500, body) for route in agent.routes}
     result = run(*arguments.split())
     assert result.exit_code == 1
@@ -135,8 +132,7 @@ def test_refusal_is_one_line(agent: FakeAgent, run: Run, arguments: str, body: b
 
 @pytest.mark.parametrize("answer", [SPITE.encode(), b'"' + SPITE.encode("unicode_escape") + b'"', b"[]", b"{}", b"5"])
 @pytest.mark.parametrize("arguments", COMMANDS)
-def test_invalid_answer_is_refused_on_one_line(agent: FakeAgent, run: Run, arguments: str, answer: bytes) -> None:
-    """An answer of another structure, or no JSON, is at most one line."""
+def test_invalid_response_is_rejected_on_one_line(agent: FakeAgent, run: Run, arguments: str, answer: bytes) -> None:
     agent.routes = {route: Reply(200, answer) for route in agent.routes if "events" not in route}
     result = run(*arguments.split())
     list(lines_of(result.stdout))
@@ -148,8 +144,7 @@ def rows() -> Sequence[ClusterRow]:
     return [ClusterRow(SPITE, SPITE, SPITE, SPITE, SPITE, SPITE, 0, responds=True, is_healthy=True)]
 
 
-def test_local_cluster_shows_escapes(capsys: pytest.CaptureFixture[str]) -> None:
-    """`shoal up` prints control characters as escapes, in a pipe and with --once."""
+def test_up_escapes_control_characters(capsys: pytest.CaptureFixture[str]) -> None:
     ClusterLines().show(rows(), ())
     FinalTable().show_converged(rows())
     assert all(line.count(SHOWN) >= 6 for line in list(lines_of(capsys.readouterr().out))[1::2])

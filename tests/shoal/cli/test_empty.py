@@ -1,4 +1,4 @@
-"""Arguments that are empty, as those of a shell's unset variable are."""
+"""Empty arguments, such as those from unset shell variables."""
 
 from pathlib import Path
 
@@ -12,8 +12,7 @@ from tests.shoal.cli.fake_agent import FakeAgent, three_members
 @pytest.mark.parametrize(
     "flag", ["--token", "--token-file", "--data-dir", "--ca-file", "--client-cert", "--client-key", "--name"]
 )
-def test_empty_flag_counts_as_not_given(agent: FakeAgent, run: Run, flag: str) -> None:
-    """The members are listed as without the flag, whose empty path is not the current directory."""
+def test_empty_flag_is_ignored(agent: FakeAgent, run: Run, flag: str) -> None:
     agent.answer("GET /v1/cluster/members", three_members())
 
     result = run("members", flag, "")
@@ -22,15 +21,14 @@ def test_empty_flag_counts_as_not_given(agent: FakeAgent, run: Run, flag: str) -
     assert "Authorization" not in agent.last().headers
 
 
-def test_empty_token_file_is_none_beside_a_token(agent: FakeAgent, run: Run) -> None:
-    """--token with an empty --token-file is no contradiction."""
+def test_empty_token_file_does_not_conflict_with_token(agent: FakeAgent, run: Run) -> None:
     agent.answer("GET /v1/cluster/members", three_members())
     assert run("members", "--token", "t", "--token-file", "").exit_code == 0
     assert agent.last().headers["Authorization"] == "Bearer t"
 
 
 def test_empty_path_is_never_the_current_directory(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """`up` makes a temporary directory for an empty one, and what needs a path refuses it. Nothing is written."""
+    """`up` falls back to a temporary directory, and commands that require a path reject it."""
     plans: list[ClusterPlan] = []
 
     def run_up(plan: ClusterPlan, _open_screen: object) -> int:
@@ -53,8 +51,7 @@ def test_empty_path_is_never_the_current_directory(run: Run, tmp_path: Path, mon
 
 
 @pytest.mark.parametrize("arguments", [["explain", ""], ["token", "revoke", ""], ["keys", "use", ""]])
-def test_empty_name_is_no_request(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
-    """An empty name or id is one sentence, and no request for another path."""
+def test_empty_name_is_rejected_without_a_request(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
     result = run(*arguments)
     assert (result.exit_code, result.stderr) == (1, "shoal: the name or id is empty\n")
     assert agent.asked == []
@@ -67,8 +64,8 @@ def test_empty_name_is_no_request(agent: FakeAgent, run: Run, arguments: list[st
         ["license", "issue", "x", "--id", "x", "--max-nodes", "1", "--new-issuer", "y"],
     ],
 )
-def test_empty_time_is_refused_with_the_word_for_none(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
-    """What would never expire by an unset variable is refused; the sentence has the word that means it."""
+def test_empty_expiry_is_rejected_with_a_hint(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
+    """An unset shell variable must not create something that never expires."""
     result = run(*arguments, "--expires", "")
     assert result.exit_code == 2
     assert "or never" in result.stderr

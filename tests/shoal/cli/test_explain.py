@@ -13,7 +13,6 @@ from tests.shoal.cli.responses import evidence
 
 
 def test_explain_prints_each_change_with_its_evidence(agent: FakeAgent, run: Run) -> None:
-    """Each change is printed with its accusers, the paths tried and the agent's health, in order of time."""
     agent.answer("GET /v1/cluster/explain/n3", evidence())
 
     lines = run("explain", "n3", "--all").stdout.splitlines()
@@ -36,8 +35,7 @@ def test_explain_prints_each_change_with_its_evidence(agent: FakeAgent, run: Run
     assert len(lines) == 14
 
 
-def test_explain_of_a_member_without_changes_says_so(agent: FakeAgent, run: Run) -> None:
-    """A member of which no change is recorded is one sentence more, and no error."""
+def test_explain_reports_an_empty_history(agent: FakeAgent, run: Run) -> None:
     agent.answer("GET /v1/cluster/explain/n3", evidence(status="alive", entries=[], forgotten=0))
 
     assert run("explain", "n3").stdout.splitlines() == [
@@ -46,8 +44,7 @@ def test_explain_of_a_member_without_changes_says_so(agent: FakeAgent, run: Run)
     ]
 
 
-def test_explain_json_is_the_agents_answer(agent: FakeAgent, run: Run) -> None:
-    """With --json the agent's answer is printed unchanged."""
+def test_explain_json_is_the_agents_response(agent: FakeAgent, run: Run) -> None:
     answer = evidence()
     agent.answer("GET /v1/cluster/explain/n3", answer)
 
@@ -56,7 +53,7 @@ def test_explain_json_is_the_agents_answer(agent: FakeAgent, run: Run) -> None:
 
 @pytest.mark.parametrize("flags", [(), ("--all",)])
 def test_explain_shows_the_deadline_and_the_watch(agent: FakeAgent, run: Run, flags: tuple[str, ...]) -> None:
-    """Both appear only if the agent reports them, and a deadline that has arrived is still a deadline."""
+    """Both appear only if the agent reports them. A deadline of zero is shown too."""
     outputs = []
     for changes in ({}, {"watched": True}, {"fails_in_s": 1.5}, {"fails_in_s": 0.0}):
         agent.answer("GET /v1/cluster/explain/n3", evidence(status="suspect", **changes))
@@ -67,14 +64,12 @@ def test_explain_shows_the_deadline_and_the_watch(agent: FakeAgent, run: Run, fl
     assert "1.5" in outputs[2]
 
 
-def test_explain_quotes_the_name(agent: FakeAgent, run: Run) -> None:
-    """A slash or a question mark in the argument is sent as part of the name."""
+def test_explain_url_encodes_the_name(agent: FakeAgent, run: Run) -> None:
     assert run("explain", "a/b?c").exit_code == 1
     assert agent.last().path == "/v1/cluster/explain/a%2Fb%3Fc"
 
 
 def test_explain_of_an_unknown_member_exits_1(agent: FakeAgent, run: Run) -> None:
-    """An unknown member is exit code 1 with the sentence of the agent's 404."""
     agent.answer("GET /v1/cluster/explain/n9", {"error": "no member 'n9' is known here", "code": "NOT_FOUND"}, 404)
 
     result = run("explain", "n9")
@@ -84,8 +79,7 @@ def test_explain_of_an_unknown_member_exits_1(agent: FakeAgent, run: Run) -> Non
 
 
 @pytest.mark.parametrize("answer", [[], {}, {"entries": 1}, evidence(entries=[{"time": "x"}]), None, 3])
-def test_explain_refuses_another_shape_in_one_sentence(agent: FakeAgent, run: Run, answer: Any) -> None:
-    """An answer that is JSON, but no evidence, is one sentence and no traceback."""
+def test_explain_rejects_a_malformed_response(agent: FakeAgent, run: Run, answer: Any) -> None:
     agent.answer("GET /v1/cluster/explain/n3", answer)
 
     result = run("explain", "n3")

@@ -1,4 +1,4 @@
-"""Answers with extreme numbers and texts: each command prints them, or one sentence."""
+"""Commands handle extreme numbers and strings in responses without a traceback."""
 
 from math import inf, nan
 from typing import Any
@@ -12,7 +12,7 @@ from tests.shoal.cli.fake_agent import ID_1, ID_2, FakeAgent, Reply, listing, me
 from tests.shoal.cli.responses import check, evidence, instance, service, stream
 
 DIGITS_MAX = 4_300
-"""Digits of a number in JSON; an answer with a longer one is refused as no JSON."""
+"""The maximum digits in a JSON number. Longer numbers are rejected as invalid JSON."""
 NUMBERS = (1e300, -1e300, 1e17, -1e17, 5e-324, -0.0, -1, 1 << 64, 10 ** (DIGITS_MAX - 1), -(10**400), 0)
 TEXTS = ("9" * 5_000, "n" + "0" * 5_000 + "7", "", "1e999", "nan")
 
@@ -50,7 +50,7 @@ EVENT = {
 
 
 def put_in(value: Any, extreme: object) -> Any:
-    """Return the same answer with each number replaced by this number, or each text by this text."""
+    """Return the same response with each number replaced by this number, or each text by this text."""
     if isinstance(value, dict):
         return {key: put_in(part, extreme) for key, part in value.items()}
     if isinstance(value, list | tuple):
@@ -61,8 +61,7 @@ def put_in(value: Any, extreme: object) -> Any:
 
 
 @pytest.mark.parametrize("extreme", [*NUMBERS, *TEXTS], ids=lambda value: repr(value)[:12])
-def test_command_survives_extreme_answers(agent: FakeAgent, run: Run, extreme: object) -> None:
-    """An answer with extreme values in valid fields is printed, shown as unknown, or refused in one line."""
+def test_command_survives_extreme_responses(agent: FakeAgent, run: Run, extreme: object) -> None:
     for route, value in ROUTES.items():
         agent.answer(route, put_in(value, extreme))
     agent.routes["PUT /v1/agent/force-leave"] = Reply()
@@ -90,8 +89,7 @@ def test_extreme_duration_is_shown_as_unknown(seconds: float) -> None:
 @pytest.mark.parametrize(
     "value", [None, 5, 1e300, nan, "", "yesterday", "1969-12-31T23:59:59Z", "2026-02-30T00:00:00Z"]
 )
-def test_time_that_is_none_is_shown_as_unknown(value: object) -> None:
-    """What is no time from 1970 to 9999 is printed as "-"; every millisecond of a time is printed as it is."""
+def test_out_of_range_time_is_shown_as_unknown(value: object) -> None:
     assert format_time(value) == "-"
     assert format_time("9999-12-20T00:00:00Z")[:5] == "9999-"
     assert {format_time(f"2026-11-21T02:28:23.{ms:03d}Z")[-3:] for ms in range(1_000)} == {

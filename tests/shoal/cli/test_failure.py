@@ -28,14 +28,13 @@ def one_sentence(stderr: str) -> bool:
 
 @pytest.fixture
 def silent_server() -> Iterator[str]:
-    """Listen on a port and never answer."""
+    """Listen on a port and never respond."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         yield f"http://127.0.0.1:{server.getsockname()[1]}"
 
 
 @pytest.mark.parametrize("arguments", SPEAKING, ids=" ".join)
-def test_refused_connection_names_address_and_remedy(run: Run, arguments: list[str]) -> None:
-    """If nothing listens, the error names the address, and how to start an agent."""
+def test_connection_refused_error_has_the_address_and_a_hint(run: Run, arguments: list[str]) -> None:
     address = free_address()
     result = run(*arguments, "--http", address)
 
@@ -47,8 +46,7 @@ def test_refused_connection_names_address_and_remedy(run: Run, arguments: list[s
 
 @pytest.mark.parametrize("arguments", SPEAKING, ids=" ".join)
 @pytest.mark.parametrize("body", [b"\x00\xff<html>", b"", b"[1, 2", b"[]", b"3", b'{"members": 4}'])
-def test_garbage_is_one_sentence(agent: FakeAgent, run: Run, arguments: list[str], body: bytes) -> None:
-    """Any body with status 404 becomes one sentence with exit code 1, and nothing on stdout."""
+def test_garbage_with_status_404_is_reported(agent: FakeAgent, run: Run, arguments: list[str], body: bytes) -> None:
     for asked in ("GET", "POST", "PUT"):
         for path in ("/v1/agent/join", "/v1/cluster/members"):
             agent.routes[f"{asked} {path}"] = Reply(404, body)
@@ -68,8 +66,7 @@ READING = {
 
 @pytest.mark.parametrize("arguments", READING)
 @pytest.mark.parametrize("body", [b"\x00\xff<html>", b"", b"[1, 2", b"[3]", b"3", b'{"members": 4, "keys": 4}'])
-def test_garbage_with_status_200_is_one_sentence(agent: FakeAgent, run: Run, arguments: str, body: bytes) -> None:
-    """A server that answers 200 to every request is refused as no agent."""
+def test_garbage_with_status_200_is_reported(agent: FakeAgent, run: Run, arguments: str, body: bytes) -> None:
     agent.routes[f"GET {READING[arguments]}"] = Reply(200, body)
 
     result = run(*arguments.split())
@@ -80,10 +77,9 @@ def test_garbage_with_status_200_is_one_sentence(agent: FakeAgent, run: Run, arg
 
 
 @pytest.mark.parametrize("arguments", SPEAKING, ids=" ".join)
-def test_silence_ends_within_the_time(
+def test_unresponsive_server_times_out(
     run: Run, silent_server: str, monkeypatch: pytest.MonkeyPatch, arguments: list[str]
 ) -> None:
-    """A command ends after its timeout if the server never answers."""
     for name in ("REQUEST_TIMEOUT_S", "EVENTS_SILENCE_MAX_S"):
         monkeypatch.setattr(exchange, name, 0.05)
     monkeypatch.setattr("shoal.cli.membership.JOIN_TIMEOUT_S", 0.05)
@@ -96,7 +92,6 @@ def test_silence_ends_within_the_time(
 
 
 def test_help_lists_every_command(run: Run) -> None:
-    """`shoal --help` lists all commands, and how to enable completion."""
     text = run("--help").stdout
 
     assert all(f"\n  {arguments[0]} " in text for arguments in ALL)
@@ -107,7 +102,6 @@ def test_help_lists_every_command(run: Run) -> None:
     ("arguments", "hint"), [("membres", "'members'"), ("keys lsit", "'list'"), ("pu", "'up'"), ("ps", "")]
 )
 def test_unknown_command_suggests_the_nearest(run: Run, arguments: str, hint: str) -> None:
-    """An unknown command is exit code 2, with a suggestion if a known one is near."""
     result = run(*arguments.split())
 
     assert result.exit_code == 2
@@ -115,8 +109,7 @@ def test_unknown_command_suggests_the_nearest(run: Run, arguments: str, hint: st
 
 
 @pytest.mark.parametrize(("option", "hint"), [("--joni", "Did you mean '--join'?"), ("--nodes", ""), ("--port", "")])
-def test_unknown_option_suggests_only_what_is_near(run: Run, option: str, hint: str) -> None:
-    """An unknown option gets a suggestion only if a known one is near."""
+def test_unknown_option_suggests_only_close_matches(run: Run, option: str, hint: str) -> None:
     result = run("agent", option, "x")
 
     assert result.exit_code == 2
@@ -129,7 +122,6 @@ def test_unknown_option_suggests_only_what_is_near(run: Run, option: str, hint: 
     "url", ["ftp://x", "http://", "http://h:port", "http://h:1/path", "http://[::1", "h:99999", ""]
 )
 def test_invalid_url_is_a_usage_error(run: Run, url: str) -> None:
-    """An invalid --http is a usage error that quotes it, and shows the expected form."""
     result = run("members", "--http", url)
 
     assert result.exit_code == 2
@@ -137,7 +129,6 @@ def test_invalid_url_is_a_usage_error(run: Run, url: str) -> None:
 
 
 def test_token_is_found_in_the_data_directory(agent: FakeAgent, run: Run, tmp_path: Path) -> None:
-    """The admin token is read from --data-dir, unless --token is given."""
     (tmp_path / "admin.token").write_text("found\n")
     (tmp_path / "admin.token").chmod(0o600)
     agent.answer("GET /v1/cluster/keys", {"keys": []})
@@ -160,11 +151,11 @@ def test_token_is_found_in_the_data_directory(agent: FakeAgent, run: Run, tmp_pa
         ("--data-dir /nowhere --token-file {file}", "", "of-file"),
     ],
 )
-def test_token_of_an_option_wins_over_a_variable(
+def test_token_precedence(
     agent: FakeAgent, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
     options: str, variables: str, sent: str,
 ) -> None:  # fmt: skip
-    """What is typed wins over the environment, and a token over its file, and both over the data directory."""
+    """Flags override variables, a token overrides a token file, and both override the data directory."""
     file = tmp_path / "token"
     file.write_text("of-file\n")
     file.chmod(0o600)
@@ -177,16 +168,14 @@ def test_token_of_an_option_wins_over_a_variable(
     assert agent.last().headers["Authorization"] == f"Bearer {sent}"
 
 
-def test_token_given_twice_is_a_usage_error(agent: FakeAgent, run: Run) -> None:
-    """--token with --token-file is a usage error."""
+def test_token_with_token_file_is_a_usage_error(agent: FakeAgent, run: Run) -> None:
     result = run("keys", "list", "--token", "a", "--token-file", "b")
 
     assert (result.exit_code, agent.asked) == (2, [])
     assert "pass either --token or --token-file, not both" in result.stderr
 
 
-def test_named_data_directory_without_token_is_one_sentence(run: Run, agent: FakeAgent, tmp_path: Path) -> None:
-    """A --data-dir without a readable token is one sentence, and no request is made."""
+def test_explicit_data_directory_requires_a_token(run: Run, agent: FakeAgent, tmp_path: Path) -> None:
     result = run("keys", "list", "--data-dir", str(tmp_path))
 
     assert result.exit_code == 1
@@ -195,10 +184,10 @@ def test_named_data_directory_without_token_is_one_sentence(run: Run, agent: Fak
     assert agent.asked == []
 
 
-def test_data_directory_of_a_variable_may_be_without_token(
+def test_data_directory_from_the_environment_needs_no_token(
     run: Run, agent: FakeAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """With SHOAL_DATA_DIR, as an image sets it, `health` works also after the admin token was revoked."""
+    """Container images set SHOAL_DATA_DIR, and `health` must work after the admin token is revoked."""
     agent.answer("GET /livez", "ok")
 
     monkeypatch.setenv("SHOAL_DATA_DIR", str(tmp_path))
@@ -208,10 +197,7 @@ def test_data_directory_of_a_variable_may_be_without_token(
     assert "Authorization" not in agent.last().headers
 
 
-def test_token_that_was_not_named_is_not_sent_to_another_machine(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The token of the default data directory is sent to loopback addresses alone."""
+def test_default_token_is_sent_only_to_loopback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shoal.client.token_file.default_data_dir", lambda: tmp_path)
 
     for host in ("127.0.0.1", "[::1]", "localhost"):
@@ -220,8 +206,7 @@ def test_token_that_was_not_named_is_not_sent_to_another_machine(
         assert find_token_file(f"http://{host}:4646", None) is None
 
 
-def test_token_is_found_where_a_node_has_a_directory_of_its_own(tmp_path: Path) -> None:
-    """The token is also found in the inner directory of a data directory that others can write to."""
+def test_token_is_found_in_the_private_subdirectory_of_a_shared_directory(tmp_path: Path) -> None:
     (tmp_path / "shoal").mkdir()
     (tmp_path / "shoal" / "admin.token").write_text("x")
 
@@ -229,8 +214,7 @@ def test_token_is_found_where_a_node_has_a_directory_of_its_own(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("content", [b"x" * 5000, b"\xff\xfe", b"a\nb", b""])
-def test_file_that_holds_no_token_is_refused(tmp_path: Path, content: bytes) -> None:
-    """The content of a file that holds no token is never sent in a header."""
+def test_invalid_token_file_is_never_sent(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "admin.token"
     path.write_bytes(content)
     path.chmod(0o600)
@@ -255,11 +239,10 @@ def test_file_that_holds_no_token_is_refused(tmp_path: Path, content: bytes) -> 
          "answers: the Host 'n1.example' is neither"),
     ],
 )  # fmt: skip
-def test_refused_token_is_named_by_where_it_is_from(
+def test_rejected_token_error_names_its_source(
     agent: FakeAgent, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
     status: int, reason: str, given: str, sentence: str,
 ) -> None:  # fmt: skip
-    """If the agent refuses a token, the error states which file, variable or option it came from."""
     path = tmp_path / "admin.token"
     agent.answer("GET /v1/cluster/keys", {"error": reason, "code": "X"}, status)
     if given == "file":

@@ -8,8 +8,7 @@ from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, FakeAgent, Reply
 
 
-def test_info_prints_groups(agent: FakeAgent, run: Run) -> None:
-    """Identity, configuration and each group of counters are printed below a heading."""
+def test_info_prints_sections_with_headings(agent: FakeAgent, run: Run) -> None:
     agent.answer("GET /v1/cluster/identity", {"peer_id": ID_1, "license_id": ""})
     config = {"AdvertiseAddrs": {"HTTP": "a:1", "Serf": "a:2"}, "LeaveOnTerm": True, "Vault": {}}
     stats = {"serf": {"members": "5"}, "raft": {"term": "0"}}
@@ -24,8 +23,7 @@ def test_info_prints_groups(agent: FakeAgent, run: Run) -> None:
     assert not any("Vault" in line for line in lines)
 
 
-def test_info_json_joins_both_answers(agent: FakeAgent, run: Run) -> None:
-    """With --json one object has identity, config, member and stats."""
+def test_info_json_merges_both_responses(agent: FakeAgent, run: Run) -> None:
     agent.answer("GET /v1/cluster/identity", {"peer_id": ID_1})
     agent.answer("GET /v1/agent/self", {"config": {}, "member": {}, "stats": {}})
 
@@ -35,7 +33,6 @@ def test_info_json_joins_both_answers(agent: FakeAgent, run: Run) -> None:
 
 
 def test_health_of_a_healthy_agent_exits_0(agent: FakeAgent, run: Run) -> None:
-    """A healthy agent is exit code 0 with both halves listed; --type selects one of them."""
     agent.answer("GET /v1/agent/health", {"client": {"ok": True, "message": "ok"}})
 
     result = run("health", "--type", "client")
@@ -45,7 +42,6 @@ def test_health_of_a_healthy_agent_exits_0(agent: FakeAgent, run: Run) -> None:
 
 
 def test_health_of_an_unhealthy_agent_exits_1(agent: FakeAgent, run: Run) -> None:
-    """An agent that answers 500 is exit code 1, with the reason that the agent states."""
     answer = {"client": {"ok": True, "message": "ok"}, "server": {"ok": False, "message": "not joined"}}
     agent.answer("GET /v1/agent/health", answer, 500)
 
@@ -55,8 +51,7 @@ def test_health_of_an_unhealthy_agent_exits_1(agent: FakeAgent, run: Run) -> Non
     assert (as_json.exit_code, json.loads(as_json.stdout)) == (1, answer)
 
 
-def test_health_live_asks_what_a_supervisor_asks(agent: FakeAgent, run: Run) -> None:
-    """`health --live` is exit code 0 while /livez answers 200, also where the agent is not ready, and else 1."""
+def test_health_live_checks_liveness_only(agent: FakeAgent, run: Run) -> None:
     agent.answer("GET /livez", {"status": "ok"})
     assert run("health", "--live").exit_code == 0
 
@@ -65,8 +60,7 @@ def test_health_live_asks_what_a_supervisor_asks(agent: FakeAgent, run: Run) -> 
     assert (result.exit_code, "the timer is overdue" in result.stderr) == (1, True)
 
 
-def test_health_500_without_json_is_one_sentence(agent: FakeAgent, run: Run) -> None:
-    """A 500 with an HTML page is one sentence."""
+def test_health_500_without_json_is_reported(agent: FakeAgent, run: Run) -> None:
     agent.routes["GET /v1/agent/health"] = Reply(500, b"<html>oops", "text/html")
 
     result = run("health")
@@ -76,7 +70,6 @@ def test_health_500_without_json_is_one_sentence(agent: FakeAgent, run: Run) -> 
 
 
 def test_version_prints_shoal_and_python(run: Run) -> None:
-    """The versions of shoal and Python are printed as a line, or with --json as an object."""
     plain, as_json = run("version"), run("version", "--json")
 
     shown = json.loads(as_json.stdout)
@@ -84,8 +77,7 @@ def test_version_prints_shoal_and_python(run: Run) -> None:
     assert shown["python"] == ".".join(map(str, sys.version_info[:3]))
 
 
-def test_version_and_help_import_neither_trio_nor_tables() -> None:
-    """`shoal version` and `shoal --help` import neither trio, nor an HTTP client, nor tables."""
+def test_version_and_help_import_no_trio_client_or_tables() -> None:
     program = (
         "import sys\n"
         "from shoal.cli.root import run\n"

@@ -18,8 +18,7 @@ KEYS = {
 }
 
 
-def test_keys_new_writes_a_key_file_for_its_owner_alone(run: Run, agent: FakeAgent, tmp_path: Path) -> None:
-    """`keys new` writes a complete key file of mode 0600, without a request to an agent."""
+def test_keys_new_writes_a_private_key_file(run: Run, agent: FakeAgent, tmp_path: Path) -> None:
     file = tmp_path / "cluster.key"
 
     result = run("keys", "new", str(file))
@@ -30,8 +29,7 @@ def test_keys_new_writes_a_key_file_for_its_owner_alone(run: Run, agent: FakeAge
     assert agent.asked == []
 
 
-def test_keys_new_makes_another_cluster_each_time(run: Run, tmp_path: Path) -> None:
-    """Each `keys new` creates another cluster id and another key."""
+def test_keys_new_creates_a_different_cluster_each_time(run: Run, tmp_path: Path) -> None:
     first, second = tmp_path / "a", tmp_path / "b"
     run("keys", "new", str(first))
     run("keys", "new", str(second))
@@ -41,7 +39,6 @@ def test_keys_new_makes_another_cluster_each_time(run: Run, tmp_path: Path) -> N
 
 
 def test_keys_new_never_overwrites(run: Run, tmp_path: Path) -> None:
-    """An existing file is refused, and keeps its content."""
     file = tmp_path / "cluster.key"
     file.write_text("precious")
 
@@ -52,16 +49,14 @@ def test_keys_new_never_overwrites(run: Run, tmp_path: Path) -> None:
     assert file.read_text() == "precious"
 
 
-def test_keys_new_into_nowhere_is_one_sentence(run: Run, tmp_path: Path) -> None:
-    """A missing directory is named in one sentence."""
+def test_keys_new_reports_a_missing_directory(run: Run, tmp_path: Path) -> None:
     result = run("keys", "new", str(tmp_path / "none" / "cluster.key"))
 
     assert result.exit_code == 1
     assert "cannot be written: there is no directory" in result.stderr
 
 
-def test_keys_list_counts_members_that_have_shown_a_key(agent: FakeAgent, run: Run) -> None:
-    """Each key is listed with its state and how many members have shown it, as text and as JSON."""
+def test_keys_list_counts_confirmations(agent: FakeAgent, run: Run) -> None:
     agent.answer("GET /v1/cluster/keys", KEYS)
 
     plain, as_json = run("keys", "list").stdout.splitlines(), run("keys", "list", "--json").stdout
@@ -85,7 +80,6 @@ def test_keys_list_counts_members_that_have_shown_a_key(agent: FakeAgent, run: R
 def test_keys_changes_are_posted(
     agent: FakeAgent, run: Run, arguments: list[str], route: str, params: list[tuple[str, str]], answer: Any
 ) -> None:
-    """Each change is one POST, and its result is a sentence that names the key, or JSON."""
     agent.answer(f"POST {route}", answer, 201)
 
     plain = run("keys", *arguments)
@@ -97,8 +91,7 @@ def test_keys_changes_are_posted(
     assert agent.last().params == params
 
 
-def test_keys_use_refused_prints_the_agents_reason(agent: FakeAgent, run: Run) -> None:
-    """If the agent refuses `keys use`, its reason is printed with exit code 1."""
+def test_keys_use_prints_the_rejection_reason(agent: FakeAgent, run: Run) -> None:
     agent.answer("POST /v1/cluster/keys/1f/use", {"error": "n3 has not shown the key 1f", "code": "X"}, 400)
 
     result = run("keys", "use", "1f")
@@ -108,8 +101,7 @@ def test_keys_use_refused_prints_the_agents_reason(agent: FakeAgent, run: Run) -
 
 
 @pytest.mark.parametrize("answer", [{}, {"keys": "x"}, ["x"], "x", None])
-def test_keys_list_of_something_else_is_a_sentence(agent: FakeAgent, run: Run, answer: object) -> None:
-    """An answer that is no list of keys is one sentence."""
+def test_keys_list_rejects_a_malformed_response(agent: FakeAgent, run: Run, answer: object) -> None:
     agent.answer("GET /v1/cluster/keys", answer)
 
     result = run("keys", "list")

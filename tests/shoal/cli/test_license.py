@@ -67,7 +67,7 @@ def test_license_issue_with_a_new_issuer(run: Run, agent: FakeAgent, tmp_path: P
     ("expires", "expires_at_ms"),
     [("2127-01-01", 4_954_435_200_000), ("2127-01-01T00:00:00.5Z", 4_954_435_200_500), ("365d", None)],
 )
-def test_license_issue_with_an_issuers_key(
+def test_license_issue_with_an_existing_issuer(
     run: Run, tmp_path: Path, key_file: Path, expires: str, expires_at_ms: int | None
 ) -> None:
     """--expires accepts a day, a time in UTC, or a duration; --json prints the license."""
@@ -83,8 +83,9 @@ def test_license_issue_with_an_issuers_key(
     assert (shown["issuer"], shown["max_nodes"]) == (format_public_key(ISSUER.public_key), 1)
 
 
-def test_license_issued_again_renews(run: Run, tmp_path: Path, key_file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two licenses of one issuer and id have one identity, and the second is issued later."""
+def test_reissued_license_is_a_renewal(
+    run: Run, tmp_path: Path, key_file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     issued = []
     clock = count(1_790_000_000_000_000_000, 1_000_000)
     monkeypatch.setattr("time.time_ns", lambda: next(clock))
@@ -96,7 +97,6 @@ def test_license_issued_again_renews(run: Run, tmp_path: Path, key_file: Path, m
 
 
 def test_license_issue_overwrites_nothing(run: Run, tmp_path: Path, file: Path, key_file: Path) -> None:
-    """An existing license or key is never overwritten, and a failed issue leaves no file behind."""
     held = key_file.read_text()
     arguments = ("--id", "x", "--max-nodes", "1", "--new-issuer")
     for path, key in ((file, tmp_path / "new.key"), (tmp_path / "new.license", key_file)):
@@ -126,18 +126,16 @@ def test_license_issue_overwrites_nothing(run: Run, tmp_path: Path, file: Path, 
         (["--new-issuer", "i.key"], 2, "either --issuer"),
     ],
 )
-def test_license_issue_refuses_invalid_options(
+def test_license_issue_rejects_invalid_options(
     run: Run, tmp_path: Path, key_file: Path, arguments: list[str], code: int, sentence: str
 ) -> None:
-    """Wrong usage is exit code 2, any other error 1, and no license is written."""
     file = tmp_path / "x.license"
     result = run("license", "issue", str(file), "--id", "x", "--max-nodes", "5", "--issuer", str(key_file), *arguments)
     assert (result.exit_code, sentence in result.stderr) == (code, True), result.stderr
     assert not file.exists()
 
 
-def test_license_issue_needs_an_issuer(run: Run, tmp_path: Path) -> None:
-    """Exactly one of --issuer and --new-issuer is required."""
+def test_license_issue_requires_exactly_one_issuer_option(run: Run, tmp_path: Path) -> None:
     result = run("license", "issue", str(tmp_path / "x"), "--id", "x", "--max-nodes", "5")
     assert (result.exit_code, "--new-issuer" in result.stderr) == (2, True)
 
@@ -151,10 +149,9 @@ def test_license_issue_needs_an_issuer(run: Run, tmp_path: Path) -> None:
         ("x" * 5_000, 0o600, "larger than"),
     ],
 )
-def test_license_issue_refuses_a_bad_key_file(
+def test_license_issue_rejects_a_bad_key_file_without_quoting_it(
     run: Run, tmp_path: Path, key_file: Path, content: str, mode: int, sentence: str
 ) -> None:
-    """A damaged signing key file is named in one sentence that quotes nothing of it."""
     key_file.write_bytes(content.encode(errors="surrogateescape"))
     key_file.chmod(mode)
     result = run("license", "issue", str(tmp_path / "x"), "--id", "x", "--max-nodes", "5", "--issuer", str(key_file))
@@ -168,7 +165,6 @@ def test_license_issue_refuses_a_bad_key_file(
 
 
 def test_license_show_of_a_file_makes_no_request(run: Run, agent: FakeAgent, file: Path) -> None:
-    """`license show FILE` prints the license in two columns or as JSON, without a request to an agent."""
     plain = run("license", "show", str(file)).stdout.splitlines()
     as_json = json.loads(run("license", "show", str(file), "--json").stdout)
     assert plain[0] == "License    acme"
@@ -177,8 +173,7 @@ def test_license_show_of_a_file_makes_no_request(run: Run, agent: FakeAgent, fil
     assert agent.asked == []
 
 
-def test_license_show_of_the_agent(run: Run, agent: FakeAgent) -> None:
-    """The agent's license is printed with seats and warnings, and the open license as a sentence."""
+def test_license_show_prints_the_agents_seats_and_warnings(run: Run, agent: FakeAgent) -> None:
     agent.answer("GET /v1/cluster/license", {"license": SHOWN})
     plain = run("license", "show").stdout.splitlines()
     assert "Seats taken  7" in plain
@@ -190,16 +185,14 @@ def test_license_show_of_the_agent(run: Run, agent: FakeAgent) -> None:
 
 
 @pytest.mark.parametrize("answer", ["[]", "{}", '{"license": 1}', "no JSON"])
-def test_license_show_of_no_agent_is_one_sentence(run: Run, agent: FakeAgent, answer: str) -> None:
-    """An answer that is no license is one sentence."""
+def test_license_show_rejects_a_malformed_response(run: Run, agent: FakeAgent, answer: str) -> None:
     agent.routes["GET /v1/cluster/license"] = Reply(200, answer.encode())
     result = run("license", "show")
     assert (result.exit_code, len(result.stderr.splitlines())) == (1, 1)
     assert "agent?" in result.stderr
 
 
-def test_license_verify_prints_the_issuer(run: Run, file: Path) -> None:
-    """A genuine license is exit code 0 with its issuer, even if it has expired, which is printed."""
+def test_license_verify_prints_the_issuer_even_after_expiry(run: Run, file: Path) -> None:
     key = format_public_key(ISSUER.public_key)
     other = format_public_key(SigningKey.generate(bytes).public_key)
     for arguments in ([], ["--issuer", key], ["--issuer", other, "--issuer", key]):
@@ -213,8 +206,7 @@ def test_license_verify_prints_the_issuer(run: Run, file: Path) -> None:
     assert json.loads(run("license", "verify", str(file), "--json").stdout)["issuer"] == key
 
 
-def test_license_verify_refuses(run: Run, tmp_path: Path, file: Path) -> None:
-    """A damaged license, or one of another issuer, is exit code 1; an invalid --issuer is wrong usage."""
+def test_license_verify_rejects_a_damaged_license_or_wrong_issuer(run: Run, tmp_path: Path, file: Path) -> None:
     other = format_public_key(SigningKey.generate(bytes).public_key)
     damaged = tmp_path / "damaged"
     damaged.write_text(make_license().text.replace("e", "f", 1))
@@ -232,8 +224,7 @@ def test_license_verify_refuses(run: Run, tmp_path: Path, file: Path) -> None:
 # --- apply ------------------------------------------------------------------------------------------
 
 
-def test_license_apply_sends_the_file_as_it_is(run: Run, agent: FakeAgent, file: Path) -> None:
-    """`license apply` sends the file byte for byte, and prints the license in force."""
+def test_license_apply_sends_the_file_unchanged(run: Run, agent: FakeAgent, file: Path) -> None:
     agent.answer("PUT /v1/cluster/license", {"license": SHOWN})
     result = run("license", "apply", str(file), "--token", "t")
     assert result.exit_code == 0
@@ -246,7 +237,6 @@ def test_license_apply_sends_the_file_as_it_is(run: Run, agent: FakeAgent, file:
 
 
 def test_license_apply_of_an_invalid_file_makes_no_request(run: Run, agent: FakeAgent, file: Path) -> None:
-    """A file that is no license is refused before a request is made."""
     file.write_text("{}")
     result = run("license", "apply", str(file))
     assert (result.exit_code, agent.asked) == (1, [])
@@ -254,7 +244,6 @@ def test_license_apply_of_an_invalid_file_makes_no_request(run: Run, agent: Fake
 
 
 def test_license_apply_prints_the_agents_reason(run: Run, agent: FakeAgent, file: Path) -> None:
-    """If the agent refuses a license, its reason is printed with exit code 1."""
     agent.answer("PUT /v1/cluster/license", {"error": "another license", "code": "INVALID_REQUEST"}, 400)
     result = run("license", "apply", str(file))
     assert result.exit_code == 1

@@ -1,4 +1,4 @@
-"""docs/man: the pages are those of the commands, and programs that show them find nothing wrong."""
+"""The pages in docs/man are up to date and render without warnings."""
 
 import shutil
 import subprocess
@@ -18,14 +18,13 @@ def _is_man_db() -> bool:
     return subprocess.run(["man", "--version"], capture_output=True, check=False).stdout.startswith(b"man 2.")
 
 
-def test_man_pages_are_those_of_the_commands() -> None:
+def test_man_pages_are_up_to_date() -> None:
     """The pages are up to date: `python -m tools.pages.man_pages` has nothing to change."""
     assert read_pages() == render()
 
 
 @pytest.mark.parametrize("reader", READERS)
-def test_man_pages_are_read_without_a_warning(reader: str) -> None:
-    """`man` and `mandoc` read each page without a warning."""
+def test_man_pages_render_without_warnings(reader: str) -> None:
     if shutil.which(reader) is None or (reader == "man" and not _is_man_db()):
         pytest.skip(f"{reader} is not here, or is another one")
     for page in PAGES.glob("*.1"):

@@ -1,4 +1,4 @@
-"""Damaged files and invalid addresses in every setting and option: one sentence, the exit code, nothing changed."""
+"""Damaged files and invalid addresses cause a one-line error and the right exit code, and change nothing."""
 
 import errno
 import os
@@ -90,7 +90,7 @@ def files(tmp_path: Path, certificate: tuple[bytes, bytes]) -> Path:
 
 
 def tree(folder: Path) -> dict[str, object]:
-    """Return the content of a folder, without opening what is no file."""
+    """Return the contents of a directory, opening only regular files."""
     return {
         str(path.relative_to(folder)): (path.lstat().st_mode, path.read_bytes() if path.is_file() else None)
         for path in folder.rglob("*")
@@ -124,7 +124,7 @@ def start(tmp_path: Path, files: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
 
 
 def check_sentence(result: Result, code: int) -> str:
-    """Check that a failure is one sentence, and return it."""
+    """Check that a failure prints one line, and return it."""
     assert result.exit_code == code, result.output
     assert result.stdout == ""
     (line,) = result.stderr.splitlines()
@@ -149,10 +149,9 @@ def check_sentence(result: Result, code: int) -> str:
         ("license", 1),
     ],
 )
-def test_agent_refuses_a_damaged_file(
+def test_agent_rejects_a_damaged_file_before_creating_its_data_directory(
     start: Run, files: Path, tmp_path: Path, setting: str, code: int, how: str
 ) -> None:
-    """A damaged file is named before a data directory is created: exit code 2 for settings, 1 for key and license."""
     MANGLED[how](files / setting)
     before = tree(tmp_path)
     result = start()
@@ -164,8 +163,7 @@ def test_agent_refuses_a_damaged_file(
 
 @pytest.mark.parametrize("how", [*AS_SAVED, "well"])
 @pytest.mark.parametrize("setting", ["config", "key-file", "license"])
-def test_agent_reads_files_with_windows_line_ends(start: Run, files: Path, setting: str, how: str) -> None:
-    """Files with Windows line ends and a byte order mark are read like others."""
+def test_agent_accepts_crlf_and_a_byte_order_mark(start: Run, files: Path, setting: str, how: str) -> None:
     if how in AS_SAVED:
         AS_SAVED[how](files / setting)
     result = start()
@@ -173,8 +171,9 @@ def test_agent_reads_files_with_windows_line_ends(start: Run, files: Path, setti
 
 
 @pytest.mark.parametrize("setting", ["key-file", "http-tls-key"])
-def test_agent_refuses_a_secret_that_others_can_read(start: Run, files: Path, tmp_path: Path, setting: str) -> None:
-    """A secret that others can read is refused with the command that repairs it, after which the agent starts."""
+def test_agent_rejects_an_exposed_secret_and_suggests_a_working_fix(
+    start: Run, files: Path, tmp_path: Path, setting: str
+) -> None:
     (files / setting).chmod(0o644)
     assert f"is open to other users: run chmod 600 {files / setting}" in check_sentence(
         start(), 1 if "key-f" in setting else 2
@@ -184,14 +183,14 @@ def test_agent_refuses_a_secret_that_others_can_read(start: Run, files: Path, tm
     assert start().exit_code == 0
 
 
-def test_agent_without_its_key_file_names_the_command_that_makes_one(start: Run, files: Path) -> None:
-    """If the key file is missing, the error names `shoal keys new`."""
+def test_missing_key_file_error_suggests_keys_new(start: Run, files: Path) -> None:
     (files / "key-file").unlink()
     assert f"`shoal keys new {files / 'key-file'}`" in check_sentence(start(), 1)
 
 
-def test_agent_refuses_a_key_of_another_certificate(start: Run, files: Path, certificate: tuple[bytes, bytes]) -> None:
-    """A TLS key of another certificate is refused, and so is one with a passphrase, without asking for it."""
+def test_agent_rejects_a_mismatched_or_encrypted_tls_key(
+    start: Run, files: Path, certificate: tuple[bytes, bytes]
+) -> None:
     key = files / "http-tls-key"
     made = ["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", str(key)]
     subprocess.run(made, check=True, capture_output=True)
@@ -204,10 +203,10 @@ def test_agent_refuses_a_key_of_another_certificate(start: Run, files: Path, cer
 
 @pytest.mark.parametrize("how", [how for how in MANGLED if how != "missing"])
 @pytest.mark.parametrize("name", ["identity.key", "admin.token", "state.db"])
-def test_agent_refuses_a_damaged_file_in_its_data_directory(
+def test_agent_rejects_a_damaged_file_in_its_data_directory(
     start: Run, files: Path, tmp_path: Path, name: str, how: str
 ) -> None:
-    """A damaged file in the data directory is refused, and stays: a new identity would be another member."""
+    """The file is kept, because a new identity would make this a different member."""
     assert start().exit_code == 0
     data = tmp_path / "data"
     (data / "license").write_bytes((files / "license").read_bytes())
@@ -223,8 +222,7 @@ def test_agent_refuses_a_damaged_file_in_its_data_directory(
 @pytest.mark.parametrize(
     "make", [Path.touch, os.mkfifo, lambda path: path.symlink_to(path)], ids=["file", "pipe", "loop"]
 )
-def test_agent_refuses_an_invalid_data_directory(start: Run, tmp_path: Path, make: Callable[[Path], object]) -> None:
-    """A data directory that is a file, or inside a file, is refused."""
+def test_agent_rejects_an_invalid_data_directory(start: Run, tmp_path: Path, make: Callable[[Path], object]) -> None:
     path = tmp_path / "none"
     make(path)
     for given in (path, path / "data"):
@@ -235,10 +233,10 @@ def test_agent_refuses_an_invalid_data_directory(start: Run, tmp_path: Path, mak
     ("name", "code"), [("config", 2), ("http-tls-cert", 2), ("http-tls-key", 2), ("key-file", 1), ("license", 1),
                        ("data/identity.key", 1), ("data/admin.token", 1)],
 )  # fmt: skip
-def test_agent_refuses_a_file_that_it_may_not_read(
+def test_agent_rejects_an_unreadable_file(
     start: Run, files: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, code: int
 ) -> None:
-    """A file without read permission is refused in one sentence; run as another user than root, who can read all."""
+    """The agent runs as an unprivileged user, because root can read any file."""
     assert start().exit_code == 0
     path, really_open = (tmp_path if "/" in name else files) / name, os.open
 
@@ -271,10 +269,9 @@ COMMANDS = {
 
 @pytest.mark.parametrize("how", MANGLED)
 @pytest.mark.parametrize("line", COMMANDS)
-def test_command_refuses_a_damaged_file(
+def test_command_rejects_a_damaged_file(
     run: Run, agent: FakeAgent, files: Path, tmp_path: Path, line: str, how: str
 ) -> None:
-    """A damaged file is named; nothing is written, and no request is made."""
     (files / "dir").mkdir(mode=0o700)
     shutil.copy(files / "token", files / "dir" / "admin.token")
     (files / "dir" / "license").write_bytes((files / "license").read_bytes())
@@ -304,8 +301,7 @@ NO_ADDRESS = (
 
 @pytest.mark.parametrize("text", NO_ADDRESS)
 @pytest.mark.parametrize("flag", ["--bind", "--advertise", "--http", "--consul-http", "--join"])
-def test_agent_refuses_an_invalid_address(start: Run, tmp_path: Path, flag: str, text: str) -> None:
-    """An invalid address is refused with the name of its flag, before a data directory is created."""
+def test_agent_rejects_an_invalid_address(start: Run, tmp_path: Path, flag: str, text: str) -> None:
     if text == "127.0.0.1:":
         return  # the usual port
     assert flag in check_sentence(start(flag, text), 2)
@@ -314,10 +310,9 @@ def test_agent_refuses_an_invalid_address(start: Run, tmp_path: Path, flag: str,
 
 @pytest.mark.parametrize("text", NO_ADDRESS)
 @pytest.mark.parametrize("arguments", ["join", "peers add", "members --http"])
-def test_command_refuses_an_invalid_address(
+def test_command_rejects_an_invalid_address(
     run: Run, agent: FakeAgent, arguments: str, text: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An invalid address is refused before a request is made."""
     if arguments == "members --http":  # some of the addresses are valid URLs, whose ports are not this test's
         monkeypatch.setattr(socket, "getaddrinfo", Mock(side_effect=ConnectionRefusedError()))
     result = run(*arguments.split(), text)
@@ -339,8 +334,7 @@ def test_command_refuses_an_invalid_address(
         "token create --name \udce4 --scope admin",
     ],
 )
-def test_argument_that_is_not_utf_8_is_refused(run: Run, arguments: str) -> None:
-    """An argument that is not UTF-8 is refused in one sentence that blames the terminal, not the agent."""
+def test_argument_that_is_not_utf_8_is_rejected(run: Run, arguments: str) -> None:
     result = run(*arguments.split())
     assert result.exit_code == 1
     assert result.stderr == (
@@ -348,7 +342,6 @@ def test_argument_that_is_not_utf_8_is_refused(run: Run, arguments: str) -> None
     )
 
 
-def test_token_with_an_invalid_letter_is_refused_without_showing_it(run: Run) -> None:
-    """The error for a token with an invalid letter shows that letter alone."""
+def test_invalid_token_error_shows_only_the_offending_character(run: Run) -> None:
     result = run("members", "--token", "secret\u20ac")
     assert (result.exit_code, result.stderr) == (1, "shoal: '\u20ac' cannot be in a token\n")

@@ -17,7 +17,6 @@ def names(text: str) -> list[str]:
 
 
 def test_members_prints_aligned_text_into_a_pipe(agent: FakeAgent, run: Run) -> None:
-    """In a pipe each member is a line without colours, with its columns below their headings."""
     agent.answer(MEMBERS, three_members())
 
     result = run("members")
@@ -34,8 +33,7 @@ def test_members_prints_aligned_text_into_a_pipe(agent: FakeAgent, run: Run) -> 
     assert "\x1b" not in result.stdout
 
 
-def test_members_json_is_the_agents_answer(agent: FakeAgent, run: Run) -> None:
-    """With --json the list is printed with every field that the agent sent."""
+def test_members_json_is_the_agents_response(agent: FakeAgent, run: Run) -> None:
     agent.answer(MEMBERS, three_members())
 
     result = run("members", "--json")
@@ -43,7 +41,7 @@ def test_members_json_is_the_agents_answer(agent: FakeAgent, run: Run) -> None:
     assert json.loads(result.stdout) == three_members()["members"]
 
 
-def test_members_reads_in_the_order_of_names(agent: FakeAgent, run: Run) -> None:
+def test_members_are_in_natural_sort_order(agent: FakeAgent, run: Run) -> None:
     """Rows are sorted by name with n2 before n10; --json keeps the agent's order."""
     answer = three_members()
     for entry, name in zip(answer["members"], ("n10", "n2", "4n"), strict=True):
@@ -68,15 +66,15 @@ def test_members_reads_in_the_order_of_names(agent: FakeAgent, run: Run) -> None
         (["--status", "left"], []),
     ],
 )
-def test_members_filters_narrow_the_list(agent: FakeAgent, run: Run, flags: list[str], expected: list[str]) -> None:
-    """--status may be repeated for more, --name matches whole names, and members must have all --tag."""
+def test_members_filters_by_status_name_and_tag(
+    agent: FakeAgent, run: Run, flags: list[str], expected: list[str]
+) -> None:
     agent.answer(MEMBERS, three_members())
 
     assert names(run("members", "--json", *flags).stdout) == expected
 
 
-def test_members_detailed_shows_ids(agent: FakeAgent, run: Run) -> None:
-    """--detailed adds id, incarnation, and the protocol version in use beside a later one that is held down."""
+def test_members_detailed_adds_id_incarnation_and_protocol_versions(agent: FakeAgent, run: Run) -> None:
     listed = three_members()
     listed["members"][1]["protocol"] = {"min": 1, "max": 3, "current": 2}
     agent.answer(MEMBERS, listed)
@@ -89,8 +87,7 @@ def test_members_detailed_shows_ids(agent: FakeAgent, run: Run) -> None:
 
 
 @pytest.mark.parametrize("flags", [["--status", "gone"], ["--name", "("], ["--tag", "role"], ["extra"]])
-def test_members_usage_errors_exit_2_before_asking(agent: FakeAgent, run: Run, flags: list[str]) -> None:
-    """An invalid option is a usage error, and no request is made."""
+def test_members_usage_errors_exit_2_without_a_request(agent: FakeAgent, run: Run, flags: list[str]) -> None:
     result = run("members", *flags)
 
     assert result.exit_code == 2
@@ -98,8 +95,7 @@ def test_members_usage_errors_exit_2_before_asking(agent: FakeAgent, run: Run, f
     assert agent.asked == []
 
 
-def test_members_on_a_terminal_is_a_coloured_table(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a terminal each status has its colour."""
+def test_members_on_a_terminal_is_a_colored_table(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(output, "is_terminal", lambda: True)
     monkeypatch.setenv("FORCE_COLOR", "1")
     monkeypatch.setenv("COLUMNS", "120")
@@ -112,7 +108,6 @@ def test_members_on_a_terminal_is_a_coloured_table(agent: FakeAgent, run: Run, m
 
 
 def test_members_shows_control_characters_as_escapes(agent: FakeAgent, run: Run) -> None:
-    """Control characters in an answer are printed as escapes, and cannot move the cursor."""
     answer = three_members()
     answer["members"][1]["tags"] = {"x": "\x1b[2J"}
     agent.answer(MEMBERS, answer)

@@ -10,8 +10,7 @@ from tests.shoal.cli.fake_agent import ID_3, FakeAgent, Reply, listing, member, 
 MEMBERS = "GET /v1/cluster/members"
 
 
-def test_join_sends_each_address(agent: FakeAgent, run: Run) -> None:
-    """All addresses are sent in one request, and the number that answered is printed."""
+def test_join_sends_all_addresses_in_one_request(agent: FakeAgent, run: Run) -> None:
     agent.answer("POST /v1/agent/join", {"num_joined": 1, "error": ""})
 
     result = run("join", "10.0.0.1:7946", "host")
@@ -22,8 +21,8 @@ def test_join_sends_each_address(agent: FakeAgent, run: Run) -> None:
     assert run("join", "10.0.0.1:7946").stdout == "joined through 10.0.0.1:7946\n"
 
 
-def test_join_without_an_answer_exits_1(agent: FakeAgent, run: Run) -> None:
-    """If no address responded, the exit code is 1, although the agent answers 200."""
+def test_join_without_a_response_exits_1(agent: FakeAgent, run: Run) -> None:
+    """If no address responded, the exit code is 1, although the agent returns 200."""
     agent.answer("POST /v1/agent/join", {"num_joined": 0, "error": "x:1: connection refused"})
 
     result = run("join", "x:1")
@@ -41,10 +40,10 @@ def test_join_without_an_answer_exits_1(agent: FakeAgent, run: Run) -> None:
         ({"num_joined": 2, "num_self": 1, "error": ""}, 0, "joined through 1 of 2 addresses\n"),
     ],
 )
-def test_join_of_the_agents_own_address_is_no_success(
+def test_joining_only_itself_exits_1(
     agent: FakeAgent, run: Run, answer: dict[str, object], code: int, expected: str
 ) -> None:
-    """A join through the agent's own address alone is exit code 1, although Nomad's API counts it."""
+    """Nomad's API counts this as a successful join."""
     agent.answer("POST /v1/agent/join", answer)
 
     result = run("join", "a", "b")
@@ -53,8 +52,7 @@ def test_join_of_the_agents_own_address_is_no_success(
     assert (result.stdout or result.stderr).startswith(expected)
 
 
-def test_join_json_prints_the_answer_of_a_failure(agent: FakeAgent, run: Run) -> None:
-    """With --json the answer is printed even if no address responded."""
+def test_join_json_prints_the_response_on_failure(agent: FakeAgent, run: Run) -> None:
     answer = {"num_joined": 0, "error": "refused"}
     agent.answer("POST /v1/agent/join", answer)
 
@@ -64,7 +62,6 @@ def test_join_json_prints_the_answer_of_a_failure(agent: FakeAgent, run: Run) ->
 
 
 def test_join_without_address_is_a_usage_error(agent: FakeAgent, run: Run) -> None:
-    """`shoal join` without an address is a usage error, and no request is made."""
     assert run("join").exit_code == 2
     assert agent.asked == []
 
@@ -73,7 +70,6 @@ def test_join_without_address_is_a_usage_error(agent: FakeAgent, run: Run) -> No
 def test_leave_sends_stay_and_the_token(
     agent: FakeAgent, run: Run, flags: list[str], params: list[tuple[str, str]]
 ) -> None:
-    """--stay is sent as a parameter, and the token as a Bearer token."""
     agent.answer("POST /v1/cluster/leave", {"left": True, "stay": bool(flags)})
 
     result = run("leave", "--token", "secret", *flags)
@@ -83,8 +79,7 @@ def test_leave_sends_stay_and_the_token(
     assert agent.last().headers["Authorization"] == "Bearer secret"
 
 
-def test_leave_refused_names_the_token_options(agent: FakeAgent, run: Run) -> None:
-    """A 401 is one sentence that states how to pass a token."""
+def test_unauthorized_leave_explains_how_to_pass_a_token(agent: FakeAgent, run: Run) -> None:
     agent.answer("POST /v1/cluster/leave", {"error": "a token is needed", "code": "UNAUTHORIZED"}, 401)
 
     result = run("leave")
@@ -97,7 +92,6 @@ def test_leave_refused_names_the_token_options(agent: FakeAgent, run: Run) -> No
 
 @pytest.mark.parametrize("name", ["n3", "n3.global", ID_3, ID_3.lower()])
 def test_force_leave_finds_the_member_by_name_and_id(agent: FakeAgent, run: Run, name: str) -> None:
-    """A member is found by name, name.region, or id in either case; the request has the text as typed."""
     agent.answer(MEMBERS, three_members())
     agent.routes["PUT /v1/agent/force-leave"] = Reply()
 
@@ -108,7 +102,7 @@ def test_force_leave_finds_the_member_by_name_and_id(agent: FakeAgent, run: Run,
 
 
 def test_force_leave_of_an_unknown_member_exits_1(agent: FakeAgent, run: Run) -> None:
-    """An unknown member is exit code 1, and no change is requested: the route accepts any name."""
+    """The command has to check, because the route accepts any name."""
     agent.answer(MEMBERS, three_members())
 
     result = run("force-leave", "n9")
@@ -119,15 +113,13 @@ def test_force_leave_of_an_unknown_member_exits_1(agent: FakeAgent, run: Run) ->
 
 
 def test_force_leave_of_a_live_member_prints_that_it_stays(agent: FakeAgent, run: Run) -> None:
-    """For a live member the command prints that it will refute this and stay."""
     agent.answer(MEMBERS, three_members())
     agent.routes["PUT /v1/agent/force-leave"] = Reply()
 
     assert "refute" in run("force-leave", "n2").stdout
 
 
-def test_force_leave_needs_no_right_to_read(agent: FakeAgent, run: Run) -> None:
-    """A token that may write, but not read the member list, is sufficient."""
+def test_force_leave_needs_no_read_scope(agent: FakeAgent, run: Run) -> None:
     agent.routes[MEMBERS] = Reply(403, b"Permission denied", "text/plain")
     agent.routes["PUT /v1/agent/force-leave"] = Reply()
 
@@ -135,8 +127,7 @@ def test_force_leave_needs_no_right_to_read(agent: FakeAgent, run: Run) -> None:
     assert agent.last().method == "PUT"
 
 
-def test_tags_shows_the_agents_own(agent: FakeAgent, run: Run) -> None:
-    """Without a change the agent's tags are listed by key."""
+def test_tags_lists_the_local_tags(agent: FakeAgent, run: Run) -> None:
     agent.answer(MEMBERS, three_members())
 
     assert run("tags").stdout == "rack  a1\nrole  web\n"
@@ -144,7 +135,7 @@ def test_tags_shows_the_agents_own(agent: FakeAgent, run: Run) -> None:
     assert run("tags").stderr == "shoal: the agent has no tags\n"
 
 
-def test_tags_sends_what_to_set_and_delete(agent: FakeAgent, run: Run) -> None:
+def test_tags_sends_all_changes_in_one_request(agent: FakeAgent, run: Run) -> None:
     """--set and --delete are sent in one request, a value may contain "=", and the resulting tags are printed."""
     agent.answer("PUT /v1/cluster/tags", {"tags": {"a": "b=c"}})
 
@@ -155,8 +146,7 @@ def test_tags_sends_what_to_set_and_delete(agent: FakeAgent, run: Run) -> None:
 
 
 @pytest.mark.parametrize("tag", ["a", "=b", ""])
-def test_tags_refuses_what_is_not_a_tag(agent: FakeAgent, run: Run, tag: str) -> None:
-    """An invalid tag is a usage error, and no request is made."""
+def test_invalid_tag_is_a_usage_error(agent: FakeAgent, run: Run, tag: str) -> None:
     assert run("tags", "--set", tag).exit_code == 2
     assert agent.asked == []
 

@@ -48,8 +48,7 @@ def test_monitor_prints_a_line_for_each_event(agent: FakeAgent, run: Run) -> Non
     assert "removed" in second
 
 
-def test_monitor_json_is_one_object_a_line(agent: FakeAgent, run: Run) -> None:
-    """With --json each event is one object that begins with event and index."""
+def test_monitor_json_prints_one_object_per_line(agent: FakeAgent, run: Run) -> None:
     agent.routes[EVENTS] = stream(OPENING, event(41), b'event: gap\ndata: {"since":1,"until":2}\n\n', holds=True)
 
     lines = run("monitor", "--json", "--count", "2", "--index", "0").stdout.splitlines()
@@ -60,7 +59,6 @@ def test_monitor_json_is_one_object_a_line(agent: FakeAgent, run: Run) -> None:
 
 
 def test_monitor_prints_why_the_agent_ended_the_stream(agent: FakeAgent, run: Run) -> None:
-    """The agent's reason for ending the stream is printed, and a refused reconnect ends the command."""
     refused = Reply(401, b'{"error": "this token is not known here", "code": "UNAUTHORIZED"}')
     in_turn(agent, [stream(OPENING, event(41), b'event: end\ndata: {"reason": "it was revoked"}\n\n'), refused])
 
@@ -71,8 +69,7 @@ def test_monitor_prints_why_the_agent_ended_the_stream(agent: FakeAgent, run: Ru
     assert "requires a token" in result.stderr
 
 
-def test_monitor_goes_on_where_the_stream_broke(agent: FakeAgent, run: Run) -> None:
-    """After a break the next request asks for the events after the last one; the reason is on stderr."""
+def test_monitor_resumes_after_the_last_event(agent: FakeAgent, run: Run) -> None:
     in_turn(agent, [stream(OPENING, event(41)), stream(event(42), holds=True)])
 
     result = run("monitor", "--count", "2")
@@ -82,16 +79,14 @@ def test_monitor_goes_on_where_the_stream_broke(agent: FakeAgent, run: Run) -> N
     assert "closed the stream; trying again in 1 s" in result.stderr
 
 
-def test_monitor_resumes_from_the_opening_if_nothing_happened(agent: FakeAgent, run: Run) -> None:
-    """A reconnect after a stream without events resumes at the index with which it opened."""
+def test_monitor_resumes_at_the_initial_index_after_an_empty_stream(agent: FakeAgent, run: Run) -> None:
     in_turn(agent, [stream(OPENING), stream(event(41), holds=True)])
 
     assert run("monitor", "--count", "1").exit_code == 0
     assert agent.last().params == [("index", "40"), KINDS]
 
 
-def test_monitor_ends_when_the_agent_refuses(agent: FakeAgent, run: Run) -> None:
-    """A refused request ends the command instead of being repeated."""
+def test_monitor_does_not_retry_a_rejected_request(agent: FakeAgent, run: Run) -> None:
     in_turn(agent, [stream(OPENING), Reply(403, b"Permission denied", "text/plain")])
 
     result = run("monitor")
@@ -101,8 +96,7 @@ def test_monitor_ends_when_the_agent_refuses(agent: FakeAgent, run: Run) -> None
 
 
 @pytest.mark.parametrize("broken", [b"id: 1\ndata: {\n\n", b"data: " + b"x" * (1 << 20) + b"\n\n"])
-def test_monitor_survives_a_broken_event(agent: FakeAgent, run: Run, broken: bytes) -> None:
-    """An event that is not JSON, or too large, ends the connection, and the command reconnects."""
+def test_monitor_reconnects_after_an_invalid_event(agent: FakeAgent, run: Run, broken: bytes) -> None:
     in_turn(agent, [stream(OPENING, broken), stream(event(41), holds=True)])
 
     result = run("monitor", "--count", "1")
@@ -111,8 +105,7 @@ def test_monitor_survives_a_broken_event(agent: FakeAgent, run: Run, broken: byt
     assert "Traceback" not in result.stderr
 
 
-def test_monitor_interrupted_is_quiet(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Ctrl-C is exit code 130 without output."""
+def test_interrupted_monitor_exits_130_silently(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
 
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
@@ -126,8 +119,7 @@ def test_monitor_interrupted_is_quiet(agent: FakeAgent, run: Run, monkeypatch: p
     assert result.stdout == ""
 
 
-def test_interrupt_amid_the_imports_is_no_traceback(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Ctrl-C before the command line was read is exit code 130, too."""
+def test_interrupt_during_imports_exits_130_without_a_traceback(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def interrupt() -> None:
         raise KeyboardInterrupt
@@ -139,7 +131,6 @@ def test_interrupt_amid_the_imports_is_no_traceback(monkeypatch: pytest.MonkeyPa
 
 
 def test_monitor_shows_service_and_check_events(agent: FakeAgent, run: Run) -> None:
-    """--kind reaches the agent, and each event is one line that names its node, service and status."""
     common = {"time": "2023-11-14T22:13:20.253Z", "node": "n3", "service": "web", "service_id": "web-1"}
     events = {
         b"service-register": common | {"port": 8080, "tags": ["v1"]},

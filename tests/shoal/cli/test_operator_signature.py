@@ -54,10 +54,9 @@ def _set_revocations(agent: FakeAgent, *arguments: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize(("command", "revoked"), [("delete", True), ("revoke", True), ("reinstate", False)])
-def test_operators_revocation_is_signed_here(
+def test_revocation_is_signed_locally_and_the_key_is_never_sent(
     agent: FakeAgent, run: Run, operator_key: Path, command: str, revoked: bool
 ) -> None:
-    """A revocation is sent as a statement that is valid for this cluster and id, and the key is never sent."""
     _set_revocations(agent)
     result = run("peers", command, ID_3, "--operator-key", str(operator_key))
     assert result.exit_code == 0, result.stderr
@@ -67,8 +66,7 @@ def test_operators_revocation_is_signed_here(
     assert all(seed not in json.dumps(asked.body) for asked in agent.asked)
 
 
-def test_operators_revocation_is_newer_than_the_held_one(agent: FakeAgent, run: Run, operator_key: Path) -> None:
-    """The version is above the held one, even if that is in the future; the id may be in lower case."""
+def test_revocation_version_exceeds_the_stored_version(agent: FakeAgent, run: Run, operator_key: Path) -> None:
     _set_revocations(
         agent, revocation(ID_3, revoked=False, version=FUTURE_MS - 1), revocation(ID_2, version=FUTURE_MS + 9)
     )
@@ -96,10 +94,9 @@ def _a_folder(path: Path) -> None:
         (lambda path: path.write_text(OPERATOR.encode_file().replace("\nkey: ", "\nkey: 0")), "damaged or was edited"),
     ],
 )
-def test_operators_key_that_cannot_be_used_is_one_sentence(
+def test_invalid_operator_key_is_reported_without_quoting_it(
     agent: FakeAgent, run: Run, operator_key: Path, spoil: Callable[[Path], object], expected: str
 ) -> None:
-    """An invalid key file is named in one sentence that quotes nothing of it, and nothing is sent."""
     spoil(operator_key)
     result = run("peers", "delete", ID_3, "--operator-key", str(operator_key))
     assert result.exit_code == 1
@@ -109,8 +106,9 @@ def test_operators_key_that_cannot_be_used_is_one_sentence(
     assert all(asked.method == "GET" for asked in agent.asked)
 
 
-def test_operators_revocation_of_an_invalid_id_is_refused(agent: FakeAgent, run: Run, operator_key: Path) -> None:
-    """An invalid id is refused before a request is made."""
+def test_revocation_of_an_invalid_id_is_rejected_without_a_request(
+    agent: FakeAgent, run: Run, operator_key: Path
+) -> None:
     for id in ("n3", "", "0" * 27, "8" * 26):
         result = run("peers", "revoke", id, "--operator-key", str(operator_key))
         assert result.exit_code == 2, id
@@ -118,8 +116,9 @@ def test_operators_revocation_of_an_invalid_id_is_refused(agent: FakeAgent, run:
     assert agent.asked == []
 
 
-def test_keys_operator_writes_a_key_for_its_owner_alone(agent: FakeAgent, run: Run, tmp_path: Path) -> None:
-    """`keys operator` writes a new file of mode 0600, and prints its public key for --revocation-operator-key."""
+def test_keys_operator_writes_a_private_file_and_prints_the_public_key(
+    agent: FakeAgent, run: Run, tmp_path: Path
+) -> None:
     file = tmp_path / "operator.key"
     result = run("keys", "operator", str(file))
     assert result.exit_code == 0
@@ -160,10 +159,9 @@ def test_peers_delete_rotates_with_the_operators_key(agent: FakeAgent, run: Run,
     [([], 1), ({}, 1), ({"cluster_id": "x"}, 1), ({"cluster_id": 5}, 1), ({"cluster_id": ID_1}, "x"),
      ({"cluster_id": ID_1}, None), ({"cluster_id": ID_1}, -1), ({"cluster_id": ID_1}, 1 << 63)],
 )  # fmt: skip
-def test_operators_revocation_without_a_cluster_is_not_signed(
+def test_nothing_is_signed_after_a_malformed_response(
     agent: FakeAgent, run: Run, operator_key: Path, identity: object, version: object
 ) -> None:
-    """Nothing is signed if the answer has no cluster id, or no list of keys and revocations."""
     _set_revocations(agent, {"id": ID_3, "version": version})
     agent.answer("GET /v1/cluster/identity", identity)
     result = run("peers", "revoke", ID_3, "--operator-key", str(operator_key))

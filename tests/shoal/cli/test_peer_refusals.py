@@ -1,4 +1,4 @@
-"""Refusals of an agent, as `shoal peers` prints them."""
+"""How `shoal peers` reports error responses."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -15,7 +15,7 @@ ADDRESS = "10.0.0.2:7946"
 
 @pytest.fixture
 def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
-    """Answer every request as a node that has left does, and return the requests."""
+    """Respond to every request like a node that has left, and return the requests."""
     requests: list[tuple[str, str]] = []
 
     def exchange(_: HttpClient, method: str, path: str, *more: Sequence[Any], **how: Any) -> Response:
@@ -28,16 +28,15 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
     return requests
 
 
-def test_add_that_is_refused_is_no_success(asked: list[tuple[str, str]]) -> None:
-    """`peers add` succeeds for a 409 with ALREADY_EXISTS, and fails for one with NOT_ACTIVE."""
+def test_add_accepts_already_exists_but_fails_on_not_active(asked: list[tuple[str, str]]) -> None:
     result = CliRunner().invoke(shoal, ["peers", "add", ADDRESS])
     assert asked == [("POST", "/v1/peers")]
     assert "already in the cluster" not in result.output
     assert result.exit_code == 1
 
 
-def test_delete_of_self_does_not_make_the_agent_leave(asked: list[tuple[str, str]]) -> None:
-    """`peers delete self` is refused: as a path it would make the agent leave."""
+def test_delete_rejects_self(asked: list[tuple[str, str]]) -> None:
+    """DELETE /v1/peers/self would make the agent leave."""
     result = CliRunner().invoke(shoal, ["peers", "delete", "self"])
     assert ("DELETE", "/v1/peers/self") not in asked
     assert result.exit_code != 0

@@ -18,7 +18,7 @@ ROTATE = "/v1/cluster/keys/rotate"
 
 
 def peer(id: str, member: str, **changes: Any) -> dict[str, Any]:
-    """Return a peer as in the agent's answer."""
+    """Return a peer as in the agent's response."""
     return {
         "id": id, "name": member, "public_key": "AAAA", "is_local": False, "address": f"127.0.0.1:794{member[-1]}",
         "created_at": "2026-11-21T02:28:23Z",
@@ -29,7 +29,6 @@ def peer(id: str, member: str, **changes: Any) -> dict[str, Any]:
 
 
 def test_peers_list_shows_a_table(agent: FakeAgent, run: Run) -> None:
-    """Each peer is one line with control characters escaped; --json prints the agent's answer."""
     rows = [peer(ID_1, "n1", is_local=True), peer(ID_2, "n2", name="evil\x1b[2J")]
     agent.answer(f"GET {PEERS}", rows)
     plain = run("peers", "list")
@@ -44,14 +43,12 @@ def test_peers_list_shows_a_table(agent: FakeAgent, run: Run) -> None:
 
 @pytest.mark.parametrize(("flag", "sent"), [("--local", "true"), ("--remote", "false")])
 def test_peers_list_filters(agent: FakeAgent, run: Run, flag: str, sent: str) -> None:
-    """--local and --remote are sent to the agent as a parameter."""
     agent.answer(f"GET {PEERS}", [])
     assert run("peers", "list", flag).exit_code == 0
     assert agent.last().params == [("is_local", sent)]
 
 
-def test_peers_get_shows_one(agent: FakeAgent, run: Run) -> None:
-    """All fields of the peer are printed; for an unknown one the agent's sentence, with exit code 1."""
+def test_peers_get_shows_all_fields_or_an_error(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"GET {PEERS}/{ID_2}", peer(ID_2, "n2"))
     plain = run("peers", "get", ID_2)
     assert {"n2", ID_2, "no", "AAAA", "127.0.0.1:7942"} <= set(plain.stdout.split())
@@ -64,8 +61,7 @@ def test_peers_get_shows_one(agent: FakeAgent, run: Run) -> None:
 
 @pytest.mark.parametrize("command", ["revoke", "reinstate"])
 @pytest.mark.parametrize("id", ["self", "n2", "../cluster/leave", "?x", "%2F", "", ID_2[:-1], f"{ID_2}/"])
-def test_peers_argument_that_is_no_id_is_a_usage_error(agent: FakeAgent, run: Run, command: str, id: str) -> None:
-    """`revoke` and `reinstate` accept ids alone, and make no request for another text."""
+def test_revoke_and_reinstate_accept_only_ids(agent: FakeAgent, run: Run, command: str, id: str) -> None:
     result = run("peers", command, id)
     assert (result.exit_code, result.stdout) == (2, "")
     assert "not a peer ID" in result.stderr
@@ -101,7 +97,6 @@ def _listing(agent: FakeAgent, *members: dict[str, Any], events: str = "", shown
 
 
 def test_peers_are_found_by_member_name_and_by_display_name(agent: FakeAgent, run: Run) -> None:
-    """A peer is found by its member name and by its display name."""
     _listing(agent, member(ID_1, "n1", is_local=True), member(ID_2, "n2"), shown={ID_2: "Rack 3"})
     agent.answer(f"GET {PEERS}/{ID_2}", peer(ID_2, "n2"))
     agent.answer(f"PUT {PEERS}/{ID_2}", peer(ID_2, "n2"))
@@ -110,16 +105,14 @@ def test_peers_are_found_by_member_name_and_by_display_name(agent: FakeAgent, ru
         assert run("peers", "update", name, "--name", "x").exit_code == 0
 
 
-def test_peers_of_one_name_need_an_id(agent: FakeAgent, run: Run) -> None:
-    """A name that two peers have is refused with the ids of both."""
+def test_ambiguous_peer_name_requires_an_id(agent: FakeAgent, run: Run) -> None:
     _listing(agent, member(ID_2, "n2"), member(ID_3, "n3"), shown={ID_3: "n2"})
     result = run("peers", "get", "n2")
     assert result.exit_code == 1
     assert f"2 peers are named 'n2': pass an ID ({ID_2} at 127.0.0.1:7942, {ID_3} at 127.0.0.1:7943)" in result.stderr
 
 
-def test_peers_delete_by_name_is_confirmed_by_id(agent: FakeAgent, run: Run) -> None:
-    """Without a terminal a name needs --yes with the peer's id; another id changes nothing."""
+def test_peers_delete_by_name_requires_yes_with_the_id_in_scripts(agent: FakeAgent, run: Run) -> None:
     _listing(agent, member(ID_1, "n1"), member(ID_2, "n2"))
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
     for arguments, sentence in {
@@ -134,10 +127,9 @@ def test_peers_delete_by_name_is_confirmed_by_id(agent: FakeAgent, run: Run) -> 
 
 
 @pytest.mark.parametrize(("typed", "code"), [("y\n", 0), ("n\n", 1), ("\n", 1)])
-def test_peers_delete_by_name_asks_at_a_terminal(
+def test_peers_delete_by_name_prompts_on_a_terminal(
     agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch, typed: str, code: int
 ) -> None:
-    """On a terminal the command shows the id and asks, and any answer but yes changes nothing."""
     _listing(agent, member(ID_2, "n2"))
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
     monkeypatch.setattr(peer_lookup, "_is_interactive", lambda: True)
@@ -148,8 +140,8 @@ def test_peers_delete_by_name_asks_at_a_terminal(
     assert any(asked.method == "DELETE" for asked in agent.asked) is not bool(code)
 
 
-def test_peers_delete_refuses_a_name_that_changed_hands_within_a_day(agent: FakeAgent, run: Run) -> None:
-    """A name that another node had within a day is refused, even if that node is off all lists."""
+def test_peers_delete_rejects_a_name_reused_within_a_day(agent: FakeAgent, run: Run) -> None:
+    """This holds even if the previous owner is no longer listed."""
     hour_ago = time.time() - 3_600
     event = f'id: 1\nevent: member-leave\ndata: {{"id": "{ID_3}", "name": "n2", "time": "{moment(hour_ago)}"}}\n\n'
     sentence = f"shoal: n2 was {ID_3} until 1 h ago, and is {ID_2} now: pass the ID that you mean\n"
@@ -162,16 +154,15 @@ def test_peers_delete_refuses_a_name_that_changed_hands_within_a_day(agent: Fake
     assert run("peers", "delete", "n2", "--yes", ID_2).exit_code == 0
 
 
-def test_peers_invalid_id_in_an_answer_becomes_no_path(agent: FakeAgent, run: Run) -> None:
-    """An answer whose peer has the id `self` is refused, as its path would make the agent leave."""
+def test_invalid_peer_id_in_a_response_is_never_used_in_a_path(agent: FakeAgent, run: Run) -> None:
+    """A response whose peer has the id `self` is rejected, as its path would make the agent leave."""
     _listing(agent, member("self", "n2"))
     result = run("peers", "delete", "n2", "--yes", "self")
     assert "is this a Shoal agent?" in result.stderr
     assert {asked.method for asked in agent.asked} == {"GET"}
 
 
-def test_peers_delete_of_the_agent_itself_names_the_command(agent: FakeAgent, run: Run) -> None:
-    """A route in the agent's refusal is printed as the command that does the same."""
+def test_deleting_the_local_peer_suggests_remove_self(agent: FakeAgent, run: Run) -> None:
     sentence = "this is the local peer: use DELETE /v1/peers/self"
     agent.answer(f"DELETE {PEERS}/{ID_1}", {"error": sentence, "code": "CANNOT_DELETE_LOCAL"}, 422)
     assert "this is the local peer: use `shoal peers remove-self`" in run("peers", "delete", ID_1).stderr
@@ -181,15 +172,13 @@ def test_peers_delete_of_the_agent_itself_names_the_command(agent: FakeAgent, ru
 
 
 def test_peers_add_shows_the_new_peer(agent: FakeAgent, run: Run) -> None:
-    """`peers add` is one POST with the address as typed, and prints the new peer."""
     agent.answer(f"POST {PEERS}", peer(ID_2, "n2"), 201)
     result = run("peers", "add", "10.0.0.2:7946")
     assert (result.exit_code, ID_2 in result.stdout) == (0, True)
     assert agent.last().body == {"address": "10.0.0.2:7946"}
 
 
-def test_peers_add_of_a_member_is_no_error(agent: FakeAgent, run: Run) -> None:
-    """To add a member again is exit code 0 with a sentence."""
+def test_adding_an_existing_member_succeeds(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"POST {PEERS}", {"error": "it is in the cluster already", "code": "ALREADY_EXISTS"}, 409)
     plain, as_json = run("peers", "add", "10.0.0.2:7946"), run("peers", "add", "10.0.0.2:7946", "--json")
     assert (plain.exit_code, plain.stdout) == (0, "10.0.0.2:7946 is already in the cluster\n")
@@ -197,7 +186,6 @@ def test_peers_add_of_a_member_is_no_error(agent: FakeAgent, run: Run) -> None:
 
 
 def test_peers_add_by_an_agent_that_left_is_an_error(agent: FakeAgent, run: Run) -> None:
-    """A 409 of an agent that has left is exit code 1."""
     agent.answer(f"POST {PEERS}", {"error": "this node has left the cluster", "code": "NOT_ACTIVE"}, 409)
     result = run("peers", "add", "10.0.0.2:7946")
     assert (result.exit_code, result.stdout) == (1, "")
@@ -205,7 +193,6 @@ def test_peers_add_by_an_agent_that_left_is_an_error(agent: FakeAgent, run: Run)
 
 
 def test_peers_add_that_fails_prints_the_reason(agent: FakeAgent, run: Run) -> None:
-    """If an invitation fails, the agent's reason is printed with exit code 1."""
     agent.answer(f"POST {PEERS}", {"error": "10.0.0.2:7946: connection refused", "code": "HANDSHAKE_FAILED"}, 422)
     result = run("peers", "add", "10.0.0.2:7946")
     assert (result.exit_code, result.stdout) == (1, "")
@@ -213,21 +200,18 @@ def test_peers_add_that_fails_prints_the_reason(agent: FakeAgent, run: Run) -> N
 
 
 @pytest.mark.parametrize("name", ["Rack 3", ""])
-def test_peers_update_names(agent: FakeAgent, run: Run, name: str) -> None:
-    """`peers update` sets a display name, and an empty one removes it."""
+def test_peers_update_sets_and_clears_the_display_name(agent: FakeAgent, run: Run, name: str) -> None:
     agent.answer(f"PUT {PEERS}/{ID_2}", peer(ID_2, "n2", name=name))
     assert run("peers", "update", ID_2, "--name", name).exit_code == 0
     assert agent.last().body == {"name": name}
 
 
 def test_peers_update_needs_a_name(agent: FakeAgent, run: Run) -> None:
-    """`peers update` without --name is a usage error, and no request is made."""
     assert run("peers", "update", ID_2).exit_code == 2
     assert agent.asked == []
 
 
-def test_peers_remove_self(agent: FakeAgent, run: Run) -> None:
-    """`peers remove-self` is one DELETE, and prints how to return."""
+def test_peers_remove_self_explains_how_to_rejoin(agent: FakeAgent, run: Run) -> None:
     answer = {"peer_id": ID_1, "version": 7, "is_active": False, "deactivated_at": "2026-11-21T02:28:23Z"}
     agent.answer(f"DELETE {PEERS}/self", answer)
     assert "`shoal join ADDRESS`" in run("peers", "remove-self").stdout
@@ -237,8 +221,7 @@ def test_peers_remove_self(agent: FakeAgent, run: Run) -> None:
 # --- revoking ---------------------------------------------------------------------------------------
 
 
-def test_peers_delete(agent: FakeAgent, run: Run) -> None:
-    """`peers delete` is one DELETE, and changes no key."""
+def test_peers_delete_changes_no_key(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
     assert run("peers", "delete", ID_2).stdout == f"{ID_2} is revoked\n"
     assert json.loads(run("peers", "delete", ID_2, "--json").stdout) == {"deleted": True}
@@ -268,7 +251,7 @@ def came(id: str, member: str, first_seen: float, created_at: int = 5, **changes
 
 
 def test_peers_delete_lists_members_that_joined_later(agent: FakeAgent, run: Run) -> None:
-    """Members that joined after the peer are listed; for an agent younger than both, by the times in their ids."""
+    """An agent that is younger than both members compares the timestamps in their IDs."""
     known = [
         came(ID_1, "n1", 50.0, is_local=True),
         came(ID_2, "n2", 100.0),
@@ -295,15 +278,13 @@ def test_peers_delete_lists_members_that_joined_later(agent: FakeAgent, run: Run
     assert agent.asked[2].body == {"id": ID_3, "revoked": True}
 
 
-def test_peers_delete_without_goes_with_rotate(agent: FakeAgent, run: Run) -> None:
-    """--without needs --rotate."""
+def test_without_option_requires_rotate(agent: FakeAgent, run: Run) -> None:
     assert run("peers", "delete", ID_2, "--without", ID_3).exit_code == 2
     assert run("peers", "delete", ID_2, "--rotate", "--without", "n3").exit_code == 2
     assert agent.asked == []
 
 
 def test_peers_delete_that_fails_rotates_nothing(agent: FakeAgent, run: Run) -> None:
-    """If the revocation fails, the key is not replaced."""
     agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"error": "there is no peer of this id", "code": "NOT_FOUND"}, 404)
     agent.answer(f"GET {REVOCATIONS}", {"revocations": [revocation(ID_3), revocation(ID_2, revoked=False)]})
@@ -311,8 +292,8 @@ def test_peers_delete_that_fails_rotates_nothing(agent: FakeAgent, run: Run) -> 
     assert [asked.method for asked in agent.asked] == ["GET", "DELETE", "GET"]
 
 
-def test_peers_delete_rotates_for_a_revoked_peer(agent: FakeAgent, run: Run) -> None:
-    """The same command replaces the key for a peer that is revoked already, as the first rotation may have failed."""
+def test_peers_delete_rotates_for_an_already_revoked_peer(agent: FakeAgent, run: Run) -> None:
+    """The first rotation may have failed."""
     agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"error": "there is no peer of this id", "code": "NOT_FOUND"}, 404)
     agent.answer(f"GET {REVOCATIONS}", {"revocations": [revocation(ID_2)]})
@@ -321,16 +302,14 @@ def test_peers_delete_rotates_for_a_revoked_peer(agent: FakeAgent, run: Run) -> 
     assert run("peers", "delete", ID_2).exit_code == 1
 
 
-def test_peers_empty_list_is_a_sentence(agent: FakeAgent, run: Run) -> None:
-    """An empty list is printed as a sentence instead of a table."""
+def test_empty_peer_list_prints_a_message(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"GET {REVOCATIONS}", {"revocations": []})
     agent.answer(f"GET {PEERS}", {"peers": []})
     assert run("peers", "revoked").stdout == "no revocations\n"
     assert run("peers", "list", "--remote").stdout == "no other peers\n"
 
 
-def test_peers_delete_prints_what_an_incomplete_rotation_left(agent: FakeAgent, run: Run) -> None:
-    """An incomplete rotation is exit code 1 with the agent's sentence on what is left to do."""
+def test_incomplete_rotation_prints_the_remaining_steps(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
     agent.answer(f"POST {ROTATE}", {"error": "n3 did not show the new key", "code": "ROTATION_INCOMPLETE"}, 409)
@@ -341,7 +320,6 @@ def test_peers_delete_prints_what_an_incomplete_rotation_left(agent: FakeAgent, 
 
 
 def test_peers_revoke_and_reinstate_any_id(agent: FakeAgent, run: Run) -> None:
-    """`revoke` and `reinstate` accept any id, on the list or not."""
     agent.routes[f"POST {REVOCATIONS}"] = lambda asked: Reply(
         200, json.dumps(revocation(ID_3, asked.body["revoked"])).encode()
     )
@@ -352,7 +330,6 @@ def test_peers_revoke_and_reinstate_any_id(agent: FakeAgent, run: Run) -> None:
 
 
 def test_peers_revoked_lists_revocations(agent: FakeAgent, run: Run) -> None:
-    """The table has the id, whether it is revoked or reinstated, since when, and by whom."""
     revocations = [revocation(ID_2), revocation(ID_3, revoked=False)]
     agent.answer(f"GET {REVOCATIONS}", {"revocations": revocations})
     head, first, second = run("peers", "revoked").stdout.splitlines()
@@ -364,10 +341,7 @@ def test_peers_revoked_lists_revocations(agent: FakeAgent, run: Run) -> None:
 
 @pytest.mark.parametrize("answer", [{}, [1], "x", None, {"revocations": 5}, {"revocations": ["x"]}])
 @pytest.mark.parametrize("arguments", [["list"], ["revoked"]])
-def test_peers_answer_of_something_else_is_a_sentence(
-    agent: FakeAgent, run: Run, arguments: list[str], answer: object
-) -> None:
-    """An answer that is no list is one sentence."""
+def test_malformed_peer_list_is_rejected(agent: FakeAgent, run: Run, arguments: list[str], answer: object) -> None:
     agent.answer(f"GET {PEERS}", answer)
     agent.answer(f"GET {REVOCATIONS}", answer)
     result = run("peers", *arguments)
@@ -380,10 +354,7 @@ def test_peers_answer_of_something_else_is_a_sentence(
     "arguments", [["get", ID_2], ["add", "x:1"], ["update", ID_2, "--name", "x"], ["delete", ID_2, "--rotate"]]
 )
 @pytest.mark.parametrize("answer", [[], 5, "x", None])
-def test_peers_one_answer_of_something_else_is_a_sentence(
-    agent: FakeAgent, run: Run, arguments: list[str], answer: object
-) -> None:
-    """An answer that is no peer is one sentence."""
+def test_malformed_peer_is_rejected(agent: FakeAgent, run: Run, arguments: list[str], answer: object) -> None:
 
     def reply(asked: Asked) -> Reply:
         return Reply(200, json.dumps(answer).encode())

@@ -1,4 +1,4 @@
-"""Routes in an agent's sentences, printed as commands."""
+"""Routes in an agent's error messages are printed as commands."""
 
 import ast
 from collections.abc import Iterator
@@ -11,11 +11,11 @@ from shoal.cli.session import name_commands
 from tests.support import ROOT
 
 SPEAKING = ("api/native", "api/peers", "api/facade")
-"""The source of all answers to commands."""
+"""The source of all responses to commands."""
 
 
 def _refusals() -> Iterator[str]:
-    """Yield the constant text of all refusals in the source that name a route."""
+    """Yield the constant text of every error message in the source that mentions a route."""
     for file in sorted(file for folder in SPEAKING for file in (ROOT / folder).glob("*.py")):
         for node in ast.walk(ast.parse(file.read_text())):
             if isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("Problem", "InvalidRequest"):
@@ -28,13 +28,11 @@ REFUSALS = sorted({*_refusals(), str(as_problem(CannotDeleteLocal("this is the l
 
 
 @pytest.mark.parametrize("sentence", REFUSALS)
-def test_route_that_an_agent_names_is_a_command(sentence: str) -> None:
-    """Every route that a refusal names is replaced by a command."""
+def test_every_route_in_an_error_message_maps_to_a_command(sentence: str) -> None:
     named = name_commands(sentence)
     assert "`shoal " in named
     assert "/v1/" not in named
 
 
-def test_routes_are_named_by_some_refusals() -> None:
-    """The search above finds the refusals that are known to name a route."""
+def test_route_search_finds_the_known_messages() -> None:
     assert len(REFUSALS) >= 4

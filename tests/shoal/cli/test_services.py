@@ -49,14 +49,14 @@ INSTANCES = {
 
 @pytest.fixture
 def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """Replace pauses by notes of their lengths."""
+    """Record the length of each pause instead of sleeping."""
     made: list[float] = []
     monkeypatch.setattr("shoal.cli.services.sleep", made.append)
     return made
 
 
 def in_turn(agent: FakeAgent, route: str, *replies: Any) -> None:
-    """Return a route that sends one answer after the other, then interrupts the reader."""
+    """Return a route that sends one response after the other, then interrupts the reader."""
     left = list(replies)
 
     def reply(_: Asked) -> Reply:
@@ -85,8 +85,7 @@ def lines_of(text: str) -> list[str]:
     return [line[10:] for line in text.splitlines()]
 
 
-def test_services_are_rows_with_counts(agent: FakeAgent, run: Run) -> None:
-    """In a pipe each service is one aligned line with its counts, without colours."""
+def test_services_prints_aligned_rows_with_counts(agent: FakeAgent, run: Run) -> None:
     agent.answer(SERVICES, LISTING)
 
     result = run("services")
@@ -101,7 +100,7 @@ def test_services_are_rows_with_counts(agent: FakeAgent, run: Run) -> None:
     assert "\x1b" not in result.stdout
 
 
-def test_services_of_a_name_are_instances_with_failing_checks(agent: FakeAgent, run: Run) -> None:
+def test_service_instances_show_their_failing_checks(agent: FakeAgent, run: Run) -> None:
     """Each instance is a line with the output of its worst check, escaped; IPv6 addresses are in brackets."""
     agent.answer(WEB, INSTANCES)
 
@@ -114,7 +113,7 @@ def test_services_of_a_name_are_instances_with_failing_checks(agent: FakeAgent, 
     assert second.endswith(r"service:web-1: HTTP GET: 500 \x1b[2J (and 1 more)")
 
 
-def test_services_output_is_one_bounded_line(agent: FakeAgent, run: Run) -> None:
+def test_check_output_is_truncated_to_one_line(agent: FakeAgent, run: Run) -> None:
     """Long output is cut, a check without output shows its status, and port 0 is left out."""
     long = instance(ID_1, "n1", "critical", check("a", "critical", "x\n" * 4_000), port=0)
     silent = instance(ID_2, "n2", "warning", check("b", "warning"))
@@ -139,8 +138,7 @@ def test_services_output_is_one_bounded_line(agent: FakeAgent, run: Run) -> None
         (["--tag", "v3"], []),
     ],
 )
-def test_services_filters_narrow_the_list(agent: FakeAgent, run: Run, flags: list[str], expected: list[str]) -> None:
-    """Services need all tags, and with --passing a passing instance; --json prints those as received."""
+def test_services_filters_by_tag_and_health(agent: FakeAgent, run: Run, flags: list[str], expected: list[str]) -> None:
     agent.answer(SERVICES, LISTING)
 
     found = json.loads(run("services", "--json", *flags).stdout)
@@ -148,8 +146,7 @@ def test_services_filters_narrow_the_list(agent: FakeAgent, run: Run, flags: lis
     assert found == [one for one in LISTING["services"] if one["name"] in expected]  # type: ignore[attr-defined]
 
 
-def test_services_of_a_name_lets_the_agent_filter(agent: FakeAgent, run: Run) -> None:
-    """Tags and --passing are sent in the query, and the name as one segment of the path."""
+def test_instance_filters_are_sent_to_the_agent(agent: FakeAgent, run: Run) -> None:
     agent.routes["GET /v1/cluster/services/a%2Fb%20c"] = Reply(200, msgspec.json.encode(INSTANCES))
 
     result = run("services", "a/b c", "--tag", "v1", "--tag", "v 2", "--passing", "--json")
@@ -166,8 +163,9 @@ def test_services_of_a_name_lets_the_agent_filter(agent: FakeAgent, run: Run) ->
         (["web", "--tag", "a"], "no instances of web match"),
     ],
 )
-def test_services_without_a_row_is_a_sentence(agent: FakeAgent, run: Run, arguments: list[str], sentence: str) -> None:
-    """If there is no row, a sentence is on stderr, and with --json an empty list on stdout."""
+def test_empty_service_list_prints_a_message_or_empty_json(
+    agent: FakeAgent, run: Run, arguments: list[str], sentence: str
+) -> None:
     agent.answer(SERVICES, {"index": 1, "services": []})
     agent.routes[WEB] = lambda asked: Reply(
         200, msgspec.json.encode(INSTANCES | ({"instances": []} if asked.params else {}))
@@ -180,8 +178,7 @@ def test_services_without_a_row_is_a_sentence(agent: FakeAgent, run: Run, argume
 
 
 @pytest.mark.parametrize("flags", [[], ["--tag", "a"], ["--passing"]])
-def test_services_of_an_unknown_name_is_a_failure(agent: FakeAgent, run: Run, flags: list[str]) -> None:
-    """An unknown service is exit code 1 with the command that lists them, and with --json an empty list as well."""
+def test_unknown_service_exits_1_with_a_hint(agent: FakeAgent, run: Run, flags: list[str]) -> None:
     agent.answer(WEB, {"index": 1, "service": "web", "instances": []})
 
     plain, as_json = run("services", "web", *flags), run("services", "web", *flags, "--json")
@@ -193,8 +190,7 @@ def test_services_of_an_unknown_name_is_a_failure(agent: FakeAgent, run: Run, fl
 
 @pytest.mark.parametrize("answer", [[], {}, {"index": 1}, {"index": 1, "services": [{"name": 5}]}, {"index": "x"}])
 @pytest.mark.parametrize("flags", [[], ["--watch"]])
-def test_services_refuses_other_answers(agent: FakeAgent, run: Run, answer: Any, flags: list[str]) -> None:
-    """An answer that is no list of services is one sentence with exit code 1."""
+def test_services_rejects_a_malformed_response(agent: FakeAgent, run: Run, answer: Any, flags: list[str]) -> None:
     agent.answer(SERVICES, answer)
 
     result = run("services", *flags)
@@ -205,14 +201,12 @@ def test_services_refuses_other_answers(agent: FakeAgent, run: Run, answer: Any,
 
 
 @pytest.mark.parametrize("arguments", [[""], ["web", "db"], ["--tag"]])
-def test_services_usage_errors_exit_2_before_asking(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
-    """An empty name, two names, or a flag without its value is a usage error, and no request is made."""
+def test_services_usage_errors_exit_2_without_a_request(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
     assert run("services", *arguments).exit_code == 2
     assert agent.asked == []
 
 
-def test_services_on_a_terminal_is_coloured(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a terminal statuses are coloured, and counts above 0."""
+def test_services_on_a_terminal_is_colored(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(output, "is_terminal", lambda: True)
     monkeypatch.setenv("FORCE_COLOR", "1")
     monkeypatch.setenv("COLUMNS", "120")
@@ -229,7 +223,6 @@ def test_services_on_a_terminal_is_coloured(agent: FakeAgent, run: Run, monkeypa
 
 
 def test_watch_prints_rows_that_changed(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """--watch prints all rows, then those that changed or are gone, and an empty list once."""
     later = {"index": 8, "services": [service("db", 1), service("web", 3, 0, 0, "v1")]}
     in_turn(agent, SERVICES, LISTING, LISTING, later, {"index": 9, "services": []}, {"index": 10, "services": []})
     interrupt_after(monkeypatch, 5)
@@ -249,10 +242,7 @@ def test_watch_prints_rows_that_changed(agent: FakeAgent, run: Run, monkeypatch:
     assert (result.exit_code, result.stderr) == (130, "")
 
 
-def test_watch_waits_at_the_agent_for_what_comes_next(
-    agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The first request is answered at once, and each later one waits for a change after the index shown."""
+def test_watch_uses_blocking_queries(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     in_turn(agent, WEB, INSTANCES, INSTANCES, INSTANCES | {"index": 12}, INSTANCES)
     interrupt_after(monkeypatch, 4)
 
@@ -264,8 +254,8 @@ def test_watch_waits_at_the_agent_for_what_comes_next(
     ]
 
 
-def test_watch_pauses_longer_without_news(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An agent that answers at once is asked at most four times a second, without changes once a second."""
+def test_watch_is_rate_limited(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """If the agent responds immediately, the limit is four requests a second, or one while nothing changes."""
     made = interrupt_after(monkeypatch, 3)
     in_turn(agent, SERVICES, LISTING, LISTING, LISTING | {"index": 8})
 
@@ -274,8 +264,7 @@ def test_watch_pauses_longer_without_news(agent: FakeAgent, run: Run, monkeypatc
     assert made == [0.25, 1.0, 0.25]
 
 
-def test_watch_json_is_a_line_each(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With --json each new list is one line with its index, filtered as without --watch."""
+def test_watch_json_prints_one_line_per_update(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     in_turn(agent, SERVICES, LISTING, LISTING | {"index": 8})
     interrupt_after(monkeypatch, 2)
 
@@ -285,8 +274,8 @@ def test_watch_json_is_a_line_each(agent: FakeAgent, run: Run, monkeypatch: pyte
     assert [json.loads(line) for line in lines] == [{"index": 7, "services": web}, {"index": 8, "services": web}]
 
 
-def test_watch_finds_the_agent_again(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """After a lost connection it retries with growing pauses, and without an index, as the agent may have restarted."""
+def test_watch_reconnects_with_backoff(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It discards its index, because the agent may have restarted."""
     in_turn(agent, SERVICES, LISTING, LISTING | {"index": 3})
     interrupt_after(monkeypatch, 4)
     asked = agent.routes[SERVICES]
@@ -310,16 +299,14 @@ def test_watch_finds_the_agent_again(agent: FakeAgent, run: Run, monkeypatch: py
     assert result.exit_code == 130
 
 
-def test_watch_ends_where_nothing_listens(run: Run, closed_address: str) -> None:
-    """If the first request fails, the command ends instead of retrying."""
+def test_watch_exits_if_the_first_connection_fails(run: Run, closed_address: str) -> None:
     result = run("services", "--watch", "--http", closed_address)
 
     assert result.exit_code == 1
     assert "nothing is listening" in result.stderr
 
 
-def test_watch_ends_when_the_agent_refuses(agent: FakeAgent, run: Run, pauses: list[float]) -> None:
-    """A refused request ends the command instead of being repeated."""
+def test_watch_does_not_retry_a_rejected_request(agent: FakeAgent, run: Run, pauses: list[float]) -> None:
     in_turn(agent, SERVICES, LISTING, Reply(403, b"Permission denied", "text/plain"))
 
     result = run("services", "--watch")
@@ -337,8 +324,7 @@ def terminal() -> Iterator[tuple[int, int]]:
     os.close(reading)
 
 
-def test_watch_on_a_terminal_is_drawn_again_until_ctrl_c(agent: FakeAgent, terminal: tuple[int, int]) -> None:
-    """On a terminal the table is redrawn in place, and Ctrl-C leaves it with the cursor visible."""
+def test_watch_redraws_in_place_and_restores_the_cursor(agent: FakeAgent, terminal: tuple[int, int]) -> None:
     reading, writing = terminal
     in_turn(agent, SERVICES, LISTING, {"index": 8, "services": [service("later", 5)]}, Reply(holds=True))
     environ = os.environ | {"SHOAL_HTTP_ADDR": agent.url, "TERM": "xterm", "COLUMNS": "120", "LINES": "40"}

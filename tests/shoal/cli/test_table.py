@@ -25,23 +25,21 @@ def draw(width: int, *rows: tuple[str, ...]) -> str:
 
 
 @given(st.integers(60, 240), st.integers(1, 9))
-def test_table_breaks_no_id_and_no_address_over_lines(width: int, arguments: int) -> None:
-    """Sentences wrap, ids and addresses do not; on a narrow terminal each row becomes a block of lines."""
+def test_table_never_wraps_ids_or_addresses(width: int, arguments: int) -> None:
+    """On a narrow terminal, each row becomes a block of lines."""
     text = draw(width, ("n1", ID, ADDRESS, "alive", "long text " * arguments), ("n2", ID, "10.0.0.1:1", "left", "-"))
     assert text.count(ID) == 2
     assert ADDRESS in text
     assert max(map(len, text.splitlines())) <= width
 
 
-def test_table_is_a_table_where_it_fits() -> None:
-    """If the columns fit, there is one line per row below the headings."""
+def test_table_has_one_line_per_row_if_it_fits() -> None:
     lines = draw(120, ("n1", ID, ADDRESS, "alive", "-")).splitlines()
     assert len(lines) == 2
     assert lines[0].split() == list(HEADINGS)
 
 
-def test_table_without_rows_has_its_headings() -> None:
-    """A table without rows has its headings alone."""
+def test_empty_table_has_only_headings() -> None:
     assert draw(120).split() == list(HEADINGS)
 
 
@@ -51,8 +49,7 @@ def row(number: int, *, is_healthy: bool) -> ClusterRow:
     return ClusterRow(f"n{number}", ID, "", "", "1", seen, 0, responds=is_healthy, is_healthy=is_healthy)
 
 
-def test_rows_of_nodes_in_trouble_are_shown_where_not_all_fit() -> None:
-    """If not all rows fit, those of nodes in trouble are shown, and a line counts the others."""
+def test_truncated_table_prefers_unhealthy_nodes() -> None:
     rows = [row(number, is_healthy=number not in (7, 9)) for number in range(1, 10)]
     assert choose_rows(rows, 9) == (rows, [])
     shown, note = choose_rows(rows, 4)
@@ -61,16 +58,14 @@ def test_rows_of_nodes_in_trouble_are_shown_where_not_all_fit() -> None:
     assert choose_rows(rows, 2)[1] == ["and 8 more, 1 of them unhealthy"]
 
 
-def test_lines_for_a_pipe_have_their_headings_once(capsys: pytest.CaptureFixture[str]) -> None:
-    """They stand before the first row."""
+def test_piped_output_prints_headings_once(capsys: pytest.CaptureFixture[str]) -> None:
     screen = ClusterLines()
     for rows in ([], [row(1, is_healthy=True)], [row(1, is_healthy=False)]):
         screen.show(rows, [])
     assert [line.split()[1] for line in capsys.readouterr().out.splitlines()] == ["Name", "n1", "n1"]
 
 
-def test_lines_for_a_pipe_stand_under_their_headings(capsys: pytest.CaptureFixture[str]) -> None:
-    """Also those of a node that has no id and no port yet."""
+def test_piped_rows_align_with_headings_even_before_a_node_starts(capsys: pytest.CaptureFixture[str]) -> None:
     starting = ClusterRow("n1", "", "", "", "27460", "starting", None, False, False)
     running = ClusterRow("n1", ID, "127.0.0.1:54041", "http://127.0.0.1:54042", "27460", "alive 20/20", 0, True, True)
     screen = ClusterLines()
@@ -81,8 +76,7 @@ def test_lines_for_a_pipe_stand_under_their_headings(capsys: pytest.CaptureFixtu
         assert [line.index(cell) for line in lines] == [headings.index(heading)] * 2
 
 
-def test_local_cluster_explains_awareness_at_80_columns() -> None:
-    """Each number has its word beside it, and the table of `shoal up` still has a line for each node."""
+def test_up_labels_awareness_within_80_columns() -> None:
     rows = [
         ClusterRow("n1", ID, "127.0.0.1:54041", "http://127.0.0.1:54042", "27460", "alive 3/3", 0, True, True),
         ClusterRow("n2", ID, "127.0.0.1:54043", "http://127.0.0.1:54044", "27461", "alive 3/3", 2, True, True),

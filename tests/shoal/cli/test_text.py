@@ -1,4 +1,4 @@
-"""Sentences at any width: words and commands stay on one line."""
+"""Line wrapping never splits a word or a command."""
 
 import click
 import pytest
@@ -10,8 +10,7 @@ from shoal.cli.output import fold, print_text
 WORDS = st.lists(st.text("abc", min_size=1, max_size=30), min_size=1, max_size=30)
 
 
-def test_text_breaks_at_a_blank_and_keeps_a_command_whole() -> None:
-    """A line breaks at blanks, never inside a command in backticks, and later lines are indented."""
+def test_text_wraps_at_spaces_but_not_inside_commands() -> None:
     sentence = "wrote cluster.key: give it to each node with `shoal agent --key-file cluster.key`, and to nobody else"
     assert fold(sentence, 80) == [
         "wrote cluster.key: give it to each node with",
@@ -23,27 +22,23 @@ def test_text_breaks_at_a_blank_and_keeps_a_command_whole() -> None:
     ]
 
 
-def test_text_keeps_its_columns() -> None:
-    """Text in two columns keeps them on the lines below."""
+def test_wrapped_text_keeps_its_columns() -> None:
     assert fold("  Note    one two three", 16, 8) == ["  Note    one", "          two", "          three"]
 
 
-def test_text_counts_no_colour() -> None:
-    """Colours do not count towards the width."""
+def test_color_codes_do_not_count_toward_the_width() -> None:
     coloured = f"n1 is {click.style('failed', fg='red')} here"
     assert fold(coloured, 17) == [coloured]
     assert fold(f"{coloured} now", 17) == [coloured, "  now"]
 
 
 @given(WORDS, st.integers(32, 120))
-def test_text_loses_nothing_and_fits(arguments: list[str], width: int) -> None:
-    """Each line fits the terminal, and all words are there, unbroken."""
+def test_wrapped_text_fits_and_keeps_every_word(arguments: list[str], width: int) -> None:
     lines = fold(" ".join(arguments), width)
     assert " ".join(lines).split() == arguments
     assert max(map(len, lines)) <= width
 
 
-def test_text_in_a_pipe_is_one_line(capsys: pytest.CaptureFixture[str]) -> None:
-    """In a pipe a sentence is one line, whatever the width of a terminal."""
+def test_piped_text_is_not_wrapped(capsys: pytest.CaptureFixture[str]) -> None:
     print_text("word " * 60)
     assert capsys.readouterr().out.count("\n") == 1

@@ -14,7 +14,7 @@ from tests.support.certificate import make_certificate
 
 @contextmanager
 def _serve_tls(folder: Path, names: str, *, asks_clients: bool = False) -> Iterator[tuple[str, str]]:
-    """Serve a member list by TLS, to clients of the same certificate alone or to all; yield URL and certificate."""
+    """Serve a member list over TLS, optionally requiring a client certificate. Yield the URL and certificate."""
     certificate, key = make_certificate(folder, names)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
@@ -33,10 +33,7 @@ def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str]
         yield served
 
 
-def test_tls_certificate_of_a_private_authority_is_trusted_by_its_file(
-    run: Run, secure: tuple[str, str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """An untrusted certificate is refused with a hint to --ca-file, and accepted with it or SHOAL_CA_FILE."""
+def test_private_ca_requires_a_ca_file(run: Run, secure: tuple[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
     url, certificate = secure
     refused = run("members", "--http", url)
     assert refused.exit_code == 1
@@ -49,8 +46,7 @@ def test_tls_certificate_of_a_private_authority_is_trusted_by_its_file(
     assert "n2" in run("members", "--http", url).stdout
 
 
-def test_tls_wrong_scheme_is_refused(run: Run, secure: tuple[str, str], agent: FakeAgent) -> None:
-    """http:// to a TLS port, and https:// to a plain one, are refused with the scheme to use."""
+def test_tls_wrong_scheme_is_rejected(run: Run, secure: tuple[str, str], agent: FakeAgent) -> None:
     url, _ = secure
     plain = url.replace("https", "http")
     assert run("members", "--http", plain).stderr == f"shoal: {plain} speaks TLS: use https:// instead of http://\n"
@@ -60,16 +56,14 @@ def test_tls_wrong_scheme_is_refused(run: Run, secure: tuple[str, str], agent: F
     )
 
 
-def test_tls_certificate_for_another_name_is_refused(run: Run, tmp_path: Path) -> None:
-    """A trusted certificate for another name is refused with that reason."""
+def test_tls_certificate_for_another_name_is_rejected(run: Run, tmp_path: Path) -> None:
     with _serve_tls(tmp_path, "DNS:n1.example") as (url, certificate):
         result = run("members", "--http", url, "--ca-file", certificate)
     assert result.exit_code == 1
     assert "is for another name: call the agent by one that the certificate has" in result.stderr
 
 
-def test_tls_client_certificate_is_shown(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An agent that asks for a certificate gets that of --client-cert and --client-key, or of their variables."""
+def test_client_certificate_is_presented(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with _serve_tls(tmp_path, "IP:127.0.0.1", asks_clients=True) as (url, certificate):
         monkeypatch.setenv("SHOAL_CA_FILE", certificate)
         key = str(tmp_path / "key.pem")
@@ -84,7 +78,6 @@ def test_tls_client_certificate_is_shown(run: Run, tmp_path: Path, monkeypatch: 
         assert "n2" in run("members", "--http", url).stdout
 
 
-def test_tls_client_key_alone_is_refused(run: Run, secure: tuple[str, str]) -> None:
-    """--client-key without --client-cert is refused before a request is made."""
+def test_client_key_requires_a_certificate(run: Run, secure: tuple[str, str]) -> None:
     result = run("members", "--http", secure[0], "--client-key", "key.pem")
     assert result.stderr == "shoal: --client-key requires --client-cert\n"

@@ -23,8 +23,8 @@ def _made(expires_at: str | None = None) -> dict[str, Any]:
     }
 
 
-def test_token_create_prints_the_secret_alone(agent: FakeAgent, run: Run) -> None:
-    """The secret alone is on stdout, so that a variable can hold it; the advice is on stderr."""
+def test_token_create_prints_only_the_secret_on_stdout(agent: FakeAgent, run: Run) -> None:
+    """Advice goes to stderr, so that a script can capture the secret."""
     agent.answer(f"POST {PATH}", _made(), 201)
 
     result = run("token", "create", "--name", "ci", "--scope", "peers.read", "--scope", "peers.write")
@@ -36,8 +36,7 @@ def test_token_create_prints_the_secret_alone(agent: FakeAgent, run: Run) -> Non
     assert agent.last().body == {"name": "ci", "scopes": ["peers.read", "peers.write"]}
 
 
-def test_token_create_takes_scopes_as_the_list_prints_them(agent: FakeAgent, run: Run) -> None:
-    """One --scope may have several scopes, with commas or blanks between them."""
+def test_token_create_accepts_comma_or_space_separated_scopes(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"POST {PATH}", _made(), 201)
 
     run("token", "create", "--name", "ci", "--scope", "peers.read,peers.write", "--scope", "node:read, agent:read")
@@ -45,8 +44,7 @@ def test_token_create_takes_scopes_as_the_list_prints_them(agent: FakeAgent, run
     assert agent.last().body["scopes"] == ["peers.read", "peers.write", "node:read", "agent:read"]
 
 
-def test_token_create_json_has_three_keys(agent: FakeAgent, run: Run) -> None:
-    """With --json the output has token, id and scopes."""
+def test_token_create_json_has_token_id_and_scopes(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"POST {PATH}", _made(), 201)
 
     result = run("token", "create", "--name", "ci", "--scope", "peers.read", "--json")
@@ -58,8 +56,9 @@ def test_token_create_json_has_three_keys(agent: FakeAgent, run: Run) -> None:
 @pytest.mark.parametrize(
     ("given", "sent"), [("24h", "86400000ms"), ("7d", "604800000ms"), ("1h30m", "5400000ms"), ("90", "90000ms")]
 )
-def test_token_create_expires_as_settings_write_times(agent: FakeAgent, run: Run, given: str, sent: str) -> None:
-    """--expires accepts durations as in the settings, days too, and the expiry is printed."""
+def test_token_create_accepts_a_duration_and_prints_the_expiry(
+    agent: FakeAgent, run: Run, given: str, sent: str
+) -> None:
     agent.answer(f"POST {PATH}", _made("2026-11-22T02:28:23.369Z"), 201)
 
     result = run("token", "create", "--name", "ci", "--scope", "node:read", "--expires", given)
@@ -70,7 +69,6 @@ def test_token_create_expires_as_settings_write_times(agent: FakeAgent, run: Run
 
 @pytest.mark.parametrize("arguments", [[], ["--expires", "never"]])
 def test_token_create_may_never_expire(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
-    """--expires never creates a token without an expiry."""
     agent.answer(f"POST {PATH}", _made(), 201)
 
     run("token", "create", "--name", "ci", "--scope", "node:read", *arguments)
@@ -86,8 +84,9 @@ def test_token_create_may_never_expire(agent: FakeAgent, run: Run, arguments: li
         (["--name", "ci", "--scope", "admin", "--expires", "soon"], "'soon' is not a time"),
     ],
 )
-def test_token_create_usage(agent: FakeAgent, run: Run, arguments: list[str], sentence: str) -> None:
-    """A missing option or an invalid duration is a usage error, and no request is made."""
+def test_token_create_usage_errors_make_no_request(
+    agent: FakeAgent, run: Run, arguments: list[str], sentence: str
+) -> None:
     result = run("token", "create", *arguments)
 
     assert result.exit_code == 2
@@ -95,8 +94,7 @@ def test_token_create_usage(agent: FakeAgent, run: Run, arguments: list[str], se
     assert agent.asked == []
 
 
-def test_token_create_refused_prints_the_agents_reason(agent: FakeAgent, run: Run) -> None:
-    """If the agent refuses a scope, its reason is printed."""
+def test_token_create_prints_the_rejection_reason(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"POST {PATH}", {"error": "unknown scope 'x'", "code": "INVALID_REQUEST"}, 400)
 
     result = run("token", "create", "--name", "ci", "--scope", "x")
@@ -105,8 +103,7 @@ def test_token_create_refused_prints_the_agents_reason(agent: FakeAgent, run: Ru
     assert "unknown scope 'x'" in result.stderr
 
 
-def test_token_list_shows_all_but_secrets(agent: FakeAgent, run: Run) -> None:
-    """All tokens are listed without secrets, expired ones marked, as text and as JSON."""
+def test_token_list_omits_secrets_and_marks_expired_tokens(agent: FakeAgent, run: Run) -> None:
     never = {"id": "aa", "name": "admin.token", "scopes": ["admin"], "created_at": "A", "expires_at": None,
              "last_used_at": "U", "expired": False}  # fmt: skip
     expired = never | {"id": "bb", "name": "ci\x1b[2J", "expires_at": "E", "last_used_at": None, "expired": True}
@@ -123,7 +120,6 @@ def test_token_list_shows_all_but_secrets(agent: FakeAgent, run: Run) -> None:
 
 
 def test_token_revoke_deletes(agent: FakeAgent, run: Run) -> None:
-    """`token revoke` is one DELETE, with its result as a sentence or as JSON."""
     agent.answer(f"DELETE {PATH}/1f", {"revoked": "1f"})
 
     plain, as_json = run("token", "revoke", "1f"), run("token", "revoke", "1f", "--json")
@@ -132,8 +128,7 @@ def test_token_revoke_deletes(agent: FakeAgent, run: Run) -> None:
     assert json.loads(as_json.stdout) == {"revoked": "1f"}
 
 
-def test_token_revoke_of_the_last_admin_is_refused(agent: FakeAgent, run: Run) -> None:
-    """If the agent refuses to revoke the last admin token, its reason is printed with exit code 1."""
+def test_token_revoke_of_the_last_admin_is_rejected(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"DELETE {PATH}/1f", {"error": "this is the last token with admin", "code": "LAST_ADMIN_TOKEN"}, 409)
 
     result = run("token", "revoke", "1f")
@@ -143,8 +138,7 @@ def test_token_revoke_of_the_last_admin_is_refused(agent: FakeAgent, run: Run) -
 
 
 @pytest.mark.parametrize("arguments", [["list"], ["create", "--name", "ci", "--scope", "admin"]])
-def test_token_answer_of_something_else_is_a_sentence(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
-    """An answer that is no token is one sentence."""
+def test_malformed_token_response_is_rejected(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
     agent.answer(f"GET {PATH}", {"tokens": "x"})
     agent.answer(f"POST {PATH}", ["x"])
 

@@ -1,4 +1,4 @@
-"""`shoal ui`: the address of the page, with a code where the agent asks for tokens."""
+"""`shoal ui`: the dashboard's URL, with a sign-in code if the agent requires tokens."""
 
 import json
 
@@ -9,15 +9,13 @@ TAGS = "GET /v1/cluster/tags"
 CODES = "POST /v1/cluster/sign-in/codes"
 
 
-def test_ui_prints_the_address(agent: FakeAgent, run: Run) -> None:
-    """Without access control lists there is nothing to sign in to."""
+def test_ui_prints_a_plain_url_without_acls(agent: FakeAgent, run: Run) -> None:
     agent.answer(TAGS, {"tags": {}})
     result = run("ui")
     assert (result.exit_code, result.stdout) == (0, f"{agent.url}/ui/\n")
 
 
-def test_ui_prints_an_address_that_signs_in(agent: FakeAgent, run: Run) -> None:
-    """A refusal without a token has the command ask for a code, with its token."""
+def test_ui_prints_a_sign_in_url_if_a_token_is_required(agent: FakeAgent, run: Run) -> None:
     agent.answer(TAGS, {"error": "this route needs a token", "code": "UNAUTHORIZED"}, 401)
     agent.answer(CODES, {"code": "c0de", "expires_in_s": 60}, 201)
     result = run("ui", "--json", "--token", "secret")
@@ -25,8 +23,7 @@ def test_ui_prints_an_address_that_signs_in(agent: FakeAgent, run: Run) -> None:
     assert agent.last().headers["Authorization"] == "Bearer secret"
 
 
-def test_ui_of_another_server_is_refused(agent: FakeAgent, run: Run) -> None:
-    """An answer without a code is an error in one sentence."""
+def test_ui_rejects_a_response_without_a_code(agent: FakeAgent, run: Run) -> None:
     agent.answer(TAGS, {}, 403)
     agent.answer(CODES, {}, 201)
     result = run("ui")

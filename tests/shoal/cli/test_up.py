@@ -1,4 +1,4 @@
-"""`shoal up`, with programs in place of the agents."""
+"""`shoal up`, with fake agents."""
 
 import json
 import os
@@ -78,8 +78,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
             up.process.wait()
 
 
-def test_up_once_prints_the_table_and_leaves_nothing(start: Start) -> None:
-    """With --once the table is printed when all see all, and neither process nor file is left."""
+def test_up_once_prints_the_table_and_cleans_up(start: Start) -> None:
     up = start("3", "-", "once")
 
     assert up.end() == 0
@@ -91,7 +90,7 @@ def test_up_once_prints_the_table_and_leaves_nothing(start: Start) -> None:
     assert up.base_dirs() == []
 
 
-def test_up_nodes_get_no_settings_of_the_environment(start: Start, tmp_path: Path) -> None:
+def test_up_nodes_inherit_no_shoal_variables(start: Start, tmp_path: Path) -> None:
     """All nodes but the first get a seed, all share one key file, and no SHOAL_ variable of the caller reaches them."""
     up = start("2", str(tmp_path / "base"), "once")
 
@@ -107,8 +106,7 @@ def test_up_nodes_get_no_settings_of_the_environment(start: Start, tmp_path: Pat
     assert environ.keys() == {"SHOAL_REJOIN_AFTER_LEAVE"}
 
 
-def test_up_shows_a_killed_node_and_how_to_start_it_again(start: Start) -> None:
-    """A killed node is shown with a working command that starts it again; SIGINT ends all nodes."""
+def test_up_shows_a_working_restart_command_for_a_killed_node(start: Start) -> None:
     up = start("3", "-")
     pids = {name: up.pid_of(name) for name in ("n1", "n2", "n3")}
 
@@ -127,8 +125,7 @@ def test_up_shows_a_killed_node_and_how_to_start_it_again(start: Start) -> None:
     assert up.base_dirs() == []
 
 
-def test_up_shows_a_node_that_was_started_by_hand(start: Start, tmp_path: Path) -> None:
-    """A node that a person started again is in the table, and leaves with the others."""
+def test_up_tracks_and_stops_a_manually_restarted_node(start: Start, tmp_path: Path) -> None:
     up = start("2", str(tmp_path / "base"))
     os.kill(up.pid_of("n2"), signal.SIGKILL)
     typed = up.read_until(r"to restart it:\n((?: +\S.* \\\n)+ +[^\\\n]+)\n")[1]
@@ -147,8 +144,7 @@ def test_up_shows_a_node_that_was_started_by_hand(start: Start, tmp_path: Path) 
         by_hand.wait()
 
 
-def test_up_killed_ends_its_nodes(start: Start) -> None:
-    """A kill -9 of `shoal up` ends all nodes, even a stopped one."""
+def test_killing_up_ends_all_nodes_even_stopped_ones(start: Start) -> None:
     up = start("2", "-")
     pids = [up.pid_of("n1"), up.pid_of("n2")]
     os.kill(pids[1], signal.SIGSTOP)
@@ -162,8 +158,7 @@ def test_up_killed_ends_its_nodes(start: Start) -> None:
 
 @pytest.mark.end_to_end
 @pytest.mark.skipif(not CAN_FORK, reason="nodes are forked on Linux alone")
-def test_up_forks_agents_that_show_their_command_line_and_end_with_it(start: Start) -> None:
-    """Forked agents are listed with the command line of a program, and a kill -9 of `shoal up` ends them, too."""
+def test_forked_agents_show_their_command_line_and_die_with_up(start: Start) -> None:
     up = start("2", "-", "real")
     pids = [up.pid_of("n1"), up.pid_of("n2")]
     shown = [Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0").split() for pid in pids]
@@ -174,8 +169,7 @@ def test_up_forks_agents_that_show_their_command_line_and_end_with_it(start: Sta
         wait_for_end(pid)
 
 
-def test_up_kills_at_a_second_signal(start: Start, tmp_path: Path) -> None:
-    """A second signal kills a node that does not leave."""
+def test_second_signal_kills_the_remaining_nodes(start: Start, tmp_path: Path) -> None:
     (tmp_path / "base").mkdir()
     (tmp_path / "base" / "trouble").write_text("deaf n2")
     up = start("2", str(tmp_path / "base"))
@@ -191,8 +185,7 @@ def test_up_kills_at_a_second_signal(start: Start, tmp_path: Path) -> None:
     assert not is_running(pids[1])
 
 
-def test_up_with_a_node_that_does_not_start_prints_its_log(start: Start, tmp_path: Path) -> None:
-    """If a node does not start, the last line of its log is printed with exit code 1, and the others are ended."""
+def test_up_prints_the_log_of_a_node_that_fails_to_start(start: Start, tmp_path: Path) -> None:
     (tmp_path / "base").mkdir()
     (tmp_path / "base" / "trouble").write_text("broken n2")
     up = start("2", str(tmp_path / "base"))
@@ -203,7 +196,6 @@ def test_up_with_a_node_that_does_not_start_prints_its_log(start: Start, tmp_pat
 
 
 def test_up_keeps_its_directory_with_keep(start: Start) -> None:
-    """--keep leaves the temporary directory, and prints its path."""
     up = start("1", "-", "once", "keep")
 
     assert up.end() == 0
@@ -212,7 +204,6 @@ def test_up_keeps_its_directory_with_keep(start: Start) -> None:
 
 
 def test_up_on_a_terminal_draws_a_table(start: Start) -> None:
-    """On a terminal there is a table with coloured statuses, and Ctrl-C ends it."""
     up = start("2", "-", terminal=True)
     up.read_until("Awareness")
     up.read_until("\x1b\\[32malive 2/2")
@@ -225,8 +216,7 @@ def test_up_on_a_terminal_draws_a_table(start: Start) -> None:
     assert up.base_dirs() == []
 
 
-def test_last_line_of_a_log(tmp_path: Path) -> None:
-    """The last log line is shown by its message, else whole; an empty log is reported as empty."""
+def test_last_log_line_is_summarized(tmp_path: Path) -> None:
     log, arguments = tmp_path / "agent.log", []
     for content in ("", '{"time":1,"event":"x","reason":"why"}\n\n', '{"message":"why"}', "Traceback\nError: why\n"):
         log.write_text(content)
@@ -235,8 +225,7 @@ def test_last_line_of_a_log(tmp_path: Path) -> None:
     assert arguments == ["its log is empty", "x reason=why", "why", "Error: why"]
 
 
-def test_summary_counts_what_nodes_see() -> None:
-    """One status held by all is shown as a fraction, else each status is counted."""
+def test_summary_counts_each_reported_status() -> None:
     three = AgentView(read_members(three_members()))
     two = AgentView(read_members([member(ID_1, "n1", "suspect")]))
 
@@ -247,8 +236,7 @@ def test_summary_counts_what_nodes_see() -> None:
     assert summarize(ID_1, []) == ("no node responds", False)
 
 
-def test_up_lists_members_that_others_started(start: Start, tmp_path: Path) -> None:
-    """A member that `shoal up` did not start has a line in the table."""
+def test_up_lists_external_members(start: Start, tmp_path: Path) -> None:
     up = start("2", str(tmp_path / "base"))
     up.pid_of("n2")
     (tmp_path / "base" / "n5").mkdir()

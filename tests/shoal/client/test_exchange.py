@@ -1,4 +1,4 @@
-"""The bounds of the HTTP client: time, size, and answers that are not HTTP."""
+"""The HTTP client's limits on time and size, and its handling of responses that are not HTTP."""
 
 import socket
 from collections.abc import Callable, Iterator
@@ -17,7 +17,7 @@ HEAD = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n"
 
 @contextmanager
 def raw_server(speak: Callable[[socket.socket, Event], None]) -> Iterator[str]:
-    """Accept one connection and let `speak` answer it in raw bytes; a second one, to see if it is TLS, is refused."""
+    """Accept one connection and let `speak` respond with raw bytes. The client's TLS probe is then refused."""
     done = Event()
 
     def run(server: socket.socket) -> None:
@@ -44,7 +44,7 @@ def send(data: bytes) -> Callable[[socket.socket, Event], None]:
 
 
 def drip(head: bytes) -> Callable[[socket.socket, Event], None]:
-    """Send a head, then one byte after the other, for ever and always in time for a socket's own timeout."""
+    """Send the headers, then single bytes forever, each within the socket's own timeout."""
 
     def speak(connection: socket.socket, done: Event) -> None:
         connection.sendall(head)
@@ -58,8 +58,7 @@ def drip(head: bytes) -> Callable[[socket.socket, Event], None]:
 
 
 @pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\nX-Slow: ", HEAD + b"Content-Length: 1000000\r\n\r\n"])
-def test_answer_that_drips_ends_at_the_deadline(head: bytes) -> None:
-    """The timeout covers the whole answer, even if head or body come one byte at a time."""
+def test_timeout_covers_a_response_sent_byte_by_byte(head: bytes) -> None:
     with raw_server(drip(head)) as url, pytest.raises(UnreachableError, match=r"did not respond within 0\.2 s"):
         Client(url, timeout_s=0.2).get("/x")
 
@@ -77,14 +76,14 @@ def test_answer_that_drips_ends_at_the_deadline(head: bytes) -> None:
         b"HTTP/1.1 200 OK\r\nA: " + b"x" * 70_000 + b"\r\n\r\n",
     ],
 )
-def test_answer_that_is_not_http_is_one_sentence(data: bytes) -> None:
-    """An answer that is not HTTP is a ClientError, and no exception of http.client or of a socket."""
+def test_non_http_response_raises_client_error(data: bytes) -> None:
     with raw_server(send(data)) as url, pytest.raises(UnreachableError, match="HTTP response"):
         Client(url, timeout_s=5).get("/x")
 
 
-def test_body_beyond_the_bound_is_refused(agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A body of over 64 MiB is refused after the bound was read, whatever length is announced."""
+def test_oversized_body_is_rejected_whatever_its_declared_length(
+    agent: FakeAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(exchange, "BODY_SIZE_MAX", 1000)
     agent.routes["GET /fits"] = Reply(200, b"1" + b" " * 999)
     agent.routes["GET /large"] = Reply(200, b"1" + b" " * 1000)
@@ -94,8 +93,7 @@ def test_body_beyond_the_bound_is_refused(agent: FakeAgent, monkeypatch: pytest.
         Client(agent.url).get("/large")
 
 
-def test_stream_in_chunks_is_read_as_it_comes() -> None:
-    """Each event of a stream is returned when it is complete, even if chunks end elsewhere."""
+def test_events_are_returned_promptly_across_chunk_boundaries() -> None:
     released = Event()
 
     def speak(connection: socket.socket, done: Event) -> None:
@@ -117,8 +115,8 @@ def test_stream_in_chunks_is_read_as_it_comes() -> None:
     assert [(event.kind, event.index, event.data) for event in rest] == [("e", None, [2])]
 
 
-def test_stream_that_falls_silent_is_broken() -> None:
-    """A stream that falls silent after its beginning raises StreamBrokenError, one that never began another error."""
+def test_stalled_stream_raises_stream_broken_error() -> None:
+    """A stream that never started raises a different error."""
     quiet = HEAD + b"\r\nid: 1\n\n"
 
     def speak(connection: socket.socket, done: Event) -> None:
@@ -142,13 +140,11 @@ def test_stream_that_falls_silent_is_broken() -> None:
         ("https://h", "https://h:443"),
     ],
 )
-def test_url_is_completed(url: str, expected: str) -> None:
-    """A host without scheme and port gets http:// and port 4646."""
+def test_url_gets_the_default_scheme_and_port(url: str, expected: str) -> None:
     assert Client(url).url == expected
 
 
-def test_long_reason_is_cut_to_one_line(agent: FakeAgent) -> None:
-    """A long error page is cut to one short line."""
+def test_long_error_page_is_truncated_to_one_line(agent: FakeAgent) -> None:
     agent.routes["GET /x"] = Reply(502, b"<html>\n\x1b[2J" + b"y" * 5000, "text/html")
 
     with pytest.raises(ClientError) as caught:

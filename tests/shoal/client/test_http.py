@@ -1,4 +1,4 @@
-"""The typed client: events over several connections, answers of other servers, and the environment."""
+"""The typed client: events over several connections, responses of other servers, and the environment."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -42,8 +42,8 @@ def stream(agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> Callable[..., N
     return set_streams
 
 
-def test_events_are_typed_and_go_on_over_connections(agent: FakeAgent, stream: Callable[..., None]) -> None:
-    """A broken stream is resumed by index, lost events are an event without a change, and a refusal ends it."""
+def test_events_are_typed_and_resume_after_a_disconnect(agent: FakeAgent, stream: Callable[..., None]) -> None:
+    """A gap is reported as an event without a change, and a rejected request ends the stream."""
     stream(OPENING + _event(41), GAP + _event(50, status=None), END)
     seen = []
     with pytest.raises(RefusedError):
@@ -54,17 +54,15 @@ def test_events_are_typed_and_go_on_over_connections(agent: FakeAgent, stream: C
 
 
 @pytest.mark.parametrize("change", [{"index": "x"}, {"status": "asleep"}, {"name": None}])
-def test_event_of_another_shape_is_one_sentence(
+def test_malformed_event_error_names_the_field(
     agent: FakeAgent, stream: Callable[..., None], change: dict[str, object]
 ) -> None:
-    """An event whose fields are of other types raises a ClientError that names the field."""
     stream(_event(41, **change))
     with pytest.raises(ClientError, match=rf"not from an agent of this version: .*{next(iter(change))}"):
         next(Client(agent.url).member_events())
 
 
-def test_client_of_the_environment_is_that_of_the_command_line(agent: FakeAgent, tmp_path: Path) -> None:
-    """`from_environ` reads the URL, and the token from its variable, its file or the data directory."""
+def test_from_environ_reads_the_same_variables_as_the_cli(agent: FakeAgent, tmp_path: Path) -> None:
     agent.answer("GET /v1/cluster/tags", {"tags": {}})
     for name in ("admin.token", "token"):
         (tmp_path / name).write_text(f"of-{name}")

@@ -1,4 +1,4 @@
-"""A node in programs on asyncio and on threads: what they read, ask and follow, and what cannot disturb the others."""
+"""Embedded nodes in asyncio and threaded programs: reads, calls, watches and isolation."""
 
 import asyncio
 import os
@@ -24,7 +24,7 @@ from tests.shoal.embedding.harness import SOON_S, run, wait_until
 pytestmark = pytest.mark.end_to_end
 
 PAUSED_S = 4.0
-"""Longer than a suspicion among two lasts in the local profile."""
+"""Longer than the suspicion timeout of a two-node cluster with the local profile."""
 
 
 @pytest.fixture
@@ -48,9 +48,7 @@ def seed(make_config: Callable[..., shoal.Config]) -> Iterator[blocking.Cluster]
         yield cluster
 
 
-def test_asyncio_program_has_the_whole_surface(
-    seed: blocking.Cluster, make_config: Callable[..., shoal.Config]
-) -> None:
+def test_asyncio_interface_end_to_end(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
     """A program on asyncio joins, reads members, changes tags, offers a service, follows the changes, and leaves."""
 
     async def main() -> None:
@@ -76,10 +74,9 @@ def test_asyncio_program_has_the_whole_surface(
     wait_until(lambda: [member.name for member in seed.members(shoal.Status.LEFT)] == ["a"])
 
 
-def test_handler_that_sleeps_makes_nobody_suspect(
+def test_blocked_application_loop_causes_no_suspicion(
     seed: blocking.Cluster, make_config: Callable[..., shoal.Config]
 ) -> None:
-    """While the loop of a program stands still for seconds, its node answers the others."""
     changes = seed.watch(timeout=SOON_S)
 
     async def main() -> None:
@@ -97,8 +94,9 @@ def test_handler_that_sleeps_makes_nobody_suspect(
     assert seen == [shoal.ChangeKind.JOIN, shoal.ChangeKind.LEAVE]
 
 
-def test_workers_need_no_directory(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
-    """Processes without a past get a data directory that is gone with them, though their configurations are equal."""
+def test_workers_get_separate_temporary_directories(
+    seed: blocking.Cluster, make_config: Callable[..., shoal.Config]
+) -> None:
     config = make_config("worker", seed.local.address)
     with blocking.Cluster(config, is_temporary=True) as one, blocking.Cluster(config, is_temporary=True) as other:
         one.joined()
@@ -108,8 +106,9 @@ def test_workers_need_no_directory(seed: blocking.Cluster, make_config: Callable
     assert not config.data_dir.exists()
 
 
-def test_joined_says_what_is_missing(make_config: Callable[..., shoal.Config], closed_address: str) -> None:
-    """A node whose seed does not answer says so after its time; one without seeds is the first, and does not wait."""
+def test_joined_reports_unreachable_seeds_and_returns_immediately_without_seeds(
+    make_config: Callable[..., shoal.Config], closed_address: str
+) -> None:
     with blocking.Cluster(make_config("first")) as first:
         first.joined(timeout=0.0)
     alone = blocking.Cluster(make_config("a", closed_address))
@@ -117,8 +116,7 @@ def test_joined_says_what_is_missing(make_config: Callable[..., shoal.Config], c
         alone.joined(timeout=0.5)
 
 
-def test_errors_are_those_of_the_node(make_config: Callable[..., shoal.Config], seed: blocking.Cluster) -> None:
-    """What a node refuses is raised where it was asked for, with the same classes, and the cluster goes on."""
+def test_node_errors_propagate_to_the_caller(make_config: Callable[..., shoal.Config], seed: blocking.Cluster) -> None:
     with pytest.raises(shoal.InvalidRequest, match="--region"):
         seed.set_tags({"region": "x"})
     with pytest.raises(shoal.StoreError, match="in use"):
@@ -127,10 +125,9 @@ def test_errors_are_those_of_the_node(make_config: Callable[..., shoal.Config], 
 
 
 @pytest.mark.parametrize("call", [aio.Cluster.members, blocking.Cluster.members])
-def test_cluster_that_does_not_run_says_so(
+def test_cluster_raises_before_start_and_after_close(
     make_config: Callable[..., shoal.Config], call: Callable[[Any], object]
 ) -> None:
-    """Before its start and after its end a cluster is no list of members, but a sentence."""
     cluster = blocking.Cluster(make_config("a"))
     with pytest.raises(shoal.NodeEnded, match="not started"):
         call(cluster)
@@ -143,8 +140,7 @@ def test_cluster_that_does_not_run_says_so(
         cluster.start()
 
 
-def test_forked_process_is_refused_in_words(seed: blocking.Cluster) -> None:
-    """A child that was forked after the start has no part in the cluster, and its end does not touch the node."""
+def test_forked_child_cannot_use_or_stop_the_cluster(seed: blocking.Cluster) -> None:
     reading, writing = os.pipe()
     pid = os.fork()
     if pid == 0:
@@ -159,8 +155,7 @@ def test_forked_process_is_refused_in_words(seed: blocking.Cluster) -> None:
     assert seed.local.name == "seed"
 
 
-def test_cancelled_question_is_cancelled_in_the_node(seed: blocking.Cluster) -> None:
-    """A task that is cancelled while it waits for the node ends there, too."""
+def test_cancellation_propagates_to_the_node(seed: blocking.Cluster) -> None:
     begun, ended = threading.Event(), threading.Event()
 
     async def wait_for_ever(node: shoal.Node) -> None:
@@ -176,8 +171,7 @@ def test_cancelled_question_is_cancelled_in_the_node(seed: blocking.Cluster) -> 
     assert ended.wait(SOON_S)
 
 
-def test_question_that_waits_at_the_end_is_answered(make_config: Callable[..., shoal.Config]) -> None:
-    """A thread that waits for the node when another closes it gets an error, and does not wait for ever."""
+def test_pending_call_raises_when_the_cluster_closes(make_config: Callable[..., shoal.Config]) -> None:
     cluster = blocking.Cluster(make_config("a")).start()
     future = cluster._engine.submit(lambda node: node.ending.wait())
     changes = cluster.watch()
@@ -187,10 +181,7 @@ def test_question_that_waits_at_the_end_is_answered(make_config: Callable[..., s
     assert list(changes) == []
 
 
-def test_node_that_left_and_returned_is_in_its_own_ring(
-    seed: blocking.Cluster, make_config: Callable[..., shoal.Config]
-) -> None:
-    """A node sees its own leave and return, so that its ring is that of the others."""
+def test_rejoined_node_is_in_its_own_ring(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
     with blocking.Cluster(make_config("a", seed.local.address)) as cluster:
         cluster.joined()
         cluster.leave()
@@ -212,8 +203,7 @@ def test_ring_of_a_lone_node_reports_its_leave(seed: blocking.Cluster) -> None:
     assert next(events) is None
 
 
-def test_pruned_member_ends_as_left(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
-    """A failed member that goes from the list at once is a change like another leave."""
+def test_pruned_member_is_reported_as_left(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
     gone = blocking.Cluster(make_config("a", seed.local.address)).start()
     gone.joined()
     gone.close()
@@ -225,8 +215,7 @@ def test_pruned_member_ends_as_left(seed: blocking.Cluster, make_config: Callabl
     assert (change.member.name, change.member.status) == ("a", shoal.Status.LEFT)
 
 
-def test_start_that_is_cancelled_stops_the_node(make_config: Callable[..., shoal.Config]) -> None:
-    """A task that is cancelled while its cluster starts leaves no member behind."""
+def test_canceled_start_stops_the_node(make_config: Callable[..., shoal.Config]) -> None:
     cluster = aio.Cluster(make_config("a"))
 
     async def main() -> None:
@@ -242,8 +231,7 @@ def test_start_that_is_cancelled_stops_the_node(make_config: Callable[..., shoal
         cluster.members()
 
 
-def test_child_that_ends_leaves_the_data_directory(make_config: Callable[..., shoal.Config]) -> None:
-    """A process that was forked from one with a temporary cluster ends without removing its files."""
+def test_exiting_child_keeps_the_parents_temporary_directory(make_config: Callable[..., shoal.Config]) -> None:
     with blocking.Cluster(make_config("a"), is_temporary=True) as cluster:
         directory = cluster.read(lambda node: node.config.data_dir)
         child = subprocess.run(
@@ -269,7 +257,7 @@ with blocking.Cluster(config, is_temporary=True) as cluster:
 
 
 def test_directory_of_a_killed_process_is_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A process that was killed leaves its node's keys behind; the next temporary node removes them, and no others."""
+    """It contains keys, so the next temporary node removes it, and nothing else."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     code = (
         "import os, shoal; from shoal import blocking; config = shoal.Config.local(bind='127.0.0.1:0')\n"
@@ -288,20 +276,17 @@ def test_directory_of_a_killed_process_is_removed(tmp_path: Path, monkeypatch: p
             assert running.read(lambda node: node.config.data_dir).exists()
 
 
-def test_node_is_not_asked_in_its_own_thread(seed: blocking.Cluster) -> None:
-    """A function that runs in the node's thread and waits for the node would wait for ever, and is refused."""
+def test_call_from_the_node_thread_raises_instead_of_deadlocking(seed: blocking.Cluster) -> None:
     with pytest.raises(RuntimeError, match="own thread"):
         seed.read(lambda node: seed.services("web"))
 
 
-def test_join_that_nobody_answers_raises(seed: blocking.Cluster, closed_address: str) -> None:
-    """A join through dead addresses alone is an error with the reasons."""
+def test_join_raises_if_no_address_responds(seed: blocking.Cluster, closed_address: str) -> None:
     with pytest.raises(ConnectionError, match=closed_address):
         seed.join([closed_address])
 
 
-def test_slow_reader_loses_the_oldest_and_how_many() -> None:
-    """A reader that is behind by more than is held gets first how many are lost, then the newest in their order."""
+def test_slow_reader_gets_a_loss_count_and_then_the_newest_events() -> None:
     subscription = Subscription(lambda: None)
     member = Member("id", "a", "", shoal.Status.ALIVE, {}, 0, 0, "", "", 0.0, False)
     for _ in range(HELD_MAX + 7):

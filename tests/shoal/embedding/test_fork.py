@@ -229,7 +229,7 @@ def test_node_does_not_start_under_monkey_patching(config, monkeypatch):
         "patch_all(); from shoal import kinship as k; k.blocking.Cluster(k.Config.local(bind='127.0.0.1:0')).start()",
     ],
 )
-def test_real_gevent_is_named(tmp_path, program):
+def test_real_gevent_is_detected(tmp_path, program):
     """Patching before or after the import gives the same error."""
     pytest.importorskip("gevent")
     prelude = "from gevent.monkey import patch_all; import shoal; "

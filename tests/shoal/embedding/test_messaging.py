@@ -79,7 +79,7 @@ def test_query_collects_responses_and_names_the_rest(pair):
 
 
 @pytest.mark.parametrize("end", [blocking.Stream.close, lambda _: None], ids=["closed", "dropped"])
-def test_responder_that_is_gone_delays_no_query(pair, end):
+def test_closed_responder_does_not_delay_queries(pair, end):
     """That includes the query that it was about to read."""
     a, b = pair
     responders = [b.respond("gone", timeout=0)]
@@ -90,8 +90,8 @@ def test_responder_that_is_gone_delays_no_query(pair, end):
     assert [*results] == [blocking.QuerySummary(declined=("b",))]
 
 
-def test_reader_that_goes_away_takes_no_message_with_it(pair):
-    """Nor does a message need a reader at the time when it arrives."""
+def test_closed_reader_loses_no_message(pair):
+    """A message that arrives while there is no reader is kept too."""
     a, b = pair
     with b.messages(timeout=0) as impatient:
         assert next(impatient) is None

@@ -1,4 +1,4 @@
-"""Who owns a key: laws of the hashing, and the ring over a cluster."""
+"""Key ownership: properties of the hash, and the ring over a cluster."""
 
 from collections import Counter
 from dataclasses import replace
@@ -37,8 +37,8 @@ def ring_of(*members: Member, **settings: Any) -> Ring[Any]:
 
 
 @given(st.lists(st.integers(0, 60), min_size=2, max_size=12, unique=True), st.data())
-def test_only_keys_of_who_left_move(numbers: list[int], data: st.DataObject) -> None:
-    """When a member goes, its keys go to who followed it, and no other key moves; the order of the list is nothing."""
+def test_only_the_keys_of_a_removed_member_move(numbers: list[int], data: st.DataObject) -> None:
+    """Each goes to its next owner, regardless of the order of the member list."""
     members = [member(number) for number in numbers]
     gone = data.draw(st.sampled_from(members))
     left = [one for one in members if one is not gone]
@@ -48,8 +48,7 @@ def test_only_keys_of_who_left_move(numbers: list[int], data: st.DataObject) -> 
         assert owners(key, members[::-1], 2) == [first, second]
 
 
-def test_members_share_the_keys_by_weight() -> None:
-    """Each of five gets a fifth of the keys, give or take; one of weight 3 gets three times as many."""
+def test_keys_are_distributed_by_weight() -> None:
     equal = Counter(ring_of(*map(member, range(5))).owner(key).name for key in KEYS)
     assert all(330 < count < 470 for count in equal.values())
     weighted = ring_of(member(0, weight="3"), member(1), member(2, weight="heavy"), weight_tag="weight")
@@ -57,14 +56,13 @@ def test_members_share_the_keys_by_weight() -> None:
     assert 1_100 < shares["n0"] < 1_300
 
 
-def test_owner_is_the_same_on_every_python() -> None:
-    """These owners are part of the interface: processes of two versions agree."""
+def test_owners_are_stable_across_versions() -> None:
+    """Processes that run different versions must agree on them."""
     ring = ring_of(*map(member, range(5)))
     assert [ring.owner(key).name for key in ("a", b"a", "user:42", "\N{SNOWMAN}", "")] == ["n3", "n3", "n2", "n1", "n0"]
 
 
-def test_ring_has_the_live_members_with_its_tags() -> None:
-    """A suspect keeps its keys, a failed member has none; who lacks a tag is not on the ring."""
+def test_ring_contains_alive_and_suspect_members_with_matching_tags() -> None:
     web = member(1, Status.SUSPECT, role="web")
     ring = ring_of(web, member(2, Status.FAILED, role="web"), member(3), tags={"role": "web"})
     assert ring.members() == (web,)
@@ -75,8 +73,8 @@ def test_ring_has_the_live_members_with_its_tags() -> None:
         ring_of().owner("x")
 
 
-def test_key_moves_with_the_process_of_its_owner() -> None:
-    """A member whose process was replaced does not hold what it held: its keys move to itself."""
+def test_keys_of_a_restarted_member_count_as_moved() -> None:
+    """The new process has lost the data of the old one."""
     old = member(1)
     new = replace(old, begun=8)
     change = RingChange((old, member(2)), (new, member(2)), lambda _: 1)

@@ -1,4 +1,4 @@
-"""The copy of the member list that programs read: it follows the engine, and a change costs what it changes."""
+"""The copy of the member list that programs read follows the engine incrementally."""
 
 from random import Random
 from types import SimpleNamespace
@@ -39,8 +39,8 @@ class Viewed:
         self.view.catch_up(self.facade)
 
 
-def test_member_that_comes_and_goes_in_one_batch_is_no_change() -> None:
-    """A program gets no change without a member: reading it would raise."""
+def test_join_and_removal_in_one_batch_emits_no_change() -> None:
+    """Reading a change without a member would raise."""
     viewed = Viewed()
     subscription = viewed.view.subscribe(lambda: None)
     viewed.receive(SUBJECT.record(FIRST), PEER.revoke(SUBJECT.id))
@@ -48,8 +48,7 @@ def test_member_that_comes_and_goes_in_one_batch_is_no_change() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_view_shows_the_names_of_the_engine(seed: int) -> None:
-    """Members of few names come, rename, leave and are revoked; the view is what a new one would read."""
+def test_incremental_view_matches_a_fresh_view_under_name_conflicts(seed: int) -> None:
     rng, viewed = Random(seed), Viewed()
     for step in range(FIRST, FIRST + 100, 2):
         statements: list[Statement] = []
@@ -64,8 +63,8 @@ def test_view_shows_the_names_of_the_engine(seed: int) -> None:
 
 
 @pytest.mark.parametrize("has_left", [False, True])
-def test_newcomer_has_no_other_member_read_again(has_left: bool) -> None:
-    """Among many of one name a newcomer costs a glance at each at most, also one that came without an event."""
+def test_new_member_does_not_rebuild_other_members(has_left: bool) -> None:
+    """Members that share its name are checked at most once each, even if it arrived without an event."""
     count = 200
     viewed = Viewed(*(author(1_000 + number).record(FIRST, name="same") for number in range(count)))
     record = SUBJECT.record(FIRST, name="same", has_left=has_left)

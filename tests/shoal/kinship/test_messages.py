@@ -65,7 +65,7 @@ def test_invalid_messages_are_rejected(pair):
 
 
 @pytest.mark.long
-def test_member_stands_for_one_process(pair):
+def test_member_object_refers_to_one_process(pair):
     """After a restart only the name reaches the node. A node that has left neither sends nor receives."""
     a, _ = pair
 

@@ -1,4 +1,4 @@
-"""Programs as kinship's README has them, with `shoal.kinship` in place of kinship."""
+"""The programs in kinship's README, run with `shoal.kinship`."""
 
 import asyncio
 import socket
@@ -32,8 +32,7 @@ def two() -> Iterator[tuple[kinship.blocking.Cluster, kinship.blocking.Cluster]]
         yield first, second
 
 
-def test_quickstart_prints_who_comes_and_goes() -> None:
-    """The program of the quickstart sees a member join and leave."""
+def test_quickstart_prints_joins_and_leaves() -> None:
     seen = []
 
     async def main() -> None:
@@ -49,8 +48,9 @@ def test_quickstart_prints_who_comes_and_goes() -> None:
     ]  # fmt: skip
 
 
-def test_metadata_and_pattern_matching(two: tuple[kinship.blocking.Cluster, kinship.blocking.Cluster]) -> None:
-    """Metadata are merged, replaced and seen by others as an event that `match` takes apart."""
+def test_metadata_events_support_pattern_matching(
+    two: tuple[kinship.blocking.Cluster, kinship.blocking.Cluster],
+) -> None:
     first, second = two
     events = first.events(timeout=SOON_S)
     second.update_meta(role="draining")
@@ -66,7 +66,6 @@ def test_metadata_and_pattern_matching(two: tuple[kinship.blocking.Cluster, kins
 
 
 def test_sharded_cache_agrees_on_owners(two: tuple[kinship.blocking.Cluster, kinship.blocking.Cluster]) -> None:
-    """Two nodes have one owner for each key; a ring by metadata has the members that carry them."""
     first, second = two
     for key in KEYS:
         assert rendezvous.owner(key, first.members()).name == rendezvous.owner(key, second.members()).name
@@ -76,7 +75,7 @@ def test_sharded_cache_agrees_on_owners(two: tuple[kinship.blocking.Cluster, kin
 
 
 def test_keys_are_rotated_without_downtime() -> None:
-    """Nodes with one key and label find each other; another key or label is another cluster."""
+    """Nodes form a cluster only if they share a key and a label."""
     key, other = b64encode(b"k" * 32).decode(), b"o" * 32
     with kinship.blocking.Cluster(_config("a", keys=[key])) as first:
         with kinship.blocking.Cluster(_config("b", first.local.addr, keys=[key])) as second:
@@ -91,7 +90,7 @@ def test_keys_are_rotated_without_downtime() -> None:
 
 @dataclass(frozen=True)
 class Wrong:
-    """A setting that is refused, and by which words."""
+    """An invalid setting and the expected error message."""
 
     settings: dict[str, object]
     words: str
@@ -107,7 +106,7 @@ class Wrong:
     ],
     ids=lambda wrong: next(iter(wrong.settings)),
 )
-def test_wrong_settings_are_refused_before_a_socket_opens(wrong: Wrong) -> None:
+def test_invalid_settings_are_rejected_before_a_socket_opens(wrong: Wrong) -> None:
     """An unknown or wrong setting is a ConfigError, which is a ValueError."""
     with pytest.raises(kinship.ConfigError, match=wrong.words):
         kinship.Config.lan(**wrong.settings)
@@ -122,8 +121,7 @@ def test_name_of_a_live_member_is_rejected() -> None:
             kinship.blocking.Cluster(_config(first.local.name, first.local.addr)).start()
 
 
-def test_closed_cluster_says_so() -> None:
-    """A closed cluster rejects changes, and still shows its last state."""
+def test_closed_cluster_rejects_changes_and_keeps_its_last_state() -> None:
     cluster = kinship.blocking.Cluster(_config("a")).start()
     cluster.close()
     with pytest.raises(kinship.KinshipClosed):

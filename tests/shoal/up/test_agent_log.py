@@ -10,8 +10,7 @@ def _line(name: str) -> str:
     return json.dumps({"time": "2026-01-01T00:00:01.250Z", "event": "member-failed", "name": name})
 
 
-def test_log_is_read_on_from_the_last_complete_line(tmp_path: Path) -> None:
-    """Half a line waits for its end; what is no JSON object is skipped."""
+def test_log_reader_buffers_partial_lines_and_skips_non_json(tmp_path: Path) -> None:
     path = tmp_path / "n1.log"
     path.write_text(f"Traceback (most recent call last):\n{_line('n3')}\n{_line('n4')[:20]}")
     log = AgentLog(path)
@@ -21,8 +20,7 @@ def test_log_is_read_on_from_the_last_complete_line(tmp_path: Path) -> None:
     assert [entry["name"] for entry in log.latest()] == ["n3", "n4"]
 
 
-def test_entries_of_the_latest_process_begin_where_it_was_started(tmp_path: Path) -> None:
-    """A line that a killed process did not complete does not spoil the first one of the next process."""
+def test_partial_line_of_a_killed_process_does_not_corrupt_the_next_entry(tmp_path: Path) -> None:
     path = tmp_path / "n1.log"
     path.write_text(f"{_line('n3')}\n{_line('n4')[:20]}")
     log = AgentLog(path)

@@ -61,8 +61,9 @@ def _start_agent(server: ForkServer, directory: Path) -> ForkedProcess:
 
 
 @pytest.mark.parametrize(("word", "code", "text"), [("version", 0, VERSION), ("nonsense", 2, "no command 'nonsense'")])
-def test_forked_command_prints_and_ends_as_an_executed_one(output: IO[bytes], word: str, code: int, text: str) -> None:
-    """A forked command has the same output, errors and exit code as one started by exec."""
+def test_forked_and_executed_commands_have_the_same_output_and_exit_code(
+    output: IO[bytes], word: str, code: int, text: str
+) -> None:
     process = fork_server().start([word], stdout=output, stderr=output, env=_environ())
     assert (process.wait(END_TIMEOUT_S), process.poll(), process.returncode) == (code, code, code)
     output.seek(0)
@@ -72,8 +73,7 @@ def test_forked_command_prints_and_ends_as_an_executed_one(output: IO[bytes], wo
     assert printed == executed.stdout + executed.stderr
 
 
-def test_forked_agent_shows_its_own_command_line_and_limits(tmp_path: Path) -> None:
-    """A forked agent has its own command line in `ps`, and the limit of open files of its starter."""
+def test_forked_agent_has_its_own_command_line_and_inherits_the_file_limit(tmp_path: Path) -> None:
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (limits[0] - 1, limits[1]))
     try:
@@ -93,7 +93,6 @@ def test_forked_agent_shows_its_own_command_line_and_limits(tmp_path: Path) -> N
 
 
 def test_forked_agents_end_with_their_server(tmp_path: Path, output: IO[bytes]) -> None:
-    """When the starting process is killed, the fork server and its agents end."""
     server = ForkServer()
     process = _start_agent(server, tmp_path)
     assert is_running(process.pid)
@@ -104,8 +103,7 @@ def test_forked_agents_end_with_their_server(tmp_path: Path, output: IO[bytes]) 
         server.start(["version"], stdout=output, stderr=output, env={})
 
 
-def test_forked_processes_draw_their_own_random_numbers(output: IO[bytes], monkeypatch: pytest.MonkeyPatch) -> None:
-    """Random generators that modules created at import are seeded again in each child."""
+def test_forked_processes_reseed_their_random_generators(output: IO[bytes], monkeypatch: pytest.MonkeyPatch) -> None:
     popen = subprocess.Popen
     monkeypatch.setattr(
         subprocess, "Popen", lambda command, **how: popen([sys.executable, "-c", DRAWING_CHILDREN, command[-1]], **how)

@@ -21,7 +21,7 @@ from shoal.node.config.parse import ConfigError
         ("http://u:p@127.0.0.1:1/hook?key=secret", "*", "http://127.0.0.1:1/***"),
     ],
 )
-def test_spec_is_cut_at_the_first_equals_sign(text, filter, target):
+def test_spec_is_split_at_the_first_equals_sign(text, filter, target):
     spec = parse_spec(text)
     assert (spec.filter, spec.target) == (filter, target)
 

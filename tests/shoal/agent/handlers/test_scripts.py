@@ -74,7 +74,7 @@ async def test_user_event_has_serfs_environment_and_no_secret(tmp_path, monkeypa
     assert load_config({}, env).data_dir == node.config.data_dir  # `shoal config` accepts the variables
 
 
-async def test_start_brings_own_join_and_earlier_user_events(tmp_path):
+async def test_startup_delivers_the_local_join_and_earlier_user_events(tmp_path):
     node = MemoryNode(1)
     node.add_member(2, tags={"role": "db", "k": "a,b=c"})
     node.user_event(2, "missed", b"x")
@@ -127,7 +127,7 @@ async def test_query_finishes_with_the_output_or_is_declined(handlers, response)
     assert node.responses == [(2, response)]
 
 
-async def test_slow_handler_overflows_alone_and_keeps_its_queue_across_a_reload(tmp_path):
+async def test_slow_handler_drops_only_its_own_events_and_keeps_its_queue_across_a_reload(tmp_path):
     node = MemoryNode()
     slow = spec("user=while test ! -e go; do sleep 0.02; done; cat >> out", queue_size=2)
     async with running(node, slow, spec("user=true", "fast")) as dispatcher:
