@@ -6,7 +6,6 @@ in PATH. One with PyNaCl also computes the examples of docs/protocol.md.
 
 import json
 import os
-import subprocess
 import sys
 from functools import cache
 from pathlib import Path
@@ -19,6 +18,7 @@ from tests.protocol.security.golden import examples
 from tests.protocol.wire.golden import PACKETS, STATEMENTS, STREAM
 from tests.support.effort import long_cases, long_except
 from tests.support.interpreters import TIMEOUT_S, VERSIONS, pythons
+from tests.support.programs import run
 
 SCRIPT = Path(__file__).with_name("any_python.py")
 PACKAGES = Path(msgpack.__file__).parents[1]
@@ -37,14 +37,13 @@ FOLDED_DIGEST = "aa0c382b55818173595b77a8db7a4cef"
 @cache
 def ask(path: str, seed: str) -> dict[str, Any]:
     """Run the script under one Python and hash seed; return its result."""
-    done = subprocess.run(
-        [path, str(SCRIPT), str(PACKAGES)],
+    done = run(
+        path,
+        SCRIPT,
+        PACKAGES,
         input=json.dumps(GOLDEN),
         env={**os.environ, "PYTHONHASHSEED": seed, "PYTHONDONTWRITEBYTECODE": "1", "PYTHONPATH": ""},
-        capture_output=True,
-        text=True,
-        timeout=TIMEOUT_S,
-        check=False,
+        timeout_s=TIMEOUT_S,
     )
     assert done.returncode == 0, done.stderr
     answer: dict[str, Any] = json.loads(done.stdout)

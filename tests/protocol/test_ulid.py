@@ -32,7 +32,7 @@ def test_ulid_known_value_of_the_format() -> None:
 )
 def test_ulid_refuses_what_is_no_id(text: str) -> None:
     """A text of another length or alphabet, or beyond 128 bits, raises ValueError."""
-    with pytest.raises(ValueError, match="id"):
+    with pytest.raises(ValueError, match="ID"):
         parse_ulid(text)
 
 

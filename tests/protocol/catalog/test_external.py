@@ -99,5 +99,5 @@ def test_key_has_letters_beyond_ascii_as_they_are() -> None:
     """Characters beyond ASCII keep their case in a key: which have one depends on the version of Unicode."""
     key = ExternalKey("r\xc4ck \U00010d50", Part.NODE)
     assert ExternalKey.decode(key.encode()) == key
-    with pytest.raises(MalformedMessage, match="lower case"):
+    with pytest.raises(MalformedMessage, match="lowercase"):
         ExternalKey.decode(b"xnDb1\0")

@@ -142,12 +142,12 @@ def test_tags_that_configure_a_router_are_held() -> None:
 @pytest.mark.parametrize(
     ("service", "sentence"),
     [
-        (Service("a", "a", ("t",) * 65), "service 'a': 65 tags, at most 64"),
-        (Service("a", "a", ("t",) * 200), "service 'a': 200 tags, at most 64"),
-        (Service("a", "a", ("t" * 1_025,)), "service 'a': tag is not text of 0 to 1024 characters"),
+        (Service("a", "a", ("t",) * 65), "service 'a': too many tags: 65 (the limit is 64)"),
+        (Service("a", "a", ("t",) * 200), "service 'a': too many tags: 200 (the limit is 64)"),
+        (Service("a", "a", ("t" * 1_025,)), "service 'a': tag must be a string of 0 to 1024 characters"),
         (
             Service("a", "a", meta=tuple((f"{n:03}", "") for n in range(99))),
-            "service 'a': 99 entries of meta, at most 64",
+            "service 'a': too many meta entries: 99 (the limit is 64)",
         ),
     ],
 )

@@ -181,27 +181,27 @@ def test_license_envelope_of_any_values_is_refused(payload: Any, issuer: Any, si
     [
         (payload_with(max_nodes=0), "from 1 to 16384"),
         (payload_with(max_nodes=16_385), "from 1 to 16384"),
-        (payload_with(max_nodes=5.0), "max_nodes is 5.0"),
-        (payload_with(max_nodes=True), "max_nodes is True"),
-        (payload_with(max_nodes="5"), "max_nodes is '5'"),
+        (payload_with(max_nodes=5.0), "invalid max_nodes 5.0"),
+        (payload_with(max_nodes=True), "invalid max_nodes True"),
+        (payload_with(max_nodes="5"), "invalid max_nodes '5'"),
         (payload_with(max_nodes=10**600), "10000.*\\.\\.\\."),
         (payload_with(license_id=""), "1 to 40 letters"),
         (payload_with(license_id="a" * 41), "1 to 40 letters"),
         (payload_with(license_id=".a"), "beginning with"),
         (payload_with(license_id="a@b"), "1 to 40 letters"),
         (payload_with(license_id="acme\n"), "1 to 40 letters"),
-        (payload_with(license_id=None), "license_id is None"),
-        (payload_with(issued_at="2026-10-01"), "issued_at: .*not a time in UTC"),
-        (payload_with(issued_at="2026-10-01T00:00:00+00:00"), "not a time in UTC"),
-        (payload_with(issued_at=None), "issued_at is None"),
-        (payload_with(issued_at=1), "issued_at is 1"),
-        (payload_with(expires_at="2026-02-30T00:00:00Z"), "expires_at: .*not a day"),
+        (payload_with(license_id=None), "invalid license_id None"),
+        (payload_with(issued_at="2026-10-01"), "issued_at: .*not a UTC time"),
+        (payload_with(issued_at="2026-10-01T00:00:00+00:00"), "not a UTC time"),
+        (payload_with(issued_at=None), "invalid issued_at None"),
+        (payload_with(issued_at=1), "invalid issued_at 1"),
+        (payload_with(expires_at="2026-02-30T00:00:00Z"), "expires_at: .*not a valid date"),
         (payload_with(expires_at=""), "expires_at: ''"),
         (payload_with(expires_at="2026-10-01T00:00:00Z"), "not after"),
         (payload_with(expires_at="2025-10-01T00:00:00Z"), "not after"),
-        (payload_with()[:-1] + b', "max_nodes": 50}', "'max_nodes' twice"),
-        (b'{"license_id": "acme", "max_nodes": 5, "issued_at": "2026-10-01T00:00:00Z"}', "lacks expires_at"),
-        (b"{}", "lacks expires_at, issued_at, license_id, max_nodes"),
+        (payload_with()[:-1] + b', "max_nodes": 50}', "duplicate key 'max_nodes'"),
+        (b'{"license_id": "acme", "max_nodes": 5, "issued_at": "2026-10-01T00:00:00Z"}', "is missing expires_at"),
+        (b"{}", "is missing expires_at, issued_at, license_id, max_nodes"),
         (b"[]", "not a JSON object"),
         (b"", "payload is not JSON"),
         (b"\xff\xfe", "not UTF-8"),
@@ -223,9 +223,9 @@ def test_license_error_names_the_invalid_value(payload: bytes, sentence: str) ->
 @pytest.mark.parametrize(
     ("change", "sentence"),
     [
-        ({"signature": "AAAA"}, "signature has 3 bytes, not 64"),
+        ({"signature": "AAAA"}, "signature must be 64 bytes, not 3"),
         ({"signature": b64encode(bytes(64)).decode()}, "damaged or was edited"),
-        ({"issuer": "AAAA"}, "issuer has 3 bytes, not 32"),
+        ({"issuer": "AAAA"}, "issuer must be 32 bytes, not 3"),
         ({"issuer": b64encode(bytes(32)).decode()}, "damaged or was edited"),
         ({"issuer": format_public_key(make_key("other").public_key)}, "damaged or was edited"),
         ({"issuer": None}, "issuer is not base64"),
@@ -233,7 +233,7 @@ def test_license_error_names_the_invalid_value(payload: bytes, sentence: str) ->
         ({"payload": "e30=\n"}, "payload is not base64"),
         ({"payload": "\u20ac30="}, "payload is not base64"),
         ({"payload": "e30="}, "damaged or was edited"),
-        ({"remark": "x"}, "nothing else"),
+        ({"remark": "x"}, "exactly the fields"),
     ],
 )
 def test_license_error_names_the_invalid_envelope(change: dict[str, Any], sentence: str) -> None:
@@ -245,14 +245,14 @@ def test_license_error_names_the_invalid_envelope(change: dict[str, Any], senten
 def test_license_file_has_no_key_twice() -> None:
     """A file with a key twice is refused: two readers could see different licenses in it."""
     text = make_license().text
-    with pytest.raises(InvalidRequest, match="twice"):
+    with pytest.raises(InvalidRequest, match="duplicate key"):
         open_license(text.replace('"issuer"', '"payload": "e30=", "issuer"'), ())
 
 
 def test_license_of_an_issuer_that_is_not_trusted_is_refused() -> None:
     """An issuer that is not trusted is refused, and its key is in the error; an empty list trusts every issuer."""
     license = make_license()
-    with pytest.raises(InvalidRequest, match="none of the trusted") as refused:
+    with pytest.raises(InvalidRequest, match="not one of the trusted") as refused:
         open_license(license.text, (make_key("other").public_key,))
     assert format_public_key(license.issuer) in str(refused.value)
     assert open_license(license.text, ()) == license
@@ -262,7 +262,7 @@ def test_license_is_bounded() -> None:
     """A file beyond the size limit, or nested too deeply, is refused."""
     text = make_license().text
     assert open_license(text + " " * (LICENSE_SIZE_MAX - len(text)), ()) == make_license()
-    with pytest.raises(InvalidRequest, match="at most 8192"):
+    with pytest.raises(InvalidRequest, match="the limit is 8192"):
         open_license(" " * (LICENSE_SIZE_MAX + 1), ())
     with pytest.raises(InvalidRequest, match=r"nested too deeply|not JSON"):
         open_license("[" * LICENSE_SIZE_MAX, ())
@@ -290,8 +290,8 @@ def test_license_is_renewed_by_a_later_one_only() -> None:
     held = make_license()
     renews(held, make_license(issued_at_ms=NOW_MS + 1, max_nodes=1, expires_at_ms=NOW_MS + 2))
     for issued_at_ms in (NOW_MS, NOW_MS - 1):
-        with pytest.raises(InvalidRequest, match="not later"):
+        with pytest.raises(InvalidRequest, match="not newer"):
             renews(held, make_license(issued_at_ms=issued_at_ms, max_nodes=50))
     for other in (make_license(license_id="beta"), make_license(make_key("other"))):
-        with pytest.raises(InvalidRequest, match=r"another license: .*acme@"):
+        with pytest.raises(InvalidRequest, match=r"different license: .*acme@"):
             renews(held, replace(other, issued_at_ms=NOW_MS + 1))

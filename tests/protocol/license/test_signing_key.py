@@ -87,11 +87,11 @@ def test_signing_key_refuses_arbitrary_text(text: str) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "sentence"),
     [
-        ("key: 00", "key: ", "64 hex letters"),
-        ("key: 00", "key: 0x", "64 hex letters"),
-        ("key: 00", "key: 01", "public line that belongs"),
-        ("public: A6", "public: B6", "public line that belongs"),
-        ("public: ", "extra: 1\npublic: ", "public line that belongs"),
+        ("key: 00", "key: ", "64 hex digits"),
+        ("key: 00", "key: 0x", "64 hex digits"),
+        ("key: 00", "key: 01", "matching public line"),
+        ("public: A6", "public: B6", "matching public line"),
+        ("public: ", "extra: 1\npublic: ", "matching public line"),
         ("shoal-signing-key: 1", "shoal-signing-key: 2", "first line"),
     ],
 )
@@ -104,7 +104,7 @@ def test_signing_key_file_error_names_the_invalid_line(old: str, new: str, sente
 
 def test_signing_key_file_is_bounded() -> None:
     """A text beyond the size limit is refused."""
-    with pytest.raises(InvalidRequest, match="at most"):
+    with pytest.raises(InvalidRequest, match="too large"):
         SigningKey.parse_file("#" * (SIGNING_KEY_FILE_SIZE_MAX + 1))
 
 

@@ -29,7 +29,7 @@ def test_utc_time_refuses_days_that_do_not_exist(year: int, month: int, day: int
     try:
         expected = datetime(year, month, day, 12, tzinfo=UTC)
     except ValueError:
-        with pytest.raises(ValueError, match="exist"):
+        with pytest.raises(ValueError, match=r"not a valid (date|time)"):
             parse_utc(text)
     else:
         assert parse_utc(text) == (expected - EPOCH) // timedelta(milliseconds=1)

@@ -121,9 +121,9 @@ def test_handshake_carries_each_reason(reason: Refusal, by_initiator: bool) -> N
 def test_handshake_names_a_reason_of_a_later_version() -> None:
     """A refusal for an unknown reason ends the handshake with that word; anything else in its place is malformed."""
     for text, error, sentence in (
-        (b"too_young", HandshakeRefused, "only later versions know: too_young"),
-        (b"\x1b[2J", MalformedMessage, "without a reason"),
-        (b"", MalformedMessage, "without a reason"),
+        (b"too_young", HandshakeRefused, "unknown to this version: too_young"),
+        (b"\x1b[2J", MalformedMessage, "no valid reason"),
+        (b"", MalformedMessage, "no valid reason"),
     ):
         initiator, responder = make_initiator(), make_responder()
         prove(initiator, responder)
@@ -169,10 +169,10 @@ def test_handshake_responder_reveals_nothing_to_strangers() -> None:
 @pytest.mark.parametrize(
     ("versions", "at_responder", "at_initiator"),
     [
-        ((2, 3), "the peer has protocol versions 2 to 3, and this node version 1: upgrade this node",
-         "the peer has protocol version 1, and this node versions 2 to 3: upgrade the peer"),
-        ((4, 4), "the peer has protocol version 4, and this node version 1: upgrade this node",
-         "the peer has protocol version 1, and this node version 4: upgrade the peer"),
+        ((2, 3), "the peer supports protocol versions 2 to 3, but this node supports version 1: upgrade this node",
+         "the peer supports protocol version 1, but this node supports versions 2 to 3: upgrade the peer"),
+        ((4, 4), "the peer supports protocol version 4, but this node supports version 1: upgrade this node",
+         "the peer supports protocol version 1, but this node supports version 4: upgrade the peer"),
     ],
 )  # fmt: skip
 def test_handshake_without_a_common_version_names_both_ranges(

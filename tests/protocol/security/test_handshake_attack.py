@@ -166,7 +166,7 @@ def test_attack_key_that_libsodium_refuses() -> None:
     initiator = Initiator(fraud, make_keyring(), own_hello("m", Purpose.SYNC), seeded_entropy("m"))
     responder = make_responder()
     proof = initiator.receive(responder.receive(initiator.start()))
-    with pytest.raises(MalformedMessage, match="libsodium"):
+    with pytest.raises(MalformedMessage, match="not a valid curve point"):
         responder.receive(proof)
 
 
@@ -199,7 +199,7 @@ def test_attack_refusal_in_clear_has_one_of_three_reasons() -> None:
     """A refusal in clear may have three reasons; others, such as revoked, are accepted only encrypted."""
     initiator = make_initiator()
     initiator.start()
-    with pytest.raises(MalformedMessage, match="in clear"):
+    with pytest.raises(MalformedMessage, match="plaintext refusal"):
         initiator.receive(encode_frame(b"SHOAL\x03revoked"))
 
 
@@ -253,7 +253,7 @@ def test_attack_accept_or_proof_of_the_wrong_shape() -> None:
     initiator.receive(responder.receive(initiator.start()))
     assert initiator._sealer is not None
     assert responder._opener is not None
-    with pytest.raises(MalformedMessage, match="63 bytes"):
+    with pytest.raises(MalformedMessage, match="64 bytes, not 63"):
         responder.receive(FrameSealer(responder._opener._key).seal(FrameType.PROOF, bytes(63)))
 
 
@@ -262,12 +262,13 @@ def test_attack_hello_of_the_other_role() -> None:
     initiator, responder = make_initiator(), make_responder()
     answer = responder.receive(initiator.start())
     for side, data in ((initiator, make_initiator("third").start()), (make_responder("third"), answer)):
-        with pytest.raises(MalformedMessage, match="awaited"):
+        with pytest.raises(MalformedMessage, match="unexpected frame type"):
             side.receive(data)
 
 
 @pytest.mark.parametrize(
-    ("at", "value", "sentence"), [(6, 2, "versions 2 to 1"), (64, 0, "key ids"), (64, 9, "key ids"), (64, 8, "sealed")]
+    ("at", "value", "sentence"),
+    [(6, 2, "version range 2 to 1"), (64, 0, "key IDs"), (64, 9, "key IDs"), (64, 8, "encrypted part")],
 )
 def test_attack_hello_with_a_clear_part_out_of_bounds(at: int, value: int, sentence: str) -> None:
     """Versions in the wrong order, no keys, nine keys and missing bytes raise MalformedMessage."""

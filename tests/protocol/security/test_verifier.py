@@ -104,20 +104,20 @@ def record_of(id: MemberId, public_key: bytes, signer: Identity) -> bytes:
 
 def test_verifier_refuses_an_id_that_does_not_commit() -> None:
     """A record with another member's id and its own key raises MalformedMessage: an id commits to its key."""
-    with pytest.raises(MalformedMessage, match="does not belong"):
+    with pytest.raises(MalformedMessage, match="does not match"):
         make_verifier().open_statement(record_of(ONE.id, OTHER.public_key, OTHER))
 
 
 def test_verifier_refuses_another_key_than_the_one_held() -> None:
     """A record with another key than the held one of its id raises BadSignature."""
-    with pytest.raises(BadSignature, match="another key"):
+    with pytest.raises(BadSignature, match="different key"):
         make_verifier(ONE).open_statement(record_of(ONE.id, OTHER.public_key, OTHER))
 
 
 @pytest.mark.parametrize("key", [bytes(32), b"\x01" + bytes(31), b"\xff" * 32])
 def test_verifier_refuses_keys_that_libsodium_refuses(key: bytes) -> None:
     """A record with a key that libsodium refuses raises MalformedMessage, although its id commits to it."""
-    with pytest.raises(MalformedMessage, match="libsodium"):
+    with pytest.raises(MalformedMessage, match="not a valid curve point"):
         make_verifier().open_statement(record_of(derive_member_id(key, 5), key, ONE))
 
 
@@ -230,7 +230,7 @@ def test_verifier_accepts_a_revocation_once_its_date_is_near() -> None:
 def test_verifier_refuses_a_revocation_whose_issuer_does_not_commit() -> None:
     """A revocation under another member's id, or whose issuer's id does not commit to the key, is refused."""
     body = encode_revocation(ONE.id, OTHER.public_key, make_identity("third").id, NOW_MS, True)
-    with pytest.raises(MalformedMessage, match="does not belong"):
+    with pytest.raises(MalformedMessage, match="does not match"):
         make_verifier(ONE, OTHER).open_statement(signed(OTHER, body))
 
 
@@ -249,7 +249,7 @@ def test_verifier_refuses_a_revocation_that_is_badly_signed() -> None:
 @pytest.mark.parametrize("revoked", [True, False])
 def test_verifier_refuses_a_revocation_by_its_own_subject(revoked: bool) -> None:
     """A revocation or reinstatement by its own subject raises MalformedMessage."""
-    with pytest.raises(MalformedMessage, match="own subject"):
+    with pytest.raises(MalformedMessage, match="revocation for itself"):
         make_verifier(ONE).open_statement(revocation_by(ONE, ONE.id, revoked=revoked))
 
 

@@ -166,7 +166,7 @@ def test_leave_cancels_a_join() -> None:
     engine = started()
     stream, _ = engine.join(0.0, AWAY)
     effects = engine.leave(1.0)
-    assert only(JoinEnded, effects) == [JoinEnded(stream, None, reason="this node leaves")]
+    assert only(JoinEnded, effects) == [JoinEnded(stream, None, reason="this node is leaving")]
     assert StreamClose(stream) in effects
     engine.handle_stream_opened(2.0, stream, PEER.id)
     assert engine.local.has_left

@@ -168,7 +168,7 @@ def test_local_record_that_fits_has_room_for_every_refutation() -> None:
     """
     engine = started(ME, None, PEER.record(FIRST))
     size = 0
-    with pytest.raises(InvalidRequest, match="at most 640"):
+    with pytest.raises(InvalidRequest, match="the limit is 640"):
         for size in range(1_000):
             engine.set_tags(0.0, {"a": "x" * min(size, 255), "b": "x" * max(0, size - 255)}, ())
     assert engine.local.record.capabilities

@@ -370,10 +370,10 @@ def test_revocation_of_an_unknown_id_is_held() -> None:
 def test_revocation_of_oneself_or_beyond_the_largest_is_not_signed() -> None:
     """Signing a revocation of oneself, or one after the largest version, raises InvalidRequest."""
     engine = in_state("alive")
-    with pytest.raises(InvalidRequest, match="leaves"):
+    with pytest.raises(InvalidRequest, match="leave the cluster"):
         engine.sign_revocation(ME.id, 1_000, revoked=True)
     deliver_claim(engine, NOW, PEER.revoke(ABOUT, VERSION_MAX))
-    with pytest.raises(InvalidRequest, match="nothing can follow"):
+    with pytest.raises(InvalidRequest, match="timestamp is at the maximum"):
         engine.sign_revocation(ABOUT, 1_000, revoked=False)
 
 

@@ -225,7 +225,7 @@ def test_codec_stream_message_out_of_bounds_is_malformed(wrong: Any) -> None:
 
 def test_codec_stream_message_larger_than_a_frame_is_malformed() -> None:
     """A stream message of more than 60,000 bytes raises MalformedMessage."""
-    with pytest.raises(MalformedMessage, match="at most 60000"):
+    with pytest.raises(MalformedMessage, match="the limit is 60000"):
         decode_stream_message(bytes(60_001), open_any)
 
 

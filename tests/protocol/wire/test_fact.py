@@ -93,14 +93,14 @@ def test_fact_at_its_bounds_is_read() -> None:
     room = FACT_SIZE_MAX - len(whole.raw)
     longest = sign_fact(ME, bytes(FACT_KEY_SIZE_MAX), FACT_VERSION_MAX, bytes(3_000 + room))
     assert len(longest.raw) == FACT_SIZE_MAX
-    with pytest.raises(MalformedMessage, match="4097 bytes, at most 4096"):
+    with pytest.raises(MalformedMessage, match=r"4097 bytes \(the limit is 4096\)"):
         sign_fact(ME, bytes(FACT_KEY_SIZE_MAX), FACT_VERSION_MAX, bytes(3_001 + room))
 
 
 def test_only_facts_may_be_longer_than_records() -> None:
     """A record of a fact's size raises MalformedMessage: the larger bound is for facts alone."""
     raw = sign_fact(ME, b"k", 1, bytes(1_000)).raw
-    with pytest.raises(MalformedMessage, match="at most 640"):
+    with pytest.raises(MalformedMessage, match="the limit is 640"):
         decode_statement(raw[:64] + b"\x01" + raw[65:])
 
 

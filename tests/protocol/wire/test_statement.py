@@ -79,14 +79,14 @@ def test_statement_refuses_a_record_out_of_bounds(changes: dict[str, Any]) -> No
 @pytest.mark.parametrize(
     ("host", "error"),
     [
-        ("::ffff:10.0.0.1", "an IPv4 address in 16 bytes"),
-        ("0.0.0.0", "no address at which"),
-        ("0.0.0.1", "no address at which"),
-        ("224.0.0.1", "no address at which"),
-        ("::", "no address at which"),
-        ("ff02::1", "no address at which"),
-        ("fe80::1", "no address at which"),
-        ("febf::1", "no address at which"),
+        ("::ffff:10.0.0.1", "an IPv4 address must be encoded in 4 bytes"),
+        ("0.0.0.0", "not a usable member address"),
+        ("0.0.0.1", "not a usable member address"),
+        ("224.0.0.1", "not a usable member address"),
+        ("::", "not a usable member address"),
+        ("ff02::1", "not a usable member address"),
+        ("fe80::1", "not a usable member address"),
+        ("febf::1", "not a usable member address"),
     ],
 )
 def test_statement_refuses_an_address_that_is_not_one_hosts(host: str, error: str) -> None:
@@ -106,7 +106,7 @@ def test_statement_accepts_every_address_of_one_host(host: str) -> None:
 def test_statement_error_names_found_and_allowed() -> None:
     """The error about too many tags has their number and the allowed one."""
     tags = tuple(part for i in range(63) for part in (f"{i:02}", ""))
-    with pytest.raises(MalformedMessage, match="63 tags, at most 32"):
+    with pytest.raises(MalformedMessage, match=r"too many tags: 63 \(the limit is 32\)"):
         decode_statement(raw_record(f14=tags))
 
 
@@ -164,7 +164,7 @@ def test_statement_refuses_a_revocation_out_of_bounds(fields: tuple[Any, ...]) -
 @pytest.mark.parametrize("revoked", [True, False])
 def test_statement_refuses_a_revocation_by_its_own_subject(revoked: bool) -> None:
     """A revocation or reinstatement by its own subject raises MalformedMessage."""
-    with pytest.raises(MalformedMessage, match="own subject"):
+    with pytest.raises(MalformedMessage, match="revocation for itself"):
         decode_statement(raw_revocation(A.id, A.key, A.id, 5, revoked))
 
 

@@ -22,8 +22,8 @@ def test_text_accepts_letters_unknown_to_a_python(letter: str) -> None:
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("a\nb", r"a tag has U\+000A \(control character\), which no text here may have"),
-        ("a\u202eb\n", r"U\+202E \(mark of direction\)"),
+        ("a\nb", r"a tag must not contain U\+000A \(control character\)"),
+        ("a\u202eb\n", r"U\+202E \(bidirectional control character\)"),
         ("\U0010ffff", r"U\+10FFFF \(noncharacter\)"),
         ("\U000e0041", r"U\+E0041 \(tag character\)"),
     ],

@@ -93,7 +93,7 @@ def test_refused_connection_shortens_the_suspicion() -> None:
     assert len(engine.corroborator) == 0
     member = engine.membership.get(SUBJECT.id)
     assert member is not None
-    assert list(member.evidence)[-1].note == "its port refuses connections: the process is gone"
+    assert list(member.evidence)[-1].note == "connection refused: the process has exited"
 
 
 @pytest.mark.parametrize("own_probe_first", [True, False])

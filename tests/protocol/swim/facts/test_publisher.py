@@ -89,9 +89,9 @@ def test_watermark_cannot_be_put_or_removed_by_hand() -> None:
 
 
 BAD: dict[str, tuple[bytes, bytes, str]] = {
-    "no value": (b"k", b"", "a fact has a key of 1 to 512 bytes, and a value"),
-    "a key too long": (bytes(FACT_KEY_SIZE_MAX + 1), b"v", "a fact has a key of 1 to 512 bytes, and a value"),
-    "too large": (b"k", bytes(4_000), "a fact of 4099 bytes, at most 4096"),
+    "no value": (b"k", b"", "a fact must have a value and a key of 1 to 512 bytes"),
+    "a key too long": (bytes(FACT_KEY_SIZE_MAX + 1), b"v", "a fact must have a value and a key of 1 to 512 bytes"),
+    "too large": (b"k", bytes(4_000), "fact is too large: 4099 bytes (the limit is 4096)"),
 }
 
 
@@ -120,7 +120,7 @@ def test_put_beyond_the_count_is_refused(monkeypatch: pytest.MonkeyPatch) -> Non
     """A fact beyond the count raises InvalidRequest; held keys may still change, and a removal makes room."""
     monkeypatch.setattr(publisher, "OWN_FACTS_MAX", 3)
     engine = engine_with((b"a", b"1"), (b"b", b"1"), (b"c", b"1"))
-    with pytest.raises(InvalidRequest, match=r"publishes 3 facts of \d+ bytes; allowed are 3 of"):
+    with pytest.raises(InvalidRequest, match=r"publishes 3 facts totaling \d+ bytes \(the limits are 3 facts"):
         engine.put_fact(0.0, T, b"d", b"1")
     engine.put_fact(0.0, T, b"a", b"2")
     engine.put_fact(0.0, T, b"b", None)
@@ -132,7 +132,7 @@ def test_put_beyond_the_total_size_is_refused(monkeypatch: pytest.MonkeyPatch) -
     """A fact beyond the total size raises InvalidRequest; the fact that it replaces does not count."""
     monkeypatch.setattr(publisher, "OWN_FACTS_SIZE_MAX", 1_000)
     engine = engine_with((b"a", bytes(700)))
-    with pytest.raises(InvalidRequest, match="publishes 1 facts of 799 bytes"):
+    with pytest.raises(InvalidRequest, match="publishes 1 facts totaling 799 bytes"):
         engine.put_fact(0.0, T, b"b", bytes(200))
     engine.put_fact(0.0, T, b"a", bytes(range(1, 201)))
     engine.put_fact(0.0, T, b"b", bytes(200))
@@ -241,7 +241,7 @@ def test_old_fact_is_overtaken_by_one_of_the_largest_size() -> None:
     Its size is limited so that the larger version of an earlier start fits.
     """
     engine, size = started(), 3_990
-    with pytest.raises(InvalidRequest, match="at most 4096"):
+    with pytest.raises(InvalidRequest, match="the limit is 4096"):
         while engine.put_fact(0.0, 10, b"web", bytes(size)):
             size += 1
     (fact,) = published(deliver_claim(engine, 1.0, sign_fact(ME, b"web", T, b"79")))

@@ -61,16 +61,16 @@ def test_key_file_refuses_arbitrary_text(text: str) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "sentence"),
     [
-        ("cluster: 0", "cluster: U", "no letter of an id"),
+        ("cluster: 0", "cluster: U", "invalid character 'U' in ID"),
         ("cluster: 0", "cluster: 8", "128 bits"),
-        ("cluster: 0", "cluster: ", "26 letters"),
+        ("cluster: 0", "cluster: ", "26 characters"),
         ("primary: ", "primary: x", "hex"),
-        ("primary: ", "Primary: ", "not allowed there"),
-        (f" {NOW_MS} ", " soon ", "no unix time"),
-        (f" {NOW_MS} ", f" {'9' * 19} ", "no unix time"),
-        (f" {NOW_MS} ", " ", "2 words"),
-        ("000102", "0102", "31 bytes"),
-        ("000102", "ff0102", "does not have that id"),
+        ("primary: ", "Primary: ", "has an unexpected"),
+        (f" {NOW_MS} ", " soon ", "invalid timestamp"),
+        (f" {NOW_MS} ", f" {'9' * 19} ", "invalid timestamp"),
+        (f" {NOW_MS} ", " ", "3 values, not 2"),
+        ("000102", "0102", "32 bytes, not 31"),
+        ("000102", "ff0102", "does not match its key"),
     ],
 )
 def test_key_file_error_names_the_invalid_line(old: str, new: str, sentence: str) -> None:
@@ -87,11 +87,11 @@ def test_key_file_needs_all_its_parts() -> None:
         with pytest.raises(InvalidRequest):
             parse_key_file(rewritten("\n".join(lines), line, ""))
     held = make_keyring().primary.hex()
-    with pytest.raises(InvalidRequest, match="does not hold"):
+    with pytest.raises(InvalidRequest, match="does not contain"):
         parse_key_file(rewritten("\n".join(lines), f"primary: {held}", "primary: 00000000"))
 
 
 def test_key_file_is_bounded() -> None:
     """A text beyond the size limit is refused."""
-    with pytest.raises(InvalidRequest, match="at most"):
+    with pytest.raises(InvalidRequest, match="too large"):
         parse_key_file("#" * (KEY_FILE_SIZE_MAX + 1))

@@ -249,11 +249,11 @@ def test_retired_keys_are_bounded() -> None:
 
 REQUESTS: list[tuple[str, Callable[[Keyring], object]]] = [
     ("31", lambda keyring: keyring.plan_add(bytes(31), NOW_MS)),
-    ("held already", lambda keyring: keyring.plan_add(key_of(1), NOW_MS)),
+    ("already installed", lambda keyring: keyring.plan_add(key_of(1), NOW_MS)),
     ("was retired", lambda keyring: keyring.plan_add(key_of(2), NOW_MS)),
-    ("no key", lambda keyring: keyring.plan_use(b"none", NOW_MS)),
-    ("no key", lambda keyring: keyring.plan_use(id_of(2), NOW_MS)),
-    ("no key", lambda keyring: keyring.plan_retire(b"none", NOW_MS)),
+    ("is not installed", lambda keyring: keyring.plan_use(b"none", NOW_MS)),
+    ("is not installed", lambda keyring: keyring.plan_use(id_of(2), NOW_MS)),
+    ("is not installed", lambda keyring: keyring.plan_retire(b"none", NOW_MS)),
     ("in use", lambda keyring: keyring.plan_retire(keyring.primary, NOW_MS)),
 ]
 

@@ -145,7 +145,7 @@ def test_sync_accepts_one_offer_of_keys() -> None:
     """A second offer of keys, or one between equal keyrings, raises MalformedMessage."""
     one, other = pair()
     side = waiting(one, other, SyncStage.PAGE)
-    with pytest.raises(MalformedMessage, match="twice, or where both are the same"):
+    with pytest.raises(MalformedMessage, match="already received, or the keyrings match"):
         side.receive(0.0, KeyringOffer(()))
     side = exchange(one, other, SyncStage.ROOT)
     side.receive(0.0, SyncRoot(bytes(16), b"x" * 16))
@@ -252,7 +252,7 @@ def test_sync_requests_beyond_the_listing_are_refused() -> None:
     side = waiting(one, other, SyncStage.CLAIMS)
     wanted = tuple((Topic.MEMBER, author(3_000 + index).id) for index in range(SUMMARIES_MAX))
     side.receive(0.0, SyncClaims((), wanted, (), False))
-    with pytest.raises(MalformedMessage, match="wanted"):
+    with pytest.raises(MalformedMessage, match="requested more entries"):
         side.receive(0.0, SyncClaims((), ((Topic.MEMBER, SUBJECT.id),), (), False))
 
 

@@ -148,12 +148,12 @@ def test_stream_message_on_a_closed_stream_is_ignored() -> None:
 def test_stream_join_with_anothers_record_is_malformed() -> None:
     """A Join or its answer with another member's record raises MalformedMessage."""
     engine, stream = accepted_to_join()
-    with pytest.raises(MalformedMessage, match="another's"):
+    with pytest.raises(MalformedMessage, match="another member's"):
         engine.handle_stream_message(0.0, stream, Join(Claim(SUBJECT.record(5))))
     engine, stream = joining()
-    with pytest.raises(MalformedMessage, match="another's"):
+    with pytest.raises(MalformedMessage, match="another member's"):
         engine.handle_stream_message(0.0, stream, JoinAnswer(Claim(SUBJECT.record(5)), True))
-    with pytest.raises(MalformedMessage, match="another's"):
+    with pytest.raises(MalformedMessage, match="another member's"):
         engine.handle_stream_message(0.0, stream, JoinAnswer(Claim(PEER.accuse(ME.id, 5)), True))
 
 
