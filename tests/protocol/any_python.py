@@ -1,4 +1,4 @@
-"""Compute letters, golden bytes and examples with one Python, as JSON, for `tests.protocol.test_every_python`.
+"""Compute characters, golden bytes and examples with one Python, as JSON, for `tests.protocol.test_every_python`.
 
     python any_python.py PACKAGES < golden.json
 
@@ -22,7 +22,7 @@ LETTERS = [chr(code) for code in range(sys.maxunicode + 1)]
 
 
 def judge_letters() -> dict[str, object]:
-    """Return digests of the refused and of the folded letters, and where this Python's Unicode tables differ."""
+    """Return digests of the refused and of the folded characters, and where this Python's Unicode tables differ."""
     verdicts = bytes(find_refused(letter) is not None for letter in LETTERS)
     folded = "".join(map(fold_name, LETTERS)).encode(errors="surrogatepass")
     judged = list(zip(LETTERS, verdicts, strict=True))
@@ -39,7 +39,7 @@ def judge_letters() -> dict[str, object]:
 
 
 def read_wire(golden: Mapping[str, Mapping[str, str]]) -> dict[str, object]:
-    """Return the golden bytes after decoding and encoding, and which letters at the edges a tag may have."""
+    """Return the golden bytes after decoding and encoding, and which characters at the edges a tag may have."""
     from shoal.protocol.error import MalformedMessage
     from shoal.protocol.wire.field import expect_text
     from shoal.protocol.wire.packet import decode_packet, encode_packet
@@ -71,7 +71,7 @@ def read_wire(golden: Mapping[str, Mapping[str, str]]) -> dict[str, object]:
 
 
 def move_coordinate() -> list[str]:
-    """Return where a member stands after two hundred round trips, to the last bit."""
+    """Return a member's exact coordinate after two hundred round trips."""
     from random import Random
 
     from shoal.protocol.swim.detector.peer_times import PeerTimes

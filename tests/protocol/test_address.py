@@ -53,19 +53,16 @@ def test_address_splits_host_and_port(text: str, expected: tuple[str, int]) -> N
      "h:" + "9" * 5000],
 )  # fmt: skip
 def test_address_that_is_invalid_is_refused(text: str) -> None:
-    """An invalid address raises ValueError with a sentence."""
     with pytest.raises(ValueError, match=r"host|port|address"):
         split_host_port(text, 99)
 
 
-def test_address_wants_a_port_or_a_default() -> None:
-    """An address without a port raises ValueError if there is no default."""
+def test_address_requires_a_port_or_a_default() -> None:
     with pytest.raises(ValueError, match="no port"):
         split_host_port("h")
 
 
 def test_address_parse_refuses_a_dns_name() -> None:
-    """`parse_address` refuses a DNS name."""
     with pytest.raises(ValueError, match="example"):
         parse_address("db.example:7")
 

@@ -11,22 +11,20 @@ def test_budget_allows_a_burst_then_one_per_period() -> None:
     assert [budget.take(1000.0, "a") for _ in range(4)] == [True, True, True, False]
 
 
-def test_budget_is_kept_for_each_holder_apart() -> None:
-    """A holder that spent its budget leaves those of others as they are."""
+def test_budgets_are_independent_per_holder() -> None:
     budget = Budget(1.0, 1)
     assert budget.take(0.0, "a")
     assert not budget.take(0.0, "a")
     assert budget.take(0.0, "b")
 
 
-def test_budget_over_ten_minutes_of_asking_each_10_ms() -> None:
+def test_budget_holds_under_sustained_load() -> None:
     """A holder that asks every 10 ms for ten minutes gets one per second and the burst."""
     budget = Budget(1.0, 32)
     assert 600 <= sum(budget.take(step / 100, "a") for step in range(60_000)) <= 632
 
 
-def test_budget_forgets_whom_it_has_not_seen_for_longest() -> None:
-    """The number of remembered holders is bounded; the one unseen for longest is forgotten."""
+def test_budget_evicts_the_least_recently_seen_holder() -> None:
     budget = Budget(1e9, 1)
     for holder in range(HOLDERS_MAX + 10):
         budget.take(0.0, holder)

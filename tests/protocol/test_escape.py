@@ -1,4 +1,4 @@
-"""Escapes: each text becomes one printable line that stands for it alone, and JSON keeps its meaning."""
+"""Escaping turns any text into one unambiguous printable line, and preserves the meaning of JSON."""
 
 import json
 import re
@@ -43,14 +43,13 @@ def unescape(text: str) -> str:
         (r"\n", r"\\n"),
     ],
 )
-def test_escape_shows_what_was_there(text: str, shown: str) -> None:
-    """Control, direction and invisible characters are escaped, a backslash is doubled, and other letters stay."""
+def test_escape_examples(text: str, shown: str) -> None:
+    """Control, direction and invisible characters are escaped, a backslash is doubled, and other characters stay."""
     assert escape(text) == shown
 
 
 @given(ANY_TEXT | SPITEFUL)
-def test_escape_is_printable_and_stands_for_one_text(text: str) -> None:
-    """An escaped text is one printable line that can be encoded, and reads back as the text."""
+def test_escaped_text_is_printable_and_reversible(text: str) -> None:
     shown = escape(text)
     assert shown.isprintable()
     assert len(shown.encode().splitlines()) <= 1
@@ -62,8 +61,7 @@ def test_escape_is_printable_and_stands_for_one_text(text: str) -> None:
     [("n1", "n1"), ("", '""'), ("a b", '"a b"'), ('"', r'"\""'), ("\n", r"\n"), ("a=b", "a=b"), ("a \\", r'"a \\"'),
      ("x event=y", '"x event=y"'), ("Räck 3", '"Räck 3"')],
 )  # fmt: skip
-def test_quote_is_for_blanks_quotes_and_empty_texts(text: str, shown: str) -> None:
-    """A text is quoted if it is empty, or has blanks or quotes."""
+def test_text_is_quoted_if_empty_or_containing_spaces_or_quotes(text: str, shown: str) -> None:
     assert quote(text) == shown
 
 
@@ -88,7 +86,7 @@ def test_escaped_json_means_the_same_and_is_printable(value: object) -> None:
 
 
 def _joined(value: object) -> object:
-    """Join two surrogates side by side to one letter, as every reader of JSON does."""
+    """Join two surrogates side by side to one character, as every reader of JSON does."""
     return json.loads(json.dumps(value))
 
 

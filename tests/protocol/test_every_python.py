@@ -1,4 +1,4 @@
-"""The wire format is the same under every installed Python: letters, golden bytes and examples, with any hash seed.
+"""The wire format is the same under every installed Python: characters, golden bytes and examples, with any hash seed.
 
 The test looks for python3.11 and later on the path, at pyenv's, and among those that SHOAL_PYTHONS names, separated as
 in PATH. One with PyNaCl also computes the examples of docs/protocol.md.
@@ -52,15 +52,14 @@ def ask(path: str, seed: str) -> dict[str, Any]:
 
 @pytest.fixture(params=long_except((f"3.{minor}" for minor in VERSIONS), f"3.{sys.version_info.minor}"))
 def python(request: pytest.FixtureRequest) -> str:
-    """Return an interpreter of one version; skip the test if there is none."""
+    """Return an interpreter of the same version; skip the test if there is none."""
     path = next((path for version, path in pythons().items() if version.startswith(f"{request.param}.")), None)
     if path is None:
         pytest.skip(f"no Python {request.param} here")
     return path
 
 
-def test_letters_are_the_same_under_every_python(python: str) -> None:
-    """Every Python refuses the same letters, prints none of them, and folds A to Z alone."""
+def test_characters_are_the_same_under_every_python(python: str) -> None:
     letters = ask(python, SEEDS[0])["letters"]
     assert (letters["refused"], letters["folded"]) == (REFUSED_DIGEST, FOLDED_DIGEST)
     assert letters["refused though printable"] == []
@@ -68,7 +67,7 @@ def test_letters_are_the_same_under_every_python(python: str) -> None:
 
 
 def test_golden_bytes_are_the_same_under_every_python(python: str) -> None:
-    """Golden bytes decode and encode to themselves under every Python, and tags may have the same letters."""
+    """Golden bytes decode and encode to themselves under every Python, and tags may have the same characters."""
     wire = ask(python, SEEDS[0])["wire"]
     if wire is None:
         pytest.skip("this Python has no msgpack")
@@ -77,7 +76,7 @@ def test_golden_bytes_are_the_same_under_every_python(python: str) -> None:
 
 
 def test_coordinates_are_the_same_under_every_python(python: str) -> None:
-    """Every Python moves a member to the same place, to the last bit: a simulated run can be replayed under another."""
+    """Coordinates are bit-identical, so a simulated run can be replayed under another Python."""
     coordinate = ask(python, SEEDS[0])["coordinate"]
     if coordinate is None:
         pytest.skip("this Python has no msgpack")

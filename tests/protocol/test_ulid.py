@@ -1,4 +1,4 @@
-"""Identifiers as bytes, and as text of 26 letters."""
+"""Identifiers as bytes, and as text of 26 characters."""
 
 import pytest
 from hypothesis import given
@@ -9,7 +9,6 @@ from shoal.protocol.ulid import TIME_MS_MAX, compose_ulid, format_ulid, parse_ul
 
 @given(st.binary(min_size=16, max_size=16))
 def test_ulid_text_round_trips_in_either_case(raw: bytes) -> None:
-    """An id reads back from its text in upper and lower case."""
     assert parse_ulid(format_ulid(raw)) == raw
     assert parse_ulid(format_ulid(raw).lower()) == raw
 
@@ -20,8 +19,7 @@ def test_ulid_text_sorts_as_the_bytes(one: bytes, other: bytes) -> None:
     assert (one < other) == (format_ulid(one) < format_ulid(other))
 
 
-def test_ulid_known_value_of_the_format() -> None:
-    """The example of the ULID specification has the specified time."""
+def test_ulid_specification_example_has_the_right_time() -> None:
     raw = parse_ulid("01ARZ3NDEKTSV4RRFFQ69G5FAV")
     assert ulid_time_ms(raw) == 1_469_922_850_259
     assert format_ulid(raw) == "01ARZ3NDEKTSV4RRFFQ69G5FAV"
@@ -30,13 +28,13 @@ def test_ulid_known_value_of_the_format() -> None:
 @pytest.mark.parametrize(
     "text", ["", "0" * 25, "0" * 27, "8" + "0" * 25, "U" * 26, "0" * 25 + "I", "0" * 25 + "é", "0" * 25 + "\u0660"]
 )
-def test_ulid_refuses_what_is_no_id(text: str) -> None:
+def test_invalid_ulid_is_rejected(text: str) -> None:
     """A text of another length or alphabet, or beyond 128 bits, raises ValueError."""
     with pytest.raises(ValueError, match="ID"):
         parse_ulid(text)
 
 
-def test_ulid_composes_of_time_and_tail() -> None:
+def test_ulid_is_composed_of_time_and_tail() -> None:
     """An id has room for the largest time; a larger one, or a tail of another size, is refused."""
     assert ulid_time_ms(compose_ulid(TIME_MS_MAX, bytes(10))) == TIME_MS_MAX
     with pytest.raises(OverflowError):

@@ -44,7 +44,7 @@ class Many(NamedTuple):
 
 
 class Fields(NamedTuple):
-    """An array with a name for each place. Those with a default may be missing at the end."""
+    """An array of named fields. Trailing fields that have a default may be missing."""
 
     fields: dict[str, "Schema"]
     defaults: Mapping[str, Any] = MappingProxyType({})
@@ -118,7 +118,7 @@ REFUSED_LETTERS: Final = re.compile(
 
 
 def is_clean(text: str) -> bool:
-    """Return whether a text has none of the letters that the page refuses."""
+    """Return whether a text has none of the characters that the page refuses."""
     return not REFUSED_LETTERS.search(text) and all(ord(letter) & 0xFFFE != 0xFFFE for letter in text)
 
 

@@ -43,7 +43,7 @@ def lock(key: bytes, nonce: bytes, header: bytes, plain: bytes) -> bytes:
 
 
 def unlock(key: bytes, nonce: bytes, header: bytes, sealed: bytes) -> bytes:
-    """Return what is under a seal, or raise an error."""
+    """Decrypt sealed bytes, or raise an error."""
     try:
         return sodium.crypto_aead_xchacha20poly1305_ietf_decrypt(sealed, header, nonce, key)
     except (CryptoError, ValueError) as error:
@@ -129,7 +129,7 @@ def open_datagram(cluster: Cluster, sender: Identity | None, receiver: Identity,
 
 
 def to_frame(content: bytes) -> bytes:
-    """Return bytes behind their length."""
+    """Prefix bytes with their length."""
     return len(content).to_bytes(4) + content
 
 
@@ -207,7 +207,7 @@ def check_line(person: str, lines: list[str]) -> str:
 
 
 def ulid(raw: bytes) -> str:
-    """Return an id as 26 letters."""
+    """Return an id as 26 characters."""
     number = int.from_bytes(raw)
     return "".join("0123456789ABCDEFGHJKMNPQRSTVWXYZ"[number >> place & 31] for place in range(125, -1, -5))
 

@@ -296,8 +296,7 @@ def test_second_codec_forgets_no_example() -> None:
 
 
 @pytest.mark.parametrize(("what", "table"), [("message", PACKET | STREAM), ("statement", codec.STATEMENTS)])
-def test_second_codec_has_the_numbers_that_are_taken(what: str, table: codec.Table) -> None:
-    """The page's registry of numbers has the kinds that there are, and no other."""
+def test_number_registry_lists_exactly_the_known_kinds(what: str, table: codec.Table) -> None:
     (taken,) = re.findall(rf"^\| kind of {what} \| (.+?) \|", PAGE, re.MULTILINE)
     ranges = [[int(number) for number in re.findall(r"\d+", part)] for part in taken.split(",")]
     assert {number for ends in ranges for number in range(ends[0], ends[-1] + 1)} == set(table)
@@ -305,7 +304,6 @@ def test_second_codec_has_the_numbers_that_are_taken(what: str, table: codec.Tab
 
 @pytest.mark.parametrize("name", WITHOUT_EXAMPLE)
 def test_second_codec_reads_what_it_writes(name: str) -> None:
-    """A message without an example in the page is read as it was written."""
     raw = msgpack.packb(codec.write_message(PACKET | STREAM, name, WITHOUT_EXAMPLE[name]))
     assert codec.read_message(PACKET | STREAM, codec.unpack(raw)) == (name, WITHOUT_EXAMPLE[name])
 
@@ -323,8 +321,8 @@ def test_second_codec_reads_statements_without_an_example() -> None:
         codec.read_statement(raw, CLUSTER.id)
 
 
-def test_second_codec_refuses_the_letters_of_the_page() -> None:
-    """The table of refused letters and the codec agree on every code point."""
+def test_second_codec_refuses_the_characters_of_the_page() -> None:
+    """The table of refused characters and the codec agree on every code point."""
     refused = {code for plane in range(1, 17) for code in (plane * 0x10000 + 0xFFFE, plane * 0x10000 + 0xFFFF)}
     for row in re.findall(r"^\| (U\+.*?) \|", PAGE, re.MULTILINE):
         for first, last in re.findall(r"U\+([0-9A-F]+)(?:.U\+([0-9A-F]+))?", row):
@@ -333,7 +331,6 @@ def test_second_codec_refuses_the_letters_of_the_page() -> None:
 
 
 def test_second_codec_ignores_what_later_versions_add() -> None:
-    """Added fields are ignored, and added kinds of messages and statements are returned as unknown."""
     added = [1, True, None, 0.5, "text", b"bytes", [1, "text"]]
     assert codec.read_packet(msgpack.packb([[1, 7, *added], [2, 7, None, *added], [10, *added], [200]])) == [
         ("ping", {"number": 7}),
@@ -366,8 +363,7 @@ def test_second_codec_refuses_what_the_page_refuses(raw: bytes) -> None:
 
 @given(st.binary(max_size=80))
 @settings(max_examples=examples(50), deadline=None)
-def test_second_codec_reads_or_refuses_any_bytes(raw: bytes) -> None:
-    """No bytes raise anything but the codec's one exception."""
+def test_second_codec_reads_or_refuses_arbitrary_bytes(raw: bytes) -> None:
     readers: list[Callable[[], object]] = [
         lambda: codec.read_packet(raw),
         lambda: codec.read_packet(b"\x91" + raw),
@@ -398,7 +394,7 @@ def test_second_codec_finds_any_damage() -> None:
                     codec.read_statement(bytes(damaged), CLUSTER.id)
 
 
-def test_second_codec_imports_nothing_of_the_first() -> None:
+def test_second_codec_is_independent_of_shoal() -> None:
     """The codec imports the standard library, msgpack and nacl, and nothing else."""
     for file in (codec.__file__, seals.__file__):
         for node in ast.walk(ast.parse(Path(file).read_text())):

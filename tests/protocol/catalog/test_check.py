@@ -17,7 +17,7 @@ CHECK = Check("c", "n", CheckStatus.WARNING, "notes", "out", "web", CheckKind.TT
 
 @given(checks)
 def test_check_round_trip_clips_the_output(check: Check) -> None:
-    """A check is equal after decoding but for clipped output and notes; encoded again it is the same bytes."""
+    """A check is equal after decoding except for clipped output and notes; encoded again it is the same bytes."""
     travelled = Check.decode(check.id, check.encode())
     assert travelled == replace(check, output=clip_output(check.output), notes=travelled.notes)
     assert check.notes.startswith(travelled.notes)
@@ -32,7 +32,7 @@ def test_check_bytes_do_not_change() -> None:
 
 
 @given(st.text(max_size=50), st.integers(1, 300))
-def test_notes_of_any_length_travel_clipped(text: str, times: int) -> None:
+def test_long_notes_are_clipped_when_encoded(text: str, times: int) -> None:
     """Notes are clipped to 512 characters and 1,536 bytes, which earlier versions accept, between characters."""
     check = replace(CHECK, notes=text * times)
     assert check.checked() == check
@@ -43,8 +43,7 @@ def test_notes_of_any_length_travel_clipped(text: str, times: int) -> None:
     assert travelled == check.notes or len(travelled) == 512 or len(travelled.encode()) > 1_532
 
 
-def test_longest_reason_of_maintenance_has_room() -> None:
-    """A service with the longest id can be in maintenance, whatever the reason."""
+def test_service_with_the_longest_id_accepts_any_maintenance_reason() -> None:
     id = "\N{FISH}" * 120
     Check(
         f"_service_maintenance:{id[:-1]}", "Service Maintenance Mode", notes="\N{FISH}" * 5_000, service_id=id
@@ -52,7 +51,7 @@ def test_longest_reason_of_maintenance_has_room() -> None:
 
 
 @given(st.text())
-def test_clip_output_is_the_beginning(text: str) -> None:
+def test_clipped_output_is_a_prefix(text: str) -> None:
     """A clipped output is the beginning, at most 512 bytes, cut between characters; a short one is unchanged."""
     clipped = clip_output(text)
     size = len(clipped.encode())
@@ -67,8 +66,7 @@ def test_clip_output_replaces_surrogates() -> None:
 
 
 @given(st.binary(max_size=200))
-def test_check_of_any_bytes_is_read_or_malformed(data: bytes) -> None:
-    """Any bytes are a check or malformed."""
+def test_check_from_arbitrary_bytes_is_decoded_or_malformed(data: bytes) -> None:
     try:
         Check.decode("a", data)
     except MalformedMessage:
@@ -76,7 +74,7 @@ def test_check_of_any_bytes_is_read_or_malformed(data: bytes) -> None:
 
 
 @given(checks, st.integers(0, 5), st.one_of(st.none(), st.integers(0, 9), st.text(), st.binary(), st.booleans()))
-def test_check_with_a_foreign_field_is_read_or_malformed(check: Check, index: int, value: Any) -> None:
+def test_check_with_a_mutated_field_is_decoded_or_malformed(check: Check, index: int, value: Any) -> None:
     """A field of another type or size is malformed; the kind of a later version is shown as none."""
     fields = list(unpack(check.encode()))
     fields[index] = value
@@ -89,8 +87,7 @@ def test_check_with_a_foreign_field_is_read_or_malformed(check: Check, index: in
 
 
 @given(checks, st.lists(st.one_of(st.none(), st.integers(0, 9), st.text(max_size=9)), max_size=8))
-def test_more_fields_of_a_check_are_ignored(check: Check, more: list[Any]) -> None:
-    """A check that a later version published with more fields is shown with those that are known."""
+def test_extra_check_fields_from_later_versions_are_ignored(check: Check, more: list[Any]) -> None:
     assert Check.decode("a", pack([*unpack(check.encode()), *more])) == Check.decode("a", check.encode())
 
 
@@ -109,14 +106,12 @@ def test_more_fields_of_a_check_are_ignored(check: Check, more: list[Any]) -> No
     ids=lambda beyond: next(iter(beyond)),
 )
 def test_check_beyond_its_bounds_is_refused(beyond: dict[str, Any]) -> None:
-    """A check out of bounds is refused in one sentence."""
     with pytest.raises(InvalidRequest) as refused:
         replace(CHECK, **beyond).checked()
     assert len(str(refused.value)) < 500
 
 
-def test_check_with_a_long_output_from_elsewhere_is_malformed() -> None:
-    """An output of another member with more than 512 bytes is malformed, whatever its number of characters."""
+def test_received_check_output_is_limited_in_bytes() -> None:
     fields = list(unpack(CHECK.encode()))
     for output in ("x" * 513, "\N{FISH}" * 129):
         fields[3] = output

@@ -25,8 +25,7 @@ from shoal.protocol.catalog.duration import SECOND, format_duration, parse_durat
         ("1m1m", 120 * SECOND),
     ],
 )
-def test_duration_accepted(text: str, expected: int) -> None:
-    """Each duration that Go's ParseDuration accepts has the same value."""
+def test_valid_durations_parse_as_in_go(text: str, expected: int) -> None:
     assert parse_duration(text) == expected
 
 
@@ -34,21 +33,18 @@ def test_duration_accepted(text: str, expected: int) -> None:
     "text",
     ["", "+", "15", "1h 5m", "s", ".s", "1d", "1S", "--1s", "1e3s", "5s ", "9" * 30 + "h", "9999999h", "\u0665s"],
 )
-def test_duration_refused(text: str) -> None:
-    """Each text that Go refuses is a ValueError."""
+def test_durations_that_go_rejects_raise_value_error(text: str) -> None:
     with pytest.raises(ValueError, match="duration"):
         parse_duration(text)
 
 
 @given(st.integers(0, 2_000_000), st.sampled_from([("ms", 10**6), ("s", 10**9), ("m", 60 * 10**9)]))
-def test_duration_whole_units(count: int, unit: tuple[str, int]) -> None:
-    """A whole number of a unit is that many times the unit."""
+def test_whole_multiples_of_a_unit_parse_exactly(count: int, unit: tuple[str, int]) -> None:
     assert parse_duration(f"{count}{unit[0]}") == count * unit[1]
 
 
 @given(st.text(max_size=20))
-def test_duration_any_text(text: str) -> None:
-    """Any text is a number or a ValueError."""
+def test_arbitrary_text_parses_or_raises_value_error(text: str) -> None:
     try:
         assert isinstance(parse_duration(text), int)
     except ValueError:

@@ -19,13 +19,12 @@ _names = st.text(min_size=1, max_size=40).filter(lambda text: "\0" not in text)
 
 @given(_names, st.sampled_from(Part), _names)
 def test_key_round_trip(node: str, part: Part, id: str) -> None:
-    """A key is equal after decoding, whatever characters name and id have."""
     key = ExternalKey(fold_name(node), part, id if part in (Part.SERVICE, Part.CHECK) else "")
     assert ExternalKey.decode(key.encode()) == key
 
 
 @given(st.binary(max_size=60))
-def test_key_of_any_bytes_is_read_or_malformed(data: bytes) -> None:
+def test_key_from_arbitrary_bytes_is_decoded_or_malformed(data: bytes) -> None:
     """A key that can be decoded is encoded as the same bytes."""
     try:
         key = ExternalKey.decode(b"x" + data)
@@ -35,7 +34,7 @@ def test_key_of_any_bytes_is_read_or_malformed(data: bytes) -> None:
     assert key.encode() == b"x" + data
 
 
-def test_key_is_no_other_kind_of_fact() -> None:
+def test_external_key_is_not_a_service_or_check_key() -> None:
     """The key of an entry is no service's or check's: versions without external nodes pass it on and show nothing."""
     key = ExternalKey("db1", Part.SERVICE, "web").encode()
     assert key == b"xsdb1\0web"
@@ -71,8 +70,9 @@ def test_node_bytes_do_not_change() -> None:
 
 
 @given(st.binary(max_size=100), st.sampled_from((ExternalEntry, ExternalNode)))
-def test_entry_of_any_bytes_is_read_or_malformed(data: bytes, kind: type[ExternalEntry] | type[ExternalNode]) -> None:
-    """Any bytes are an entry or malformed."""
+def test_entry_from_arbitrary_bytes_is_decoded_or_malformed(
+    data: bytes, kind: type[ExternalEntry] | type[ExternalNode]
+) -> None:
     try:
         kind.decode(data)
     except MalformedMessage:
@@ -80,8 +80,7 @@ def test_entry_of_any_bytes_is_read_or_malformed(data: bytes, kind: type[Externa
 
 
 @given(st.integers(0, 5), st.one_of(st.none(), st.integers(-9, 9), st.text(), st.binary(), st.lists(st.integers())))
-def test_node_with_a_foreign_field_is_read_or_malformed(index: int, value: Any) -> None:
-    """A field of another type or size is malformed."""
+def test_node_with_a_mutated_field_is_decoded_or_malformed(index: int, value: Any) -> None:
     fields = list(unpack(NODE.encode()))
     fields[index] = value
     try:
@@ -90,12 +89,11 @@ def test_node_with_a_foreign_field_is_read_or_malformed(index: int, value: Any) 
         pass
 
 
-def test_id_is_the_same_in_any_case() -> None:
-    """Names that differ in the case of A to Z have one id, and other names have others."""
+def test_external_id_ignores_ascii_case_only() -> None:
     assert external_id("DB1") == external_id("db1") != external_id("db2")
 
 
-def test_key_has_letters_beyond_ascii_as_they_are() -> None:
+def test_key_preserves_non_ascii_case() -> None:
     """Characters beyond ASCII keep their case in a key: which have one depends on the version of Unicode."""
     key = ExternalKey("r\xc4ck \U00010d50", Part.NODE)
     assert ExternalKey.decode(key.encode()) == key

@@ -40,8 +40,7 @@ def test_service_bytes_do_not_change() -> None:
 
 
 @given(st.binary(max_size=200))
-def test_service_of_any_bytes_is_read_or_malformed(data: bytes) -> None:
-    """Any bytes are a service or malformed."""
+def test_service_from_arbitrary_bytes_is_decoded_or_malformed(data: bytes) -> None:
     try:
         Service.decode("a", data)
     except MalformedMessage:
@@ -52,7 +51,7 @@ def test_service_of_any_bytes_is_read_or_malformed(data: bytes) -> None:
 @given(
     services, st.integers(0, 7), st.one_of(st.none(), st.integers(), st.text(), st.binary(), st.lists(st.integers()))
 )
-def test_service_with_a_foreign_field_is_read_or_malformed(service: Service, index: int, value: Any) -> None:
+def test_service_with_a_mutated_field_is_decoded_or_malformed(service: Service, index: int, value: Any) -> None:
     """A field of another type or size is malformed; what a later version adds to the weights is ignored."""
     fields = list(unpack(service.encode()))
     fields[index] = value
@@ -108,7 +107,7 @@ def test_service_with_a_foreign_field_is_read_or_malformed(service: Service, ind
     ids=lambda beyond: next(iter(beyond)),
 )
 def test_service_beyond_its_bounds_is_refused(beyond: dict[str, Any]) -> None:
-    """A service out of bounds is refused in one sentence, and malformed if it is another member's."""
+    """A service out of bounds is refused in one message, and malformed if it is another member's."""
     service = replace(WEB, **beyond)
     with pytest.raises(InvalidRequest) as refused:
         service.checked()
@@ -123,15 +122,13 @@ def test_service_beyond_its_bounds_is_refused(beyond: dict[str, Any]) -> None:
 
 
 def test_service_at_its_largest_fits_a_fact() -> None:
-    """The largest service fits into a fact with its key, owner, version and signature."""
     service = replace(WEB, id="\N{FISH}" * 120, tags=tuple("x" * 44 for _ in range(64)))
     service = service.checked()
     assert 3_400 < len(service.encode()) + 481 <= 3_500
     assert len(service.encode()) + 481 + 200 < FACT_SIZE_MAX
 
 
-def test_tags_that_configure_a_router_are_held() -> None:
-    """A tag holds Traefik's rules and lists of users, which are longer than a word."""
+def test_long_traefik_tags_are_accepted() -> None:
     rule = "traefik.http.middlewares.test-auth.basicauth.users=" + ",".join(
         f"user{n}:$apr1$H6uskkkW$x/" for n in range(9)
     )
@@ -151,8 +148,7 @@ def test_tags_that_configure_a_router_are_held() -> None:
         ),
     ],
 )
-def test_service_beyond_a_bound_is_refused_with_the_bound(service: Service, sentence: str) -> None:
-    """The refusal of a service that is too large tells how large it may be."""
+def test_oversized_service_error_states_the_limit(service: Service, sentence: str) -> None:
     with pytest.raises(InvalidRequest) as refusal:
         service.checked()
     assert str(refusal.value) == sentence

@@ -1,4 +1,4 @@
-"""Licenses: a signed one opens as issued, any change is detected, and each error has its sentence."""
+"""Licenses: a signed one opens as issued, any change is detected, and each error has its message."""
 
 import json
 from base64 import b64decode, b64encode
@@ -73,7 +73,7 @@ def test_license_with_unknown_values_opens_on_every_python() -> None:
     assert (license.license_id, license.max_nodes) == ("acme", 5)
 
 
-def test_license_file_is_byte_for_byte_what_it_was() -> None:
+def test_license_file_format_is_stable() -> None:
     """The bytes of a license file do not change: files are issued once and kept for years."""
     key = SigningKey.generate(counting_entropy())
     license = issue_license(
@@ -85,7 +85,6 @@ def test_license_file_is_byte_for_byte_what_it_was() -> None:
 
 
 def test_license_opens_as_issued() -> None:
-    """An opened license has every issued value, its issuer and the text of the file."""
     license = make_license(license_id="Acme.eu-1_x", max_nodes=16_384, expires_at_ms=None)
     assert (license.license_id, license.max_nodes, license.expires_at_ms) == ("Acme.eu-1_x", 16_384, None)
     assert (license.issuer, license.issued_at_ms) == (make_key().public_key, NOW_MS)
@@ -127,8 +126,7 @@ def test_license_identity_fits_a_record() -> None:
 
 
 @given(st.data())
-def test_license_change_of_any_byte_shows(data: st.DataObject) -> None:
-    """A license file with one changed byte is refused, or opens as the same license."""
+def test_changed_license_byte_is_detected_or_harmless(data: st.DataObject) -> None:
     license = make_license()
     raw = bytearray(license.text.encode())
     at = data.draw(st.integers(0, len(raw) - 1))
@@ -141,7 +139,6 @@ def test_license_change_of_any_byte_shows(data: st.DataObject) -> None:
 
 @given(st.text(max_size=300) | st.binary(max_size=300).map(lambda raw: raw.decode("latin-1")))
 def test_license_refuses_arbitrary_text(text: str) -> None:
-    """Any text raises InvalidRequest."""
     with pytest.raises(InvalidRequest):
         open_license(text, ())
 
@@ -158,7 +155,7 @@ ANYTHING = st.recursive(
     st.sampled_from([(), (b"\1" * 32,)]),
 )
 def test_license_with_any_signed_values_opens_or_is_refused(values: dict[str, Any], trusted: tuple[bytes, ...]) -> None:
-    """A validly signed payload of any values opens within bounds, or raises InvalidRequest with a sentence."""
+    """A validly signed payload of any values opens within bounds, or raises InvalidRequest with a message."""
     try:
         license = open_license(signed(payload_with(**values)), trusted)
     except InvalidRequest as error:
@@ -171,7 +168,6 @@ def test_license_with_any_signed_values_opens_or_is_refused(values: dict[str, An
 
 @given(ANYTHING, ANYTHING, ANYTHING)
 def test_license_envelope_of_any_values_is_refused(payload: Any, issuer: Any, signature: Any) -> None:
-    """An envelope with values of other types raises InvalidRequest."""
     with pytest.raises(InvalidRequest):
         open_license(json.dumps({"payload": payload, "issuer": issuer, "signature": signature}), ())
 
@@ -213,7 +209,6 @@ def test_license_envelope_of_any_values_is_refused(payload: Any, issuer: Any, si
     ],
 )
 def test_license_error_names_the_invalid_value(payload: bytes, sentence: str) -> None:
-    """Each invalid value of a validly signed payload is named in one line."""
     with pytest.raises(InvalidRequest, match=sentence) as refused:
         open_license(signed(payload), ())
     assert str(refused.value).isprintable()
@@ -242,7 +237,7 @@ def test_license_error_names_the_invalid_envelope(change: dict[str, Any], senten
         open_license(json.dumps(json.loads(make_license().text) | change), ())
 
 
-def test_license_file_has_no_key_twice() -> None:
+def test_license_with_a_duplicate_key_is_rejected() -> None:
     """A file with a key twice is refused: two readers could see different licenses in it."""
     text = make_license().text
     with pytest.raises(InvalidRequest, match="duplicate key"):
@@ -279,8 +274,7 @@ def test_license_is_bounded() -> None:
         {"expires_at_ms": 10**15},
     ],
 )
-def test_license_that_could_not_be_read_is_not_issued(changes: dict[str, Any]) -> None:
-    """A license that could not be opened is not issued."""
+def test_invalid_license_is_not_issued(changes: dict[str, Any]) -> None:
     with pytest.raises(InvalidRequest):
         make_license(**changes)
 

@@ -1,4 +1,4 @@
-"""Signing keys: their files, their signatures, and a sentence for each error."""
+"""Signing keys: their files, their signatures, and a message for each error."""
 
 import pytest
 from hypothesis import given
@@ -35,19 +35,19 @@ def rewritten(text: str, old: str, new: str) -> str:
     return "\n".join([*lines[:-1], f"check: {_check(lines[:-1])}"])
 
 
-def test_signing_key_file_is_byte_for_byte_what_it_was() -> None:
+def test_signing_key_file_format_is_stable() -> None:
     """The bytes of a signing key's file do not change: people keep them for years."""
     assert make_key().encode_file() == FILE
 
 
 def test_signing_key_file_round_trips() -> None:
-    """A file reads back as its key, also with the blanks, line ends and comments that editors and mail add."""
+    """A file reads back as its key, also with the spaces, line ends and comments that editors and mail add."""
     key = make_key()
     noisy = "# by mail\r\n\r\n" + key.encode_file().replace("\n", "  \r\n") + "\r\n# end\r\n"
     assert SigningKey.parse_file(key.encode_file()) == key == SigningKey.parse_file(noisy)
 
 
-def test_signing_key_signs_what_its_public_key_proves() -> None:
+def test_signature_verifies_with_the_public_key() -> None:
     """A signature has 64 bytes, and is valid for its own text and key alone."""
     key = make_key()
     signature = key.sign(b"domain 1\0text")
@@ -64,8 +64,7 @@ def test_signing_key_hides_its_secret() -> None:
 
 
 @given(st.data())
-def test_signing_key_damage_shows(data: st.DataObject) -> None:
-    """Any changed letter outside comments raises InvalidRequest."""
+def test_signing_key_file_corruption_is_detected(data: st.DataObject) -> None:
     text = make_key().encode_file()
     at = data.draw(st.integers(text.index("shoal-signing-key"), len(text) - 2))
     letter = data.draw(st.characters(codec="ascii", exclude_characters=text[at] + " \t\r\n\x0b\x0c\x1c\x1d\x1e\x1f#"))
@@ -75,7 +74,6 @@ def test_signing_key_damage_shows(data: st.DataObject) -> None:
 
 @given(st.text(max_size=200))
 def test_signing_key_refuses_arbitrary_text(text: str) -> None:
-    """Any text raises InvalidRequest."""
     with pytest.raises(InvalidRequest):
         SigningKey.parse_file(text)
     with pytest.raises(InvalidRequest):
@@ -96,19 +94,18 @@ def test_signing_key_refuses_arbitrary_text(text: str) -> None:
     ],
 )
 def test_signing_key_file_error_names_the_invalid_line(old: str, new: str, sentence: str) -> None:
-    """Each invalid line has its sentence, also under a valid check, and the secret is in none."""
+    """Each invalid line has its message, also under a valid check, and the secret is in none."""
     with pytest.raises(InvalidRequest, match=sentence) as refused:
         SigningKey.parse_file(rewritten(make_key().encode_file(), old, new))
     assert SEED.hex()[4:20] not in str(refused.value)
 
 
 def test_signing_key_file_is_bounded() -> None:
-    """A text beyond the size limit is refused."""
     with pytest.raises(InvalidRequest, match="too large"):
         SigningKey.parse_file("#" * (SIGNING_KEY_FILE_SIZE_MAX + 1))
 
 
-def test_public_key_has_one_way_to_be_written() -> None:
+def test_public_key_has_one_canonical_encoding() -> None:
     """A public key has one valid form in base64; other sizes and points off the curve are refused."""
     text = format_public_key(make_key().public_key)
     assert parse_public_key(text) == make_key().public_key

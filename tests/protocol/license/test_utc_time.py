@@ -14,7 +14,6 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 @given(st.integers(0, UTC_MS_MAX))
 def test_utc_time_agrees_with_the_standard_calendar(at_ms: int) -> None:
-    """A time is written as `datetime` writes it, and reads back as the same."""
     text = format_utc(at_ms)
     moment = EPOCH + timedelta(milliseconds=at_ms)
     spec = "milliseconds" if at_ms % 1000 else "seconds"
@@ -66,15 +65,13 @@ def test_utc_time_refuses_other_forms(text: str) -> None:
 
 
 @pytest.mark.parametrize("at_ms", [-1, UTC_MS_MAX + 1])
-def test_utc_time_writes_only_what_it_reads(at_ms: int) -> None:
-    """A time whose year has more than four digits is refused."""
+def test_years_beyond_four_digits_are_not_formatted(at_ms: int) -> None:
     with pytest.raises(InvalidRequest):
         format_utc(at_ms)
 
 
 @given(st.text(max_size=40))
-def test_utc_time_raises_nothing_else(text: str) -> None:
-    """Any text is a time within bounds or raises ValueError."""
+def test_arbitrary_text_parses_or_raises_value_error(text: str) -> None:
     try:
         assert 0 <= parse_utc(text) <= UTC_MS_MAX
     except ValueError as error:

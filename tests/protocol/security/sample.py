@@ -149,14 +149,14 @@ def make_initiator(seed: str = "one", keyring: Keyring | None = None, expected_i
 
 
 def make_responder(seed: str = "other", keyring: Keyring | None = None) -> Responder:
-    """Return the side that is dialled."""
+    """Return the side that is dialed."""
     return Responder(make_identity(seed), keyring or make_keyring(), own_hello(seed), seeded_entropy(f"{seed} answers"))
 
 
 def sign_change(
     keyring: Keyring, step: KeyStep, key: bytes, version: int, by: str = "operator", *, rotates: bool = False
 ) -> KeyChange:
-    """Sign a change of a cluster's keys: of a key for ADD, and else of its id."""
+    """Sign a change of a cluster's keys: of a key for ADD, and otherwise of its id."""
     identity = make_identity(by)
     body = encode_key_change(identity.id, identity.public_key, step, version, key, rotates=rotates)
     change = decode_statement(StatementSigner(identity, keyring.cluster_id).sign(body) + body)

@@ -27,7 +27,7 @@ def test_any_modification_fails_authentication():
 
 def test_wrong_key_and_nonce_sizes_are_rejected():
     for nonce, key in ((NONCE[:-1], KEY), (NONCE, KEY[:-1]), (NONCE + b"x", KEY), (NONCE, b"")):
-        with pytest.raises(ValueError, match="must be 24 and 32"):
+        with pytest.raises(ValueError, match="not 24 and 32"):
             seal(b"text", b"", nonce, key)
-        with pytest.raises(ValueError, match="must be 24 and 32"):
+        with pytest.raises(ValueError, match="not 24 and 32"):
             open_sealed(bytes(20), b"", nonce, key)

@@ -21,7 +21,6 @@ def make_channels() -> tuple[Channel, Channel]:
 
 @given(st.lists(st.binary(max_size=100), max_size=6), st.integers(1, 50))
 def test_channel_carries_texts_in_order(texts: list[bytes], step: int) -> None:
-    """All texts arrive in order, in whatever pieces the stream arrives."""
     here, there = make_channels()
     stream = b"".join(map(here.seal, texts)) + here.close()
     found = [text for at in range(0, len(stream), step) for text in there.receive(stream[at : at + step])]
@@ -40,7 +39,6 @@ def test_channel_distinguishes_truncation_from_close() -> None:
 
 
 def test_channel_refuses_frames_dropped_repeated_swapped_reflected() -> None:
-    """Frames that are dropped, repeated, swapped or reflected raise MalformedMessage."""
     for choose in ((1,), (0, 0), (1, 0)):
         here, there = make_channels()
         frames = (here.seal(b"first"), here.seal(b"second"))
@@ -52,7 +50,7 @@ def test_channel_refuses_frames_dropped_repeated_swapped_reflected() -> None:
 
 
 @given(st.integers(0, (4 + 16 + 1 + 4) * 8 - 1))
-def test_channel_delivers_nothing_changed(bit: int) -> None:
+def test_channel_never_delivers_a_modified_frame(bit: int) -> None:
     """A frame with one changed bit raises MalformedMessage, or waits for a length that never arrives."""
     here, there = make_channels()
     frame = here.seal(b"text")
@@ -66,7 +64,7 @@ def test_channel_delivers_nothing_changed(bit: int) -> None:
 
 @given(st.binary(max_size=200))
 def test_channel_survives_arbitrary_bytes(data: bytes) -> None:
-    """Any bytes raise MalformedMessage or deliver nothing."""
+    """Arbitrary bytes raise MalformedMessage or deliver nothing."""
     _, there = make_channels()
     try:
         assert there.receive(data) == []
@@ -110,7 +108,6 @@ def test_channel_refuses_frames_of_the_handshake(kind: FrameType, text: bytes) -
 
 
 def test_channel_refuses_unknown_types_and_empty_seals() -> None:
-    """An unknown frame type and an empty frame raise MalformedMessage."""
     from shoal.protocol.security import aead
 
     for text in (b"\x05", b""):

@@ -53,8 +53,7 @@ def test_datagram_first_contact_takes_one_round() -> None:
         assert opened(receiver, datagram).introduction is None
 
 
-def test_datagram_crossing_introductions_settle() -> None:
-    """Two nodes that introduce themselves at the same time do not repeat it."""
+def test_simultaneous_introductions_are_not_repeated() -> None:
     one, other = Node("one"), Node("other")
     one.learn(other)
     other.learn(one)
@@ -77,7 +76,7 @@ def test_datagram_introduces_until_answered_and_after_silence() -> None:
     assert one.gate.shown_key(other.id) is None
 
 
-def test_datagram_peer_that_restarted_is_introduced_to_again() -> None:
+def test_restarted_peer_gets_a_new_introduction() -> None:
     """A peer that restarted may have lost our record: the answer to its introduction has it again."""
     one, other = make_pair()
     other.restart(NOW_MS + 1)
@@ -103,7 +102,7 @@ def test_datagram_answer_is_never_longer_than_the_introduction() -> None:
 
 
 @given(st.integers(0, PAYLOAD_MAX), st.booleans(), st.sampled_from([0, 100, 200]))
-def test_datagram_room_is_exact(size: int, answered: bool, padding: int) -> None:
+def test_payload_capacity_is_exact(size: int, answered: bool, padding: int) -> None:
     """A payload of `payload_max` bytes fits a datagram of 1,400 bytes, and a larger one goes without the record."""
     one, other = make_pair() if answered else (Node("one"), Node("other"))
     one.learn(other)
@@ -186,7 +185,7 @@ def test_datagram_under_a_retired_key_is_dropped() -> None:
     assert other.verifier.verified_count == verified
 
 
-def test_datagram_pairs_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_peer_sessions_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Beyond the bound the peer unused for longest is forgotten, and its next datagram still opens."""
     monkeypatch.setattr("shoal.protocol.security.datagram.SESSIONS_MAX", 2)
     receiver, peers = Node("receiver"), [Node(f"n{number}") for number in range(3)]
@@ -213,7 +212,7 @@ def test_datagram_known_introductions_cost_no_budget() -> None:
 
 
 def test_datagram_of_a_member_with_a_new_record_passes_a_flood_of_newcomers() -> None:
-    """Its refutation is not dropped for the budget; a stranger's datagram under its id is."""
+    """Its refutation is exempt from the rate limit, but a stranger's datagram under its ID is not."""
     receiver, known = Node("receiver"), Node("known")
     receiver.learn(known)
     for number in range(NEWCOMERS_BURST):
@@ -228,7 +227,6 @@ def test_datagram_of_a_member_with_a_new_record_passes_a_flood_of_newcomers() ->
 
 
 def test_datagram_of_a_muted_sender_is_dropped_until_the_end() -> None:
-    """A muted sender's datagrams and introductions are dropped until the mute ends."""
     one, other = make_pair()
     other.gate.mute(one.id, 60.0)
     assert reason(other, one.seal(other), 59.0) is DropReason.MUTED
@@ -238,7 +236,6 @@ def test_datagram_of_a_muted_sender_is_dropped_until_the_end() -> None:
 
 
 def test_datagram_revoked_sender_is_dropped() -> None:
-    """A revoked sender's datagrams and introductions are dropped."""
     one, other = make_pair()
     other.revoked.add(one.id)
     assert reason(other, one.seal(other)) is DropReason.REVOKED
@@ -249,7 +246,7 @@ def test_datagram_revoked_sender_is_dropped() -> None:
 def test_datagram_of_a_twin_leaves_the_replay_window_unchanged() -> None:
     """An introduction of a twin that is held back leaves the replay window of the present process as it is.
 
-    The twin's later start would else make all that the present process sends look like replays.
+    The twin's later start would otherwise make all that the present process sends look like replays.
     """
     one, other = make_pair()
     twin = Node("one", start=NOW_MS + 1)
@@ -264,7 +261,6 @@ def test_datagram_of_a_twin_leaves_the_replay_window_unchanged() -> None:
 
 
 def test_datagram_unknown_sender_is_dropped_until_known() -> None:
-    """A datagram of a sender whose key is unknown is dropped until its key is learnt."""
     one, other = make_pair()
     other.gate.forget_peer(one.id)
     del other.keys[one.id]

@@ -35,8 +35,7 @@ def body_of(record_raw: bytes, inner: bytes) -> bytes:
     return len(record_raw).to_bytes(2, "big") + len(inner).to_bytes(2, "big") + record_raw + inner
 
 
-def test_attack_replayed_datagram() -> None:
-    """A replayed datagram or introduction is dropped."""
+def test_replayed_datagram_or_introduction_is_dropped() -> None:
     one, other = make_pair()
     sealed = one.seal(other)
     one.gate.forget_answer(other.id)
@@ -67,8 +66,7 @@ def test_attack_replay_after_the_receivers_restart_works_once() -> None:
     assert reason(other, old) is DropReason.REPLAYED
 
 
-def test_attack_datagram_sent_on_to_another_receiver() -> None:
-    """A datagram that was encrypted for one member does not open at another."""
+def test_datagram_forwarded_to_another_receiver_is_dropped() -> None:
     one, other = make_pair()
     third = Node("third")
     third.learn(one, other)
@@ -85,8 +83,7 @@ def test_attack_reflected_datagram() -> None:
     assert reason(one, sealed[:6] + other.id + sealed[22:]) is DropReason.NOT_OPENED
 
 
-def test_attack_forged_sender() -> None:
-    """A member's datagram under another member's id is dropped."""
+def test_datagram_with_a_forged_sender_is_dropped() -> None:
     one, other = make_pair()
     mallory = Node("mallory")
     mallory.learn(one, other)
@@ -96,7 +93,7 @@ def test_attack_forged_sender() -> None:
         assert reason(other, datagram[:6] + one.id + datagram[22:]) is DropReason.NOT_OPENED
 
 
-def test_attack_introduction_with_anothers_record() -> None:
+def test_attack_introduction_with_another_members_record() -> None:
     """An introduction with another member's valid record is dropped, and that member's datagrams still open."""
     one, other = make_pair()
     mallory = Node("mallory")
@@ -119,7 +116,7 @@ def test_attack_introduction_with_a_bad_signature_mutes_nobody() -> None:
 
 
 def test_attack_recorded_introduction_with_another_record_mutes_nobody() -> None:
-    """An insider opens a member's introduction, and sends its genuine inner seal on beside a false record."""
+    """An insider decrypts a member's introduction, and forwards its genuine inner layer with a forged record."""
     one, other = make_pair()
     genuine = one.record
     one.gate.forget_answer(other.id)
@@ -129,8 +126,7 @@ def test_attack_recorded_introduction_with_another_record_mutes_nobody() -> None
     assert opened(other, one.seal(other))
 
 
-def test_attack_introduction_with_something_else_than_a_record() -> None:
-    """An introduction with an accusation in place of a record is dropped."""
+def test_introduction_with_an_accusation_as_its_record_is_dropped() -> None:
     one, other = make_pair()
     body = encode_accusation(one.id, other.id, 1)
     raw = StatementSigner(one.identity, one.keyring.cluster_id).sign(body) + body
@@ -150,8 +146,7 @@ def test_attack_introduction_with_sizes_that_do_not_fit(body: bytes) -> None:
     assert reason(other, forged) in (DropReason.MALFORMED, DropReason.TOO_SHORT)
 
 
-def test_attack_wrong_key_and_wrong_cluster() -> None:
-    """Datagrams under an unknown key, or under the same key in another cluster, are dropped."""
+def test_datagram_with_a_wrong_key_or_cluster_is_dropped() -> None:
     receiver = Node("receiver")
     stranger = Node("stranger", make_keyring("elsewhere"))
     assert reason(receiver, stranger.seal(receiver)) is DropReason.UNKNOWN_KEY
@@ -177,8 +172,7 @@ def test_attack_sizes_versions_and_kinds() -> None:
     assert reason(other, sealed[:1] + b"\x03" + sealed[2:]) is DropReason.MALFORMED
 
 
-def test_attack_key_held_for_a_member_is_no_point() -> None:
-    """An invalid public key in a damaged address book causes a drop and no error."""
+def test_invalid_stored_public_key_drops_the_datagram() -> None:
     one, other = make_pair()
     other.gate.forget_peer(one.id)
     other.keys[one.id] = bytes(32)
@@ -186,8 +180,7 @@ def test_attack_key_held_for_a_member_is_no_point() -> None:
 
 
 @given(st.binary(max_size=1_500))
-def test_attack_arbitrary_bytes(data: bytes) -> None:
-    """Any bytes are dropped without an error."""
+def test_arbitrary_bytes_are_dropped(data: bytes) -> None:
     _, other = make_pair()
     assert isinstance(other.gate.open(0.0, data), Dropped)
     assert isinstance(other.gate.open(0.0, b"\xd1\x01" + data), Dropped)

@@ -63,7 +63,7 @@ def test_handshake_establishes_a_channel_both_ways() -> None:
 
 
 @given(st.integers(1, 40), st.booleans())
-def test_handshake_works_however_the_stream_is_cut(step: int, responder_first: bool) -> None:
+def test_handshake_works_with_any_chunking(step: int, responder_first: bool) -> None:
     """Pieces of any size, and both orders of the decisions, lead to an established channel."""
     initiator, responder = make_initiator(), make_responder()
 
@@ -96,8 +96,7 @@ def test_handshake_hands_leftovers_to_the_channel() -> None:
         initiator.receive(b"more")
 
 
-def test_handshake_unfinished_shows_in_its_state() -> None:
-    """A handshake whose stream ends early is neither established nor failed."""
+def test_truncated_handshake_is_neither_established_nor_failed() -> None:
     initiator, responder = make_initiator(), make_responder()
     hello = initiator.start()
     assert responder.receive(hello[:-1]) == b""
@@ -108,7 +107,6 @@ def test_handshake_unfinished_shows_in_its_state() -> None:
 @pytest.mark.parametrize("reason", list(Refusal))
 @pytest.mark.parametrize("by_initiator", [True, False])
 def test_handshake_carries_each_reason(reason: Refusal, by_initiator: bool) -> None:
-    """A refusal reaches the peer with its reason and sentence, from either side."""
     initiator, responder = make_initiator(), make_responder()
     prove(initiator, responder)
     one, other = (initiator, responder) if by_initiator else (responder, initiator)
@@ -131,8 +129,7 @@ def test_handshake_names_a_reason_of_a_later_version() -> None:
             initiator.receive(responder._seal(FrameType.REFUSE, text))
 
 
-def test_handshake_ignores_more_fields_of_a_hello(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two nodes shake hands though their hellos have fields that this version does not know."""
+def test_handshake_ignores_extra_hello_fields(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hello_module, "pack", lambda fields: pack((*fields, "later", 5)))
     initiator, responder = make_initiator(), make_responder()
     establish(initiator, responder)
@@ -150,7 +147,6 @@ def refusal_of_responder(responder: Responder, initiator: Initiator) -> tuple[Re
 
 
 def test_handshake_refuses_an_unknown_key() -> None:
-    """A hello under an unknown key is refused with that reason."""
     initiator = make_initiator(keyring=make_keyring("elsewhere"))
     responder = make_responder()
     assert refusal_of_responder(responder, initiator) == (Refusal.UNKNOWN_KEY, Refusal.UNKNOWN_KEY)
@@ -190,7 +186,6 @@ def test_handshake_without_a_common_version_names_both_ranges(
 
 
 def test_handshake_chooses_the_highest_common_version() -> None:
-    """Both sides choose the highest common version."""
     initiator = Initiator(
         make_identity("one"), make_keyring(), own_hello("one", Purpose.SYNC, (1, 5)), seeded_entropy("one")
     )
@@ -204,7 +199,6 @@ def test_handshake_chooses_the_highest_common_version() -> None:
 
 
 def test_handshake_detects_another_cluster_with_the_same_key() -> None:
-    """A hello from another cluster with the same key is refused with CLUSTER_MISMATCH."""
     keyring = make_keyring()
     key = keyring.key_for(keyring.primary)
     assert key is not None
@@ -226,7 +220,7 @@ def test_handshake_with_oneself_is_detected() -> None:
     assert mirrored.state is HandshakeState.FAILED
 
 
-def test_handshake_with_a_process_of_the_same_identity_is_no_echo() -> None:
+def test_copied_identity_is_not_mistaken_for_a_self_connection() -> None:
     """A process with a copied data directory that dials the original is refused with ID_IN_USE."""
     hello = replace(own_hello("one"), process=Process(NOW_MS + 1, 2))
     initiator = make_initiator("one")
@@ -234,7 +228,7 @@ def test_handshake_with_a_process_of_the_same_identity_is_no_echo() -> None:
     assert refusal_of_responder(responder, initiator) == (Refusal.ID_IN_USE, Refusal.ID_IN_USE)
 
 
-def test_handshake_with_another_than_expected_fails() -> None:
+def test_handshake_with_an_unexpected_peer_fails() -> None:
     """A responder with another id than expected raises WrongPeer, with the id that was found."""
     initiator = make_initiator(expected_id=make_identity("third").id)
     responder = make_responder()
@@ -277,6 +271,5 @@ def test_handshake_uses_the_best_common_key() -> None:
 
 
 def test_handshake_initiator_needs_a_purpose() -> None:
-    """An initiator without a purpose raises InvalidRequest."""
     with pytest.raises(InvalidRequest):
         Initiator(make_identity("one"), make_keyring(), own_hello("one"), seeded_entropy("one"))

@@ -103,7 +103,7 @@ def test_attack_member_in_the_middle_swaps_both_ephemeral_keys() -> None:
     assert initiator.peer is None
 
 
-def test_attack_replayed_hello_brings_nothing_readable() -> None:
+def test_response_to_a_replayed_hello_is_unreadable() -> None:
     """A replayed hello gets an answer that its sender cannot read, and the recorded proof does not fit it."""
     initiator, responder = make_initiator(), make_responder()
     hello = initiator.start()
@@ -159,7 +159,6 @@ def test_attack_claimed_id_without_its_key(responder_lies: bool) -> None:
 
 
 def test_attack_key_that_libsodium_refuses() -> None:
-    """An identity key that libsodium refuses raises MalformedMessage before its signature is checked."""
     own = make_identity("mallory")
     weak = bytes(32)
     fraud = Identity(derive_member_id(weak, NOW_MS), weak, NOW_MS, own.seed, own._signing_key, own.exchange_secret)
@@ -179,7 +178,7 @@ def test_attack_ephemeral_key_of_small_order() -> None:
 
 
 @pytest.mark.parametrize("data", [b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", b"\x16\x03\x01\x00\xa5\x01", bytes(8)])
-def test_attack_other_protocols_are_refused_at_once(data: bytes) -> None:
+def test_attack_other_protocols_are_refused_immediately(data: bytes) -> None:
     """HTTP, TLS and zeros raise MalformedMessage at their first bytes, and nothing is sent."""
     responder, initiator = make_responder(), make_initiator()
     initiator.start()
@@ -190,7 +189,6 @@ def test_attack_other_protocols_are_refused_at_once(data: bytes) -> None:
 
 
 def test_attack_oversize_hello_is_refused_by_its_length() -> None:
-    """A hello that is too large raises MalformedMessage by its length alone."""
     with pytest.raises(MalformedMessage, match="1025"):
         make_responder().receive((HELLO_SIZE_MAX + 1).to_bytes(4, "big"))
 
@@ -229,7 +227,7 @@ def test_attack_replayed_answer_of_another_cluster() -> None:
 
 @pytest.mark.parametrize("text", [b"", b"two words", b"\xff", b"BUSY", b"x" * 33])
 def test_attack_refusal_without_a_known_reason(text: bytes) -> None:
-    """A refusal whose reason is no word of small letters raises MalformedMessage."""
+    """A refusal whose reason is not a lowercase word raises MalformedMessage."""
     initiator, responder = make_initiator(), make_responder()
     initiator.receive(responder.receive(initiator.start()))
     assert initiator._opener is not None
@@ -258,7 +256,7 @@ def test_attack_accept_or_proof_of_the_wrong_shape() -> None:
 
 
 def test_attack_hello_of_the_other_role() -> None:
-    """An initiator's hello is no answer, and a responder's hello starts no handshake."""
+    """An initiator's hello is invalid as a response, and a responder's hello cannot start a handshake."""
     initiator, responder = make_initiator(), make_responder()
     answer = responder.receive(initiator.start())
     for side, data in ((initiator, make_initiator("third").start()), (make_responder("third"), answer)):
@@ -294,7 +292,6 @@ def test_hello_of_eight_keys_and_longest_fields_fits() -> None:
 
 @given(st.binary(max_size=400))
 def test_hello_decoders_survive_arbitrary_bytes(data: bytes) -> None:
-    """Any bytes in the clear part of a frame raise MalformedMessage or are read."""
     for frame in (data, b"SHOAL\x01" + data, b"SHOAL\x03" + data):
         try:
             hello = read_clear(frame, TYPE_INITIATOR)
@@ -310,7 +307,6 @@ def test_hello_decoders_survive_arbitrary_bytes(data: bytes) -> None:
 
 @given(st.binary(max_size=300))
 def test_hello_content_survives_arbitrary_bytes(content: bytes) -> None:
-    """Any bytes that a holder of the cluster key encrypts into a hello raise MalformedMessage."""
     from shoal.protocol.security import aead
     from shoal.protocol.security.hello import _hello_key
 
@@ -350,7 +346,7 @@ def test_handshake_survives_mutated_bytes(bit: int, which: str) -> None:
 
 @given(st.lists(st.binary(max_size=120), max_size=4))
 def test_handshake_survives_arbitrary_bytes(pieces: list[bytes]) -> None:
-    """Any bytes raise MalformedMessage or are waited on, and get no answer."""
+    """Arbitrary bytes raise MalformedMessage or are waited on, and get no answer."""
     initiator, responder = make_initiator(), make_responder()
     initiator.start()
     for side in (initiator, responder):

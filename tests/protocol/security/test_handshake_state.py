@@ -152,8 +152,7 @@ def test_handshake_follows_its_table(role: str, table: Table, state: HandshakeSt
 @pytest.mark.parametrize(
     ("table", "first"), [(INITIATOR_TABLE, HandshakeState.IDLE), (RESPONDER_TABLE, HandshakeState.HELLO_AWAITED)]
 )
-def test_handshake_tables_reach_all_and_end(table: Table, first: HandshakeState) -> None:
-    """All states of a table are reachable from the first, and two of them are final."""
+def test_all_handshake_states_are_reachable_and_two_are_final(table: Table, first: HandshakeState) -> None:
     reached = {first}
     for _ in HandshakeState:
         reached |= {after for (state, _), after in table.items() if state in reached}

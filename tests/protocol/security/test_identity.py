@@ -38,8 +38,7 @@ def test_identity_commitment_covers_every_bit(key: bytes, time_ms: int, bit: int
     assert not commits(changed, key)
 
 
-def test_identity_survives_the_disk() -> None:
-    """An identity reads back from its file as it was written."""
+def test_identity_round_trips_through_its_file() -> None:
     identity = make_identity("one")
     blob = identity.to_bytes()
     assert len(blob) == IDENTITY_SIZE
@@ -47,8 +46,7 @@ def test_identity_survives_the_disk() -> None:
 
 
 @given(st.integers(0, IDENTITY_SIZE * 8 - 1))
-def test_identity_damage_shows(bit: int) -> None:
-    """A changed bit in the file raises MalformedMessage."""
+def test_identity_file_corruption_is_detected(bit: int) -> None:
     blob = make_identity("one").to_bytes()
     damaged = (int.from_bytes(blob, "big") ^ 1 << bit).to_bytes(IDENTITY_SIZE, "big")
     with pytest.raises(MalformedMessage):
@@ -57,13 +55,11 @@ def test_identity_damage_shows(bit: int) -> None:
 
 @given(st.binary(max_size=80))
 def test_identity_refuses_arbitrary_bytes(blob: bytes) -> None:
-    """Any bytes raise MalformedMessage."""
     with pytest.raises(MalformedMessage):
         Identity.from_bytes(blob)
 
 
-def test_identity_shows_no_secret() -> None:
-    """The representation of an identity, as in a log, does not have its secrets."""
+def test_identity_repr_hides_secrets() -> None:
     identity = make_identity("one")
     assert identity.seed.hex() not in repr(identity)
     assert repr(identity.seed) not in repr(identity)
@@ -74,7 +70,7 @@ def test_identity_shows_no_secret() -> None:
     "key", [bytes(32), b"\x01" + bytes(31), b"\xff" * 32, bytes.fromhex("ecff" + "ff" * 29 + "7f")]
 )
 def test_exchange_key_refuses_what_libsodium_refuses(key: bytes) -> None:
-    """Points of small order, and bytes that are no point, raise MalformedMessage."""
+    """Points of small order, and bytes that are not a curve point, raise MalformedMessage."""
     with pytest.raises(MalformedMessage):
         exchange_key(key)
 
@@ -92,6 +88,5 @@ def test_signer_binds_kind_cluster_and_body() -> None:
 
 @pytest.mark.parametrize("body", [b"", b"\x00body", b"\xc7body"])
 def test_signer_refuses_other_kinds(body: bytes) -> None:
-    """The signer refuses texts that are no statement."""
     with pytest.raises(InvalidRequest):
         StatementSigner(make_identity("one"), CLUSTER).sign(body)

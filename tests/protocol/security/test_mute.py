@@ -4,7 +4,7 @@ from shoal.protocol.security.datagram import MUTED_MAX, Muted
 from shoal.protocol.ulid import MemberId
 
 
-def test_muted_lasts_until_its_end() -> None:
+def test_mute_lasts_until_it_expires() -> None:
     """A mute lasts until its end; a shorter one does not shorten it."""
     muted, id = Muted(), MemberId(b"m" * 16)
     muted.add(id, 60.0)
@@ -14,8 +14,7 @@ def test_muted_lasts_until_its_end() -> None:
     assert len(muted) == 0
 
 
-def test_muted_is_bounded() -> None:
-    """Beyond the bound the mute that ends first is dropped."""
+def test_full_mute_set_drops_the_earliest_expiry() -> None:
     muted = Muted()
     ids = [MemberId(number.to_bytes(16, "big")) for number in range(MUTED_MAX + 1)]
     for number, id in enumerate(ids):

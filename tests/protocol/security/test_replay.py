@@ -38,7 +38,7 @@ def test_replay_window_edge_is_exact() -> None:
     assert not window.accept(1, 5_000 - WINDOW)
 
 
-def test_replay_window_begins_anew_with_a_larger_start() -> None:
+def test_replay_window_resets_on_a_later_start() -> None:
     """A larger start begins a new window, and counters of the former start are refused."""
     window = ReplayWindow()
     assert window.accept(1, 900)

@@ -135,8 +135,7 @@ def test_ephemeral_secrets_are_neither_stored_nor_sent(recording: Recording) -> 
             assert side._ephemeral_secret.hex().encode() not in text
 
 
-def test_each_stream_has_other_ephemeral_secrets() -> None:
-    """Each side of each stream draws its own ephemeral secret."""
+def test_each_stream_has_fresh_ephemeral_secrets() -> None:
     drawn: list[bytes] = []
 
     def entropy(size: int) -> bytes:

@@ -36,8 +36,7 @@ def test_verifier_opens_a_record_of_a_stranger() -> None:
     assert (verifier.verified_count, verifier.recalled_count) == (1, 0)
 
 
-def test_verifier_recalls_the_same_object() -> None:
-    """A repeated statement is recognised by its bytes, and returned without another check."""
+def test_repeated_statement_is_returned_from_the_cache() -> None:
     verifier = make_verifier()
     first = verifier.open_statement(RECORD.raw)
     assert verifier.open_statement(bytes(bytearray(RECORD.raw))) is first
@@ -52,8 +51,7 @@ def test_verifier_remembers_own_statements() -> None:
     assert verifier.verified_count == 0
 
 
-def test_verifier_forgets_what_was_unused_longest() -> None:
-    """The memory is bounded: the statement that was unused for longest is forgotten."""
+def test_verifier_cache_evicts_the_least_recently_used() -> None:
     verifier = make_verifier(remembered_max=2)
     records = [make_record(ONE, CLUSTER, name) for name in ("a", "b", "c")]
     verifier.open_statement(records[0].raw)
@@ -64,7 +62,6 @@ def test_verifier_forgets_what_was_unused_longest() -> None:
 
 
 def test_verifier_needs_the_authors_key() -> None:
-    """An accusation opens only once its author's key is known."""
     raw = signed(ONE, encode_accusation(ONE.id, OTHER.id, 3))
     assert make_verifier().open_statement(raw) is None
     found = make_verifier(ONE).open_statement(raw)
@@ -74,7 +71,6 @@ def test_verifier_needs_the_authors_key() -> None:
 
 @pytest.mark.parametrize("body", [encode_accusation(ONE.id, OTHER.id, 3), encode_eviction(ONE.id, OTHER.id, 3, False)])
 def test_verifier_refuses_a_forged_author(body: bytes) -> None:
-    """An accusation or eviction that another member signed raises BadSignature."""
     with pytest.raises(BadSignature):
         make_verifier(ONE, OTHER).open_statement(signed(OTHER, body))
 
@@ -108,29 +104,25 @@ def test_verifier_refuses_an_id_that_does_not_commit() -> None:
         make_verifier().open_statement(record_of(ONE.id, OTHER.public_key, OTHER))
 
 
-def test_verifier_refuses_another_key_than_the_one_held() -> None:
-    """A record with another key than the held one of its id raises BadSignature."""
+def test_verifier_rejects_a_different_key_for_a_known_id() -> None:
     with pytest.raises(BadSignature, match="different key"):
         make_verifier(ONE).open_statement(record_of(ONE.id, OTHER.public_key, OTHER))
 
 
 @pytest.mark.parametrize("key", [bytes(32), b"\x01" + bytes(31), b"\xff" * 32])
 def test_verifier_refuses_keys_that_libsodium_refuses(key: bytes) -> None:
-    """A record with a key that libsodium refuses raises MalformedMessage, although its id commits to it."""
     with pytest.raises(MalformedMessage, match="not a valid curve point"):
         make_verifier().open_statement(record_of(derive_member_id(key, 5), key, ONE))
 
 
 @given(st.binary(max_size=700))
 def test_verifier_survives_arbitrary_bytes(raw: bytes) -> None:
-    """Any bytes raise MalformedMessage."""
     with pytest.raises(MalformedMessage):
         make_verifier(ONE).open_statement(raw)
 
 
 @given(st.integers(0, len(RECORD.raw) * 8 - 1))
 def test_verifier_opens_no_mutated_record(bit: int) -> None:
-    """A record with one changed bit is malformed, not signed, or of an unknown kind."""
     size = len(RECORD.raw)
     mutated = (int.from_bytes(RECORD.raw, "big") ^ 1 << bit).to_bytes(size, "big")
     with suppress(MalformedMessage, BadSignature):
@@ -167,15 +159,14 @@ def test_verifier_opens_a_strangers_accusation_beside_its_record() -> None:
 
 @pytest.mark.parametrize("revoked", [True, False])
 def test_verifier_opens_a_revocation_by_a_stranger(revoked: bool) -> None:
-    """A revocation has its issuer's key, so it opens although the issuer is no member."""
+    """A revocation has its issuer's key, so it opens although the issuer is not a member."""
     raw = revocation_by(ONE, revoked=revoked)
     found = make_verifier().open_statement(raw)
     assert isinstance(found, Revocation)
     assert (found.issuer, found.subject, found.version, found.revoked) == (ONE.id, OTHER.id, NOW_MS, revoked)
 
 
-def test_verifier_recalls_a_revocation() -> None:
-    """A repeated revocation is not verified again."""
+def test_repeated_revocation_is_not_verified_again() -> None:
     verifier = make_verifier()
     raw = revocation_by(ONE)
     assert verifier.open_statement(raw) is verifier.open_statement(raw)
@@ -193,14 +184,12 @@ def test_verifier_with_an_operator_key_accepts_no_other_revocations() -> None:
 
 
 def test_verifier_without_an_operator_key_accepts_every_issuer() -> None:
-    """Without an operator key, revocations by every issuer are accepted."""
     verifier = make_verifier(ONE)
     assert isinstance(verifier.open_statement(revocation_by(OPERATOR)), Revocation)
     assert isinstance(verifier.open_statement(revocation_by(ONE)), Revocation)
 
 
 def test_verifier_with_an_operator_key_accepts_other_statements() -> None:
-    """The operator key applies to revocations alone: other statements of members are accepted."""
     verifier = Verifier(CLUSTER, {ONE.id: ONE.public_key}.get, operator_key=OPERATOR.public_key)
     assert verifier.open_statement(RECORD.raw) == RECORD
     assert verifier.open_statement(signed(ONE, encode_accusation(ONE.id, OTHER.id, 3))) is not None
@@ -218,7 +207,6 @@ def test_verifier_leaves_out_a_revocation_dated_beyond_a_century(ahead_ms: int, 
 
 
 def test_verifier_accepts_a_revocation_once_its_date_is_near() -> None:
-    """A revocation that was left out for its date is accepted once the date is near enough."""
     clock = [NOW_MS]
     verifier = Verifier(CLUSTER, lambda id: None, unix_ms=lambda: clock[0])
     raw = revocation_by(ONE, version=NOW_MS + REVOCATION_AHEAD_MAX_MS + 5_000)
@@ -248,13 +236,12 @@ def test_verifier_refuses_a_revocation_that_is_badly_signed() -> None:
 
 @pytest.mark.parametrize("revoked", [True, False])
 def test_verifier_refuses_a_revocation_by_its_own_subject(revoked: bool) -> None:
-    """A revocation or reinstatement by its own subject raises MalformedMessage."""
     with pytest.raises(MalformedMessage, match="revocation for itself"):
         make_verifier(ONE).open_statement(revocation_by(ONE, ONE.id, revoked=revoked))
 
 
 @pytest.mark.parametrize("key", [bytes(32), b"\x01" + bytes(31), b"\xff" * 32])
-def test_verifier_refuses_a_revocation_under_a_key_that_anybody_can_sign_for(key: bytes) -> None:
+def test_verifier_rejects_a_revocation_under_a_weak_key(key: bytes) -> None:
     """A revocation under a key of small order, for which anybody can sign, or under no key at all is refused."""
     body = encode_revocation(derive_member_id(key, 5), key, OTHER.id, NOW_MS, True)
     for signature in (bytes(64), key + bytes(32), signed(ONE, body)[:64]):
@@ -267,7 +254,6 @@ RAW_REVOCATION = revocation_by(ONE)
 
 @given(st.integers(0, len(RAW_REVOCATION) * 8 - 1))
 def test_verifier_opens_no_mutated_revocation(bit: int) -> None:
-    """A revocation with one changed bit is malformed, not signed, or of an unknown kind."""
     mutated = (int.from_bytes(RAW_REVOCATION, "big") ^ 1 << bit).to_bytes(len(RAW_REVOCATION), "big")
     with suppress(MalformedMessage, BadSignature):
         assert make_verifier().open_statement(mutated) is None

@@ -1,4 +1,4 @@
-"""How many members agree with a node, as it shows operators: news on its way is no disagreement."""
+"""The agreement count shown to operators. Gossip in flight does not count as disagreement."""
 
 import pytest
 
@@ -11,7 +11,7 @@ ODD_HINT = 1
 
 
 def test_all_agree_soon_after_a_crash() -> None:
-    """Half a minute after a crash among 60 all agree for everybody, though nobody has probed all others since."""
+    """Among 60 members, every node counts full agreement 30 s after a crash, before it has probed all the others."""
     world = World(1, Settings.lan(), transport=ObjectTransport)
     nodes = world.cluster(60)
     world.crash(nodes.pop())
@@ -20,7 +20,7 @@ def test_all_agree_soon_after_a_crash() -> None:
     assert {node.engine.context.agreeing_count() for node in nodes} == {59}
 
 
-def test_member_that_differs_for_good_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_permanently_divergent_member_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     """A member that always shows another view agrees with nobody, and the others agree with each other."""
     world = World(1, Settings.lan(), transport=ObjectTransport)
     nodes = world.cluster(5)

@@ -95,13 +95,12 @@ def test_twin_is_refused_while_the_holder_answers(purpose: Purpose) -> None:
     [(Process(FIRST, 1), ELSEWHERE), (LATER, HOME)],
     ids=["same process, new address", "restart at its address"],
 )
-def test_process_that_cannot_be_a_twin_is_admitted_at_once(process: Process, address: Address) -> None:
+def test_process_that_cannot_be_a_twin_is_admitted_immediately(process: Process, address: Address) -> None:
     """The same process at a new address, or a restart at the old address, is admitted without a question."""
     assert verdicts(propose(engine_with_subject(), process, address)) == [None]
 
 
 def test_restart_elsewhere_is_admitted_after_three_timeouts() -> None:
-    """A process that restarted at another address is admitted once three pings of the old address timed out."""
     engine = engine_with_subject()
     propose(engine, LATER)
     assert verdicts(advance(engine, 0.5 * ASKS - 0.01)) == []
@@ -109,7 +108,6 @@ def test_restart_elsewhere_is_admitted_after_three_timeouts() -> None:
 
 
 def test_restart_elsewhere_is_admitted_when_the_old_port_refuses() -> None:
-    """A process that restarted at another address is admitted at once when the old address refuses connections."""
     engine = engine_with_subject()
     (dial,) = only(Dial, propose(engine, LATER))
     assert verdicts(engine.handle_port_refused(0.01, dial.stream, "refused")) == [None]
@@ -149,8 +147,8 @@ def test_older_twin_is_admitted_to_learn_that_it_lost() -> None:
     assert verdicts(deliver_message(engine, 0.1, Ack(twin_ping(effects).number, 0), sender=SUBJECT)) == [None]
 
 
-def test_twin_named_in_the_held_record_is_admitted() -> None:
-    """A twin whose start is named in the held record is admitted: both processes have met already."""
+def test_twin_named_in_the_stored_record_is_admitted() -> None:
+    """A twin whose start is named in the stored record is admitted: both processes have met already."""
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST, twin=LATER.start))
     assert verdicts(propose(engine, LATER)) == [None]
     assert verdicts(propose(engine, Process(FIRST - 1, LATER.start))) == []
@@ -169,7 +167,7 @@ def test_process_of_a_member_that_is_not_live_is_admitted(other: Status | None) 
     assert verdicts(propose(engine, LATER, now=60.0)) == [None]
 
 
-def test_twin_questions_are_bounded() -> None:
+def test_duplicate_checks_are_bounded() -> None:
     """A newcomer causes one question however many streams it opens; beyond QUESTIONS_MAX newcomers get BUSY."""
     engine = engine_with_subject()
     first = propose(engine, LATER)
@@ -190,7 +188,6 @@ def introduce(engine: Engine, record: Record, now: float = 0.0) -> list[Effect]:
 
 
 def test_introduction_of_a_twin_is_held_back_while_the_holder_answers() -> None:
-    """An introduction of a twin is neither merged nor answered while the listed process answers."""
     engine = engine_with_subject()
     effects = introduce(engine, SUBJECT.record(FIRST + 1, start=7, address=ELSEWHERE))
     assert [type(message) for message in messages_to(effects, SUBJECT.id)] == [TwinPing]
@@ -229,15 +226,13 @@ def test_introduction_after_silence_is_merged_when_the_newcomer_answers(answer: 
     assert (engine.membership.get(SUBJECT.id).record is record) is (answer is not None)  # type: ignore[union-attr]
 
 
-def test_introduction_of_a_moved_process_is_merged_at_once() -> None:
-    """An introduction of the same process at a new address is merged at once."""
+def test_introduction_of_a_moved_process_is_merged_immediately() -> None:
     engine, record = engine_with_subject(), SUBJECT.record(FIRST + 1, begun=FIRST, address=ELSEWHERE)
     introduce(engine, record)
     assert engine.membership.get(SUBJECT.id).record is record  # type: ignore[union-attr]
 
 
 def test_introduction_that_is_replayed_pings_the_holder_at_a_limited_rate() -> None:
-    """An introduction that is replayed without end pings the listed process at a limited rate."""
     engine, record = engine_with_subject(), SUBJECT.record(FIRST + 1, start=7, address=ELSEWHERE)
     asked = 0
     for turn in range(300):
@@ -274,7 +269,6 @@ def test_process_asked_about_itself_does_not_answer() -> None:
 
 
 def test_invented_twins_are_answered_at_a_limited_rate() -> None:
-    """TwinPings about invented twins are answered with new records at a limited rate."""
     engine = started(ME, None, PEER.record(FIRST))
     for start in range(100):
         deliver_message(engine, 0.0, TwinPing(start, Process(FIRST - 1, 10 + start), ELSEWHERE))
@@ -292,8 +286,8 @@ def twins(one: int, other: int) -> tuple[Engine, Engine]:
 
 
 @given(st.integers(1, 50), st.integers(1, 50), st.lists(st.booleans(), min_size=6, max_size=20), st.integers(0, 9))
-def test_of_two_twins_the_larger_process_goes_on(one: int, other: int, turns: list[bool], ahead: int) -> None:
-    """Of two processes that read each other's records the larger goes on, in whatever order they read.
+def test_greater_of_two_duplicate_processes_survives(one: int, other: int, turns: list[bool], ahead: int) -> None:
+    """Of two processes that read each other's records the larger continues, in whatever order they read.
 
     Refutations before do not matter, and the incarnation does not keep rising.
     """
@@ -317,8 +311,8 @@ def test_of_two_twins_the_larger_process_goes_on(one: int, other: int, turns: li
         max_size=12,
     )
 )
-def test_node_restored_from_a_backup_is_no_twin_of_its_past(past: list[tuple[int, int, int, int]]) -> None:
-    """A node restored from a backup overtakes records of its earlier starts, and does not end as a twin."""
+def test_node_restored_from_a_backup_is_not_a_duplicate(past: list[tuple[int, int, int, int]]) -> None:
+    """A node restored from a backup supersedes records of its earlier starts, and does not end as a twin."""
     engine = started(ME, None, PEER.record(FIRST))
     for begun, rise, start, twin in past:
         record = ME.record(begun + rise, begun=begun, start=start, twin=twin)
@@ -327,7 +321,7 @@ def test_node_restored_from_a_backup_is_no_twin_of_its_past(past: list[tuple[int
 
 
 def test_machine_restored_from_a_snapshot_gets_a_new_start() -> None:
-    """A machine restored from a snapshot meets later records of the same start, and goes on under a new one."""
+    """A machine restored from a snapshot meets later records of the same start, and continues under a new one."""
     engine = started(ME, None, PEER.record(FIRST))
     assert only(Cloned, deliver_claim(engine, 0.0, ME.record(FIRST + 9, begun=FIRST))) == []
     assert engine.local.incarnation == FIRST + 10
@@ -369,7 +363,7 @@ def test_node_refused_for_its_id_ends_unless_a_member_answers_it(
 
 @pytest.mark.parametrize("answered_s", [2 * REFUSED_PAUSE, ESTABLISHED_INTERVALS + REFUSED_PAUSE])
 def test_established_node_is_not_ended_by_a_refusal(answered_s: float) -> None:
-    """A member that is cut off from all but a liar goes on when it is refused; a copy that got in for seconds ends."""
+    """A member that reaches only a liar survives a refusal, but a copy that was admitted seconds ago exits."""
     engine = started(ME, None, PEER.record(FIRST))
     effects = refused_until(engine, 0.0, answered_s, is_answered=True)
     effects += refused_until(engine, answered_s, answered_s + 2 * REFUSED_PAUSE, is_answered=False)
@@ -377,7 +371,6 @@ def test_established_node_is_not_ended_by_a_refusal(answered_s: float) -> None:
 
 
 def test_node_that_refuses_a_twin_does_not_end_itself() -> None:
-    """A node that refuses a twin with ID_IN_USE does not end itself when that stream closes."""
     engine = started()
     engine.handle_stream_closed(0.0, engine.new_stream(), Refusal.ID_IN_USE, "")
     assert only(Cloned, advance(engine, 60.0)) == []

@@ -80,8 +80,7 @@ def test_probe_begun_early_has_its_whole_interval_for_an_answer() -> None:
     assert node.engine.prober.current is not None
 
 
-def test_ping_begins_no_probe_while_one_is_under_way() -> None:
-    """A node that is pinged during its own probe does not begin a second one."""
+def test_ping_begins_no_probe_while_one_is_in_progress() -> None:
     node = Rested()
     advance(node.engine, node.due)
     probe = node.engine.prober.current
@@ -90,14 +89,14 @@ def test_ping_begins_no_probe_while_one_is_under_way() -> None:
     assert node.engine.prober.current is probe
 
 
-def test_ping_begins_no_probe_while_the_node_doubts_itself() -> None:
+def test_ping_starts_no_early_probe_while_awareness_is_raised() -> None:
     """A node whose awareness score is above 0 does not probe early: it is to send less, not more."""
     node = Rested()
     node.engine.context.awareness.apply_delta(1)
     assert len(node.ping(node.due - 0.7)) == 1
 
 
-def test_ping_begins_no_probe_where_that_is_switched_off() -> None:
+def test_ping_begins_no_probe_where_that_is_disabled() -> None:
     """With `piggyback_probe` off a ping is answered with an ack alone, as in the SWIM paper."""
     node = Rested(Settings.lan(piggyback_probe=False))
     assert len(node.ping(node.due - 0.7)) == 1

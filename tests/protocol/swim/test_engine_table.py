@@ -143,13 +143,11 @@ CELLS = [(state, name) for state in STATES for name in INPUTS]
 
 @pytest.mark.parametrize("state", STATES)
 def test_engine_table_states_have_their_status(state: str) -> None:
-    """Each state that the table starts from has the status that it is named for."""
     assert status(in_state(state)) is STATES[state]
 
 
 @pytest.mark.parametrize(("state", "name"), CELLS, ids=[f"{state}-{name}" for state, name in CELLS])
-def test_engine_status_and_changes_after(state: str, name: str) -> None:
-    """One statement from a third member moves the subject to the expected status and publishes the expected changes."""
+def test_statement_causes_the_expected_status_and_changes(state: str, name: str) -> None:
     engine = in_state(state)
     effects = deliver_claim(engine, NOW, INPUTS[name])
     expected = EXPECTED[state].get(name, (STATES[state], []))
@@ -159,7 +157,6 @@ def test_engine_status_and_changes_after(state: str, name: str) -> None:
 
 @pytest.mark.parametrize(("state", "name"), CELLS, ids=[f"{state}-{name}" for state, name in CELLS])
 def test_engine_ignores_a_repeated_statement(state: str, name: str) -> None:
-    """A statement that arrives a second time changes nothing and publishes nothing."""
     engine = in_state(state)
     deliver_claim(engine, NOW, INPUTS[name])
     root = engine.membership.hash.digest
@@ -179,7 +176,7 @@ def test_engine_answers_an_outdated_statement_once(state: str, name: str) -> Non
     assert statements_to(deliver_claim(engine, NOW, INPUTS[name]), PEER.id) == []
 
 
-def test_engine_sends_forgotten_to_the_subject_alone() -> None:
+def test_engine_sends_forgotten_to_the_subject_only() -> None:
     """A reaped member that sends its old record learns that it was forgotten; a third member learns nothing."""
     engine = in_state("failed")
     engine.reaper.handle_timer(NOW + 86_401, ABOUT)
@@ -213,8 +210,7 @@ def test_engine_answers_a_ping_of_a_left_member_with_its_left_record() -> None:
     assert [claim for claim in claims if isinstance(claim, Record) and claim.has_left]
 
 
-def test_engine_answers_a_ping_of_the_alive_with_an_ack_alone() -> None:
-    """A ping of a member that nobody accuses is answered with an ack alone."""
+def test_engine_answers_a_ping_of_the_alive_with_an_ack_only() -> None:
     claims, messages = ping_from_subject("alive")
     assert not [claim for claim in claims if isinstance(claim, Accusation)]
     assert len(messages) == 1
@@ -231,7 +227,6 @@ def test_engine_answers_a_ping_of_a_reaped_member_with_forgotten() -> None:
 
 
 def test_engine_broadcasts_only_news() -> None:
-    """Only a statement that changed something is broadcast."""
     engine = in_state("alive")
     engine.gossip.queue.drop(ABOUT)
     deliver_claim(engine, NOW, INPUTS["equal record"])

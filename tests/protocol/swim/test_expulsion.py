@@ -97,7 +97,6 @@ def test_expelled_node_is_silent_after_a_restart() -> None:
 
 
 def test_reinstated_node_starts_as_a_member() -> None:
-    """A node whose newest stored revocation reinstates it starts as a member."""
     engine = make_engine()
     engine.start(0.0, [Contact.of(PEER.record(FIRST))], revocations=[PEER.revoke(ME.id, 11, revoked=False)])
     assert not engine.context.silent

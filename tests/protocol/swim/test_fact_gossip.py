@@ -60,7 +60,6 @@ def held(engine: Engine, who: Author = SUBJECT) -> set[bytes]:
 
 
 def test_fact_of_a_member_is_stored_published_and_broadcast() -> None:
-    """A member's fact is stored, published and broadcast once; the same fact again has no effect."""
     engine = quiet_engine()
     fact = sign_fact(SUBJECT, b"web", T, b"80")
     assert published(deliver_claim(engine, 1.0, fact)) == [fact]
@@ -116,7 +115,7 @@ def test_watermark_is_published_without_the_facts_it_removes() -> None:
 # --- budgets ----------------------------------------------------------------------------------------
 
 
-def test_news_of_one_owner_from_gossip_has_a_budget() -> None:
+def test_gossiped_facts_are_rate_limited_per_owner() -> None:
     """Beyond its budget an owner's gossiped facts are dropped until time has passed; other owners keep theirs."""
     engine = quiet_engine()
     for n in range(FACTS_BURST + 50):
@@ -128,7 +127,7 @@ def test_news_of_one_owner_from_gossip_has_a_budget() -> None:
     assert published(deliver_claim(engine, 1.2, sign_fact(SUBJECT, b"web", T + 9_001, b"v")))
 
 
-def test_news_of_one_owner_from_syncs_has_a_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_synced_facts_are_rate_limited_per_owner(monkeypatch: pytest.MonkeyPatch) -> None:
     """An owner may sync all its facts and change each once; beyond that a rate limits it, and no other owner."""
     monkeypatch.setattr(publisher, "SYNCED_BURST", 20)
     engine = quiet_engine()
@@ -156,7 +155,7 @@ def test_watermarks_of_one_owner_have_a_separate_budget() -> None:
 
 
 def test_equivocator_has_no_more_than_its_budget() -> None:
-    """Facts of one version with ever larger digests spend the budget like any other news."""
+    """Facts of the same version with ever larger digests spend the budget like any other news."""
     engine = quiet_engine()
     rising = [sign_fact(SUBJECT, b"web", T, b"v%d" % n) for n in range(FACTS_BURST + 200)]
     rising.sort(key=statement_digest)
@@ -326,7 +325,6 @@ def test_sync_of_facts_costs_what_differs() -> None:
 
 
 def test_sync_drops_facts_of_an_unlisted_owner() -> None:
-    """A side drops the facts of an owner that it does not list."""
     one, other = pair()
     deliver_claim(other, 0.0, STRANGER.record())
     other.membership.facts.merge(sign_fact(STRANGER, b"web", T, b"v"))
@@ -336,8 +334,7 @@ def test_sync_drops_facts_of_an_unlisted_owner() -> None:
 
 
 @pytest.mark.parametrize("facts_each", [300, *long_cases(7_000)])
-def test_sync_of_more_lines_than_one_listing_may_have_goes_on(facts_each: int) -> None:
-    """A sync with more differences than one listing may have summaries goes on in further listings."""
+def test_large_sync_continues_across_pages(facts_each: int) -> None:
     one, other = pair()
     owners = [author(n) for n in range(300, 310)]
     for who in owners:
@@ -349,7 +346,7 @@ def test_sync_of_more_lines_than_one_listing_may_have_goes_on(facts_each: int) -
     assert len(other.membership.facts) == len(one.membership.facts)
 
 
-def test_sync_goes_on_after_a_frame_has_examined_its_share_of_lines(monkeypatch):
+def test_sync_continues_after_a_frame_reaches_its_scan_limit(monkeypatch):
     """A frame ends after LINES_MAX lines even if it has room left; the next frames carry the rest."""
     monkeypatch.setattr("shoal.protocol.swim.sync.push_pull.LINES_MAX", 16)
     one, other = pair()
@@ -359,7 +356,6 @@ def test_sync_goes_on_after_a_frame_has_examined_its_share_of_lines(monkeypatch)
 
 
 def test_claim_size_of_a_fact_is_that_in_a_packet() -> None:
-    """The size that a queue counts for a fact is the size that it adds to a packet."""
     fact = sign_fact(SUBJECT, b"web", T, bytes(300))
     empty = len(encode_packet(Packet()))
     assert len(encode_packet(Packet((), (Claim(fact),)))) - empty <= encoded_claim_size(Claim(fact))

@@ -107,8 +107,8 @@ def test_name_belongs_to_the_live_member_of_the_smallest_id(claims: list[tuple[i
         assert set(membership.names.ids(name)) == {member.id for member in bearers}
 
 
-def test_identities_that_come_and_go_without_end_leave_a_bounded_list() -> None:
-    """Identities that join and leave without end keep the list bounded: the seats, and twice as many that left."""
+def test_identity_churn_leaves_the_list_bounded() -> None:
+    """Identities that join and leave endlessly keep the list bounded: the seats, and twice as many that left."""
     engine = started(ME, Settings.lan(members_max=4), SUBJECT.record(FIRST))
     for index in range(10, 60):
         deliver_claim(engine, 0.0, author(index).record(FIRST))
@@ -119,7 +119,7 @@ def test_identities_that_come_and_go_without_end_leave_a_bounded_list() -> None:
     assert status(engine, author(10)) is None
 
 
-def test_awareness_is_raised_by_accusations_alone() -> None:
+def test_awareness_is_raised_by_accusations_only() -> None:
     """Only an accusation raises the awareness score: a node that was reaped or evicted need not be slow."""
     engine = started(ME, None, PEER.record(FIRST))
     deliver_message(engine, 0.0, Forgotten(ME.id, engine.local.incarnation))
@@ -151,7 +151,7 @@ def test_disk_has_the_contacts_of_the_address_book(monkeypatch: pytest.MonkeyPat
 def test_displaced_contact_is_stored_again_once_it_fails() -> None:
     """A member that was displaced from the address book is stored again once it fails, and is reconnected to.
 
-    Else an insider that fills the book with 32,768 identities could keep a partition from healing.
+    Otherwise an insider that fills the book with 32,768 identities could keep a partition from healing.
     """
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
     engine.context.book.remove(SUBJECT.id)

@@ -65,7 +65,7 @@ def candidate(who: Author, purpose: Purpose) -> Candidate:
 # --- the list -----------------------------------------------------------------------------------
 
 
-def test_node_that_left_lists_itself_alone() -> None:
+def test_node_that_left_lists_itself_only() -> None:
     """When the leave ends the other members are dropped from the list without a change about any of them."""
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
     engine.leave(0.0)
@@ -88,7 +88,7 @@ def test_node_that_left_keeps_only_addresses_of_others() -> None:
     assert sorted(engine.context.book.ids()) == sorted((PEER.id, SUBJECT.id, ACCUSER.id))
 
 
-def test_node_that_left_accepts_revocations_alone() -> None:
+def test_node_that_left_accepts_revocations_only() -> None:
     """A node that left ignores records and accusations, but stores revocations, which it needs when it returns."""
     engine = left_node()
     deliver_claim(engine, NOW, PEER.record(FIRST + 1))
@@ -142,7 +142,6 @@ def test_nobody_joins_through_a_node_that_left(purpose: Purpose, refusal: Refusa
 
 
 def test_nobody_joins_through_a_node_that_is_leaving() -> None:
-    """A node that is leaving refuses joins from the start of its leave."""
     engine = started(ME, None, PEER.record(FIRST))
     engine.leave(0.0)
     effects = engine.handle_stream_proposed(0.0, 7, candidate(STRANGER, Purpose.JOIN), dialled=False)
@@ -162,7 +161,7 @@ def test_node_that_returns_contacts_its_former_members() -> None:
 
 
 def test_leave_cancels_a_join() -> None:
-    """A leave cancels a join that is under way, because the join would bring the node back."""
+    """A leave cancels a join that is in progress, because the join would bring the node back."""
     engine = started()
     stream, _ = engine.join(0.0, AWAY)
     effects = engine.leave(1.0)
@@ -192,7 +191,7 @@ def test_start_after_a_leave_contacts_nobody() -> None:
     assert only(StreamVerdict, effects) == [StreamVerdict(7, None)]
 
 
-def test_join_after_such_a_start_contacts_former_members() -> None:
+def test_join_after_leave_and_restart_contacts_former_members() -> None:
     """A join after such a start stores that the node is back, and contacts its former members."""
     engine = started_again()
     _, effects = engine.join(NOW, AWAY)
@@ -201,7 +200,7 @@ def test_join_after_such_a_start_contacts_former_members() -> None:
     assert {send.to for send in only(Send, advance(engine, NOW + 5.0))} == {PEER.id}
 
 
-def test_newcomer_after_such_a_start_ends_the_wait() -> None:
+def test_newcomer_after_leave_and_restart_resumes_reconnects() -> None:
     """A newcomer that joins through such a node ends the wait: it stores that it is back, and reconnects."""
     engine = started_again()
     effects = deliver_claim(engine, NOW, STRANGER.record(FIRST), sender=STRANGER)
@@ -210,7 +209,6 @@ def test_newcomer_after_such_a_start_ends_the_wait() -> None:
 
 
 def test_start_that_stays_out_is_left_until_it_joins() -> None:
-    """A node started with `stays_out` is listed as left, and contacts nobody until it joins."""
     engine = started_again(stays_out=True)
     assert (engine.own_member.status, engine.next_deadline()) == (Status.LEFT, None)
     engine.join(NOW, AWAY)

@@ -34,16 +34,15 @@ def serf_status(engine: Engine) -> Status:
 
 
 @pytest.mark.parametrize("age_s", [JUST_NOW_S, LONG_AGO_S])
-def test_member_that_comes_accused_is_listed_as_failed_and_does_not_join(age_s: int) -> None:
-    """A member first learnt of with an accusation is a suspect, and failed in Serf's terms; it does not join."""
+def test_member_first_seen_accused_is_listed_as_failed_and_does_not_join(age_s: int) -> None:
+    """A member first learned of with an accusation is a suspect, and failed in Serf's terms; it does not join."""
     engine = started(ME, None, PEER.record())
     effects = meet(engine, age_s, SUBJECT.record(), ACCUSER.accuse(SUBJECT.id))
     assert kinds(effects) == [ChangeKind.SUSPECT]
     assert (status(engine), serf_status(engine)) == (Status.SUSPECT, Status.FAILED)
 
 
-def test_member_that_comes_accused_joins_once_it_refutes() -> None:
-    """The join of a member that was first listed as accused is published when it refutes."""
+def test_member_first_seen_accused_joins_once_it_refutes() -> None:
     engine = started(ME, None, PEER.record())
     meet(engine, LONG_AGO_S, SUBJECT.record(), ACCUSER.accuse(SUBJECT.id))
     assert kinds(deliver_claim(engine, 1.5, SUBJECT.record(incarnation=6), sender=SUBJECT)) == [ChangeKind.JOIN]
@@ -52,16 +51,14 @@ def test_member_that_comes_accused_joins_once_it_refutes() -> None:
     assert serf_status(engine) is Status.ALIVE, "a suspect that was alive before stays alive in Serf's terms"
 
 
-def test_member_that_comes_accused_fails_without_having_joined() -> None:
-    """A member that was first listed as accused, and does not answer, fails without a join before."""
+def test_member_first_seen_accused_fails_without_having_joined() -> None:
     engine = started(ME, None, PEER.record())
     meet(engine, LONG_AGO_S, SUBJECT.record(), ACCUSER.accuse(SUBJECT.id))
     assert kinds(advance(engine, 30.0)) == [ChangeKind.FAILED]
     assert (status(engine), serf_status(engine)) == (Status.FAILED, Status.FAILED)
 
 
-def test_member_that_comes_accused_and_evicted_is_listed_as_left() -> None:
-    """A member first learnt of as accused and evicted is listed as left."""
+def test_member_first_seen_accused_and_evicted_is_listed_as_left() -> None:
     engine = started(ME, None, PEER.record())
     effects = meet(engine, LONG_AGO_S, SUBJECT.record(), ACCUSER.accuse(SUBJECT.id), PEER.evict(SUBJECT.id))
     assert ChangeKind.JOIN not in kinds(effects)
@@ -141,7 +138,7 @@ def test_failed_holders_of_a_name_do_not_conflict_with_a_live_one() -> None:
     assert all(ChangeKind.CONFLICT not in kinds(advance(engine, 30.0), one.id) for one in former)
 
 
-def test_accusation_in_an_earlier_message_keeps_no_join_unannounced() -> None:
+def test_earlier_accusation_does_not_suppress_a_join_event() -> None:
     """A member whose accusation came when it was unknown is announced when its record comes alone, as in a join."""
     engine = started(ME, None, PEER.record(5))
     deliver_claim(engine, 0.0, PEER.accuse(SUBJECT.id, 5))

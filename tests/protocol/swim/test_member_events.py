@@ -23,14 +23,13 @@ TABLE = {
 
 
 def test_table_has_the_reactions_of_each_event_in_order() -> None:
-    """The table has each member event with its reactions in order; who changes it changes what nodes do."""
+    """The order of handlers affects how nodes behave, so a change to it must be deliberate."""
     reactions = started(ME).reactions
     assert {event.name: ", ".join(one.__qualname__ for one in chosen) for event, chosen in reactions.items()} == TABLE
     assert set(reactions) == set(MemberEvent)
 
 
 def test_event_runs_its_reactions_in_order_before_it_returns() -> None:
-    """A published event calls its reactions in order, each with the time and the member's id."""
     engine = started(ME)
     calls: list[tuple[int, float, MemberId]] = []
 

@@ -26,7 +26,7 @@ from tests.protocol.swim.bench import (
 )
 
 
-def test_local_first_incarnation_never_goes_back() -> None:
+def test_first_incarnation_never_goes_back() -> None:
     """The first incarnation is the larger of the stored reserve and the clock, with room left for a whole reserve."""
     assert first_incarnation(0, 0) == 1
     assert first_incarnation(10, 99) == 99
@@ -34,7 +34,7 @@ def test_local_first_incarnation_never_goes_back() -> None:
     assert first_incarnation(INCARNATION_MAX, 0) + RESERVE_STEP == INCARNATION_MAX
 
 
-def test_local_reserve_is_moved_when_half_of_it_is_used() -> None:
+def test_reserve_is_moved_when_half_of_it_is_used() -> None:
     """The reserve on disk is raised once half of it is used, and before a record that needs it is sent."""
     engine = started()
     engine.local.incarnation = FIRST + RESERVE_STEP // 2
@@ -44,7 +44,7 @@ def test_local_reserve_is_moved_when_half_of_it_is_used() -> None:
 
 
 @pytest.mark.parametrize("accusation", [PEER.accuse(ME.id, FIRST), PEER.evict(ME.id, FIRST)])
-def test_local_accusation_is_refuted_and_its_sender_answered(accusation) -> None:  # type: ignore[no-untyped-def]
+def test_accusation_is_refuted_and_its_sender_answered(accusation) -> None:  # type: ignore[no-untyped-def]
     """An accusation or eviction of this node is refuted at the next incarnation; its sender gets the new record."""
     engine = started(ME, None, PEER.record(FIRST))
     effects = deliver_claim(engine, 0.0, accusation)
@@ -55,7 +55,7 @@ def test_local_accusation_is_refuted_and_its_sender_answered(accusation) -> None
 
 
 @pytest.mark.parametrize("incarnation", [FIRST - 1, FIRST + 1, INCARNATION_MAX])
-def test_local_accusation_at_another_incarnation_is_corrected_not_refuted(incarnation: int) -> None:
+def test_accusation_at_another_incarnation_is_corrected_not_refuted(incarnation: int) -> None:
     """An accusation at another incarnation is answered with the current record and not refuted.
 
     At a lower one it is refuted already; a higher one this node never signed.
@@ -66,7 +66,7 @@ def test_local_accusation_at_another_incarnation_is_corrected_not_refuted(incarn
     assert statements_to(effects, PEER.id) == [engine.local.record]
 
 
-def test_local_refutations_are_rate_limited_and_none_is_lost() -> None:
+def test_refutations_are_rate_limited_and_none_is_lost() -> None:
     """Refutations beyond a burst are sent at a limited rate; the last accusation is refuted without a repetition."""
     engine = started(ME, None, PEER.record(FIRST))
     for _ in range(REFUTATIONS_BURST + 5):
@@ -78,7 +78,7 @@ def test_local_refutations_are_rate_limited_and_none_is_lost() -> None:
     assert engine.local.incarnation == FIRST + REFUTATIONS_BURST + 1
 
 
-def test_local_forgotten_raises_the_incarnation_once() -> None:
+def test_forgotten_raises_the_incarnation_once() -> None:
     """A Forgotten about this node raises its incarnation once, and only if it names the current one."""
     engine = started(ME, None, PEER.record(FIRST))
     for incarnation in (FIRST, FIRST, FIRST - 1, FIRST + 7):
@@ -86,7 +86,7 @@ def test_local_forgotten_raises_the_incarnation_once() -> None:
     assert engine.local.incarnation == FIRST + 1
 
 
-def test_local_leave_is_never_refuted() -> None:
+def test_leave_is_never_refuted() -> None:
     """A node that left refutes nothing: accused, evicted, forgotten or shown a later record, it stays left."""
     engine = started(ME, None, PEER.record(FIRST))
     engine.leave(0.0)
@@ -101,8 +101,8 @@ def test_local_leave_is_never_refuted() -> None:
     assert engine.local.incarnation == gone + 6
 
 
-def test_local_own_record_from_above_is_overtaken() -> None:
-    """A record of this node above its incarnation is from its past, as after a restored backup: it is overtaken."""
+def test_own_record_with_a_higher_incarnation_is_superseded() -> None:
+    """A record of this node above its incarnation is from its past, as after a restored backup: it is superseded."""
     engine = started(ME, None, PEER.record(FIRST))
     effects = deliver_claim(engine, 0.0, ME.record(FIRST + 100, start=2))
     assert engine.local.incarnation == FIRST + 101
@@ -110,7 +110,7 @@ def test_local_own_record_from_above_is_overtaken() -> None:
 
 
 @pytest.mark.parametrize(("begun", "goes_on"), [(FIRST + 1, False), (FIRST - 1, True)])
-def test_local_record_with_this_start_as_twin_shows_another_process(begun: int, goes_on: bool) -> None:
+def test_record_with_this_start_as_twin_shows_another_process(begun: int, goes_on: bool) -> None:
     """A record of this node that names its start as a twin's shows another process with the same identity.
 
     The process that began at the smaller incarnation ends.
@@ -124,7 +124,7 @@ def test_local_record_with_this_start_as_twin_shows_another_process(begun: int, 
 
 
 @pytest.mark.parametrize("later", [0.0, 5.0])
-def test_local_records_of_two_earlier_starts_are_no_twins(later: float) -> None:
+def test_records_of_two_earlier_starts_are_not_twins(later: float) -> None:
     """Records of two earlier starts, replayed or held by others, are this node's past and not a twin's."""
     engine = started(ME, None, PEER.record(FIRST))
     deliver_claim(engine, 0.0, ME.record(FIRST + 100, start=2))
@@ -132,7 +132,7 @@ def test_local_records_of_two_earlier_starts_are_no_twins(later: float) -> None:
     assert engine.local.incarnation == FIRST + 201
 
 
-def test_local_own_record_of_the_largest_incarnation_is_a_clone_not_an_exception() -> None:
+def test_own_record_of_the_largest_incarnation_is_a_clone_not_an_exception() -> None:
     """A record of this node with the largest incarnation ends it as a clone: nothing can be signed above it."""
     engine = started(ME, None, PEER.record(FIRST))
     effects = deliver_claim(engine, 0.0, ME.record(INCARNATION_MAX, start=2))
@@ -140,8 +140,7 @@ def test_local_own_record_of_the_largest_incarnation_is_a_clone_not_an_exception
     assert engine.local.incarnation == FIRST
 
 
-def test_local_own_record_again_changes_nothing() -> None:
-    """This node's own current record, which gossip returns all the time, changes nothing."""
+def test_echo_of_own_record_changes_nothing() -> None:
     engine = started(ME, None, PEER.record(FIRST))
     assert deliver_claim(engine, 0.0, engine.local.record) == []
     assert engine.local.incarnation == FIRST
@@ -152,8 +151,7 @@ def test_local_own_record_again_changes_nothing() -> None:
     [{"k" * 65: "v"}, {"k": "v" * 256}, {"": "v"}, {"k": "a\nb"}, {f"{i:02}": "" for i in range(33)},
      {f"{i:02}": "v" * 40 for i in range(20)}],
 )  # fmt: skip
-def test_local_tags_out_of_bounds_change_nothing(tags: dict[str, str]) -> None:
-    """Tags beyond a bound raise InvalidRequest, and leave the record as it was."""
+def test_tags_out_of_bounds_change_nothing(tags: dict[str, str]) -> None:
     engine = started()
     record = engine.local.record
     with pytest.raises(InvalidRequest):
@@ -161,7 +159,7 @@ def test_local_tags_out_of_bounds_change_nothing(tags: dict[str, str]) -> None:
     assert engine.local.record is record
 
 
-def test_local_record_that_fits_has_room_for_every_refutation() -> None:
+def test_record_that_fits_has_room_for_every_refutation() -> None:
     """Tags that are accepted leave room in the record for every later refutation.
 
     It grows by the start of a twin, and by its incarnation's rise since the start, as after a clock that was ahead.
@@ -177,7 +175,7 @@ def test_local_record_that_fits_has_room_for_every_refutation() -> None:
     assert len(engine.local.record.raw) == RECORD_SIZE_MAX
 
 
-def test_local_tags_are_set_and_deleted() -> None:
+def test_tags_are_set_and_deleted() -> None:
     """Tags are set and deleted at the next incarnation, in the order of their keys."""
     engine = started()
     engine.set_tags(0.0, {"b": "1", "a": "2"}, ())
@@ -187,7 +185,6 @@ def test_local_tags_are_set_and_deleted() -> None:
 
 
 def test_engine_not_started_has_no_own_member() -> None:
-    """An engine that is not started has no own member: asking for it raises InvalidRequest."""
     with pytest.raises(InvalidRequest):
         _ = make_engine().own_member
 
@@ -203,7 +200,6 @@ def test_leave_of_a_node_alone_ends_at_once_and_is_stored_first() -> None:
 
 
 def test_leave_without_answers_ends_after_five_seconds() -> None:
-    """A leave that no member acknowledges ends after five seconds, once."""
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
     effects = engine.leave(1.0)
     assert only(LeaveEnded, effects) == []
@@ -212,22 +208,20 @@ def test_leave_without_answers_ends_after_five_seconds() -> None:
     assert only(LeaveEnded, advance(engine, 60.0)) == []
 
 
-def test_leave_again_when_it_is_over_ends_at_once() -> None:
-    """A second leave, after the first has ended, ends at once."""
+def test_second_leave_ends_immediately() -> None:
     engine = started()
     engine.leave(0.0)
     assert engine.leave(1.0) == [LeaveEnded()]
 
 
 def test_leave_sends_the_left_record_with_each_ping() -> None:
-    """A leaving node sends its left record with each ping."""
     engine = started(ME, Settings.local(), PEER.record(FIRST))
     has_left = [s for s in statements_to(engine.leave(0.0), PEER.id) if s == engine.local.record]
     assert has_left
     assert engine.local.record.has_left
 
 
-def test_local_accusations_raise_awareness_three_times_and_then_rarely() -> None:
+def test_accusations_raise_awareness_three_times_and_then_rarely() -> None:
     """Accusations raise the awareness score three times, and then once in ten intervals.
 
     However many accuse each new incarnation, they cannot keep a healthy member's awareness at its worst.

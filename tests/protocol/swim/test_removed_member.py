@@ -1,4 +1,4 @@
-"""What a node measured of a member, and what the member showed, goes with its row: else a changing cluster fills it."""
+"""Per-member state is dropped along with the member, so that churn cannot exhaust memory."""
 
 from collections.abc import Callable
 
@@ -38,7 +38,7 @@ def traces(engine: Engine, id: MemberId) -> list[bool]:
 
 
 @pytest.mark.parametrize("remove", [revoke, reap, leave])
-def test_traces_of_a_member_go_with_its_row(remove: Callable[[Engine], None]) -> None:
+def test_peer_state_is_dropped_with_its_member(remove: Callable[[Engine], None]) -> None:
     """Nothing is held of a member that was revoked or reaped, or of anybody once this node has left."""
     engine = started(ME, Settings.local(reap_after_s=60.0), PEER.record(FIRST), SUBJECT.record(FIRST))
     engine.gossip.proofs.credit = lambda _: 0
@@ -53,7 +53,7 @@ def test_traces_of_a_member_go_with_its_row(remove: Callable[[Engine], None]) ->
     assert traces(engine, SUBJECT.id) == [False] * 3
 
 
-def test_agreements_of_former_members_go_with_the_next_periodic_sync() -> None:
+def test_periodic_sync_drops_agreements_of_former_members() -> None:
     """An ack that comes after its member's removal is remembered until the next periodic sync at most."""
     engine = started(ME, None, PEER.record(FIRST))
     for number in range(20):

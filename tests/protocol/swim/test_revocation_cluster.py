@@ -118,7 +118,6 @@ def test_reinstated_member_that_is_invited_returns(restarted: bool, inviter: int
 
 
 def test_revoked_member_that_is_invited_is_refused() -> None:
-    """An invitation of a node that is still revoked is refused."""
     world, nodes, subject = revoked_cluster()
     world.invite(nodes[1], subject)
     world.run(10.0)
@@ -160,7 +159,7 @@ def test_invitation_of_a_stranger_makes_it_a_member() -> None:
 def test_member_revoked_while_it_was_down_learns_of_it() -> None:
     """A node that was revoked while it was down learns of it after its return.
 
-    Its former members ignore it, so it would else run for ever as if all of them had failed.
+    Its former members ignore it, so it would otherwise run forever as if all of them had failed.
     """
     world, nodes = local_cluster(5)
     subject = nodes.pop()

@@ -183,7 +183,6 @@ def test_revocation_that_is_outdated_is_answered_with_the_newer(state: str, deci
 
 
 def test_revocation_that_is_held_is_not_answered() -> None:
-    """A revocation that is already held needs no answer."""
     engine = in_state("revoked")
     assert statements_to(deliver_claim(engine, NOW, REVOKED), PEER.id) == []
     assert engine.counters.corrections == 0
@@ -214,7 +213,7 @@ def test_revoked_members_record_is_refused(way: str, has_left: bool, age: int) -
 @pytest.mark.parametrize("purpose", list(Purpose))
 @pytest.mark.parametrize("dialled", [True, False])
 def test_revoked_peers_streams_are_refused(purpose: Purpose, dialled: bool) -> None:
-    """A revoked peer's stream is refused whichever side dialled, for every purpose."""
+    """A revoked peer's stream is refused whichever side dialed, for every purpose."""
     engine = in_state("revoked")
     candidate = Candidate(ABOUT, SUBJECT.key, "n3", "", HOME, purpose, Process(1, 1))
     effects = engine.handle_stream_proposed(NOW, 7, candidate, dialled=dialled)
@@ -222,7 +221,7 @@ def test_revoked_peers_streams_are_refused(purpose: Purpose, dialled: bool) -> N
 
 
 def test_revoked_peers_streams_are_closed() -> None:
-    """A revocation closes all streams with its subject, dialled from either side, and no others."""
+    """A revocation closes all streams with its subject, dialed from either side, and no others."""
     engine = in_state("alive")
     theirs, others = engine.new_stream(), engine.new_stream()
     engine.handle_stream_opened(NOW, theirs, ABOUT, Purpose.SYNC)
@@ -236,7 +235,6 @@ def test_revoked_peers_streams_are_closed() -> None:
 
 
 def test_revoked_peers_join_ends_with_the_reason() -> None:
-    """A join through a peer that turns out to be revoked ends with that reason."""
     engine = started(ME)
     stream, _ = engine.join(0.0, HOME)
     engine.handle_stream_opened(0.0, stream, ABOUT)
@@ -293,7 +291,7 @@ def test_revoked_contact_on_disk_is_not_contacted() -> None:
     assert asked == {PEER.id}
 
 
-def test_revoked_probe_target_is_no_failed_probe() -> None:
+def test_revoked_probe_target_is_not_a_failed_probe() -> None:
     """A probe whose target is revoked meanwhile neither accuses it nor raises the awareness score."""
     engine = started(ME, None, SUBJECT.record(FIRST))
     now = 0.0
@@ -377,8 +375,8 @@ def test_revocation_of_oneself_or_beyond_the_largest_is_not_signed() -> None:
         engine.sign_revocation(ABOUT, 1_000, revoked=False)
 
 
-def test_revocation_signed_here_has_a_version_above_the_held_one() -> None:
-    """A new revocation gets a version above the held one, even if that is ahead of this node's clock."""
+def test_revocation_signed_here_has_a_version_above_the_stored_one() -> None:
+    """A new revocation gets a version above the stored one, even if that is ahead of this node's clock."""
     engine = in_state("revoked")
     decision = decode_statement(engine.sign_revocation(ABOUT, 3, revoked=False))
     assert isinstance(decision, Revocation)
@@ -409,15 +407,14 @@ def test_revocations_by_gossip_have_a_budget() -> None:
     assert accepted_count(engine, NOW + 1.0, revocations[REVOCATIONS_BURST:]) == 8
 
 
-def test_revocations_of_one_version_have_a_budget_too() -> None:
-    """Revocations of one version that each outrank the one before spend the same budget."""
+def test_revocations_of_the_same_version_have_a_budget_too() -> None:
+    """Revocations of the same version that each outrank the one before spend the same budget."""
     engine = in_state("alive")
     revocations = [PEER.revoke(ABOUT, 10, salt=b"%d" % number) for number in range(2_000)]
     assert accepted_count(engine, NOW, sorted(revocations, key=revocation_rank)) <= REVOCATIONS_BURST
 
 
-def test_revocations_of_a_sync_are_all_taken_and_passed_on_within_the_budget() -> None:
-    """A sync brings any number of revocations; gossip takes on as many as it would have brought."""
+def test_synced_revocations_are_all_merged_but_relayed_within_the_budget() -> None:
     engine = in_state("alive")
     decisions = revocations_of_many(REVOCATIONS_BURST + 50)
     engine.updates.accept_all(NOW, PEER.id, [Claim(decision) for decision in decisions])

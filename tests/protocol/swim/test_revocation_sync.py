@@ -56,8 +56,8 @@ def test_sync_spreads_a_reinstatement(forward: bool) -> None:
 
 
 @pytest.mark.parametrize("forward", [True, False])
-def test_sync_keeps_one_of_two_revocations_of_one_version(forward: bool) -> None:
-    """Of two revocations of one version both sides keep the same one, chosen by their digests."""
+def test_sync_keeps_one_of_two_revocations_of_the_same_version(forward: bool) -> None:
+    """Of two revocations of the same version both sides keep the same one, chosen by their digests."""
     engines = pair()
     deliver_claim(engines[0], NOW, PEER.revoke(ABOUT, 10))
     deliver_claim(engines[1], NOW, ACCUSER.revoke(ABOUT, 10, revoked=False))
@@ -161,7 +161,7 @@ def test_sync_sends_a_newer_revocation_outside_the_shared_store(
 ) -> None:
     """A sync sends a newer revocation that the shared store dropped to a peer that holds an older one.
 
-    Without it the peer would contradict it for good.
+    Without it the peer would contradict it permanently.
     """
     monkeypatch.setattr(revocations_module, "REVOCATIONS_MAX", 8)
     engines = pair(SUBJECT.record(FIRST))
@@ -182,7 +182,7 @@ def test_sync_sends_a_listed_members_revocation_outside_the_shared_store(
 ) -> None:
     """A sync sends a revocation that the shared store dropped to a peer that still lists its subject.
 
-    A peer that never received it would else list the revoked member for as long as it lives.
+    A peer that never received it would otherwise list the revoked member for as long as it lives.
     """
     monkeypatch.setattr(revocations_module, "REVOCATIONS_MAX", 8)
     engines = pair(SUBJECT.record(FIRST))

@@ -76,7 +76,7 @@ def test_loser_gets_the_records_of_all_smaller_ids() -> None:
 
 
 def test_loser_in_a_young_cluster_gets_the_record_of_the_last_rival() -> None:
-    """Where all members are newcomers their records do not fit one datagram: the last rival's, which it lacks, does."""
+    """If all members are new, their records exceed a datagram. The loser still gets the one that it lacks."""
     old = [author(number) for number in range(4, 20)]
     engine = licensed(2 + len(old), PEER.record(FIRST))
     for who in (*old[1:], Z):
@@ -105,7 +105,7 @@ def test_last_seat_is_safe_after_ten_intervals() -> None:
     assert status(engine, X) is None
 
 
-def test_loser_gets_no_seat_with_each_ack() -> None:
+def test_every_ack_to_the_loser_repeats_no_seat() -> None:
     """Each ack to the loser repeats NoSeat, since the first may be lost; other members do not get it."""
     engine = full(Y, X)
     for who, expected in ((Y, True), (X, False), (PEER, False)):
@@ -115,7 +115,7 @@ def test_loser_gets_no_seat_with_each_ack() -> None:
 
 
 def test_last_seat_of_three_newcomers_goes_to_the_smallest() -> None:
-    """Of three newcomers the smallest id keeps the seat, in whatever order they are learnt of."""
+    """Of three newcomers the smallest id keeps the seat, in whatever order they are learned of."""
     for order in ((Z, Y, X), (Z, X, Y), (Y, X, Z), (X, Z, Y)):
         engine = full(order[0])
         for who in order[1:]:
@@ -170,7 +170,7 @@ def test_members_that_return_compete_for_the_last_seat() -> None:
 
 
 def joined(seats: int, who: Author = ME, *others: Record) -> Engine:
-    """Return an engine that has just joined through PEER, and learnt of others."""
+    """Return an engine that has just joined through PEER, and learned of others."""
     engine = make_engine(who, Settings.lan(seats=seats))
     engine.start(LATE)
     join(engine, LATE)
@@ -247,7 +247,7 @@ def test_member_that_joins_again_keeps_its_seat(past: str, obeyed: tuple[Author,
     assert engine.membership.admission.excess == 1 or sender in obeyed
 
 
-def test_join_that_is_drawn_out_begins_no_second_probation() -> None:
+def test_slow_join_starts_no_second_probation() -> None:
     """A newcomer joins through two seeds, and one of them takes a minute to end its sync."""
     engine = make_engine(Z, Settings.lan(seats=2))
     engine.start(0.0)
@@ -262,7 +262,6 @@ def test_join_that_is_drawn_out_begins_no_second_probation() -> None:
 
 
 def test_newcomer_that_lost_leaves_once() -> None:
-    """Several NoSeat messages cause one leave."""
     engine = joined(2, Z)
     no_seat(engine, X)
     assert only(SteppedDown, no_seat(engine, X)) == []

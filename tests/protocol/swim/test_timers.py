@@ -10,7 +10,7 @@ from tests.protocol.swim.bench import advance, started
 from tests.protocol.wire.sample import author
 
 
-def test_deadline_earliest_first_and_ties_in_order_of_arming() -> None:
+def test_timers_fire_by_deadline_then_arming_order() -> None:
     """The earliest timer is due first, and of equal ones the first armed, so that a run can be repeated."""
     queue = TimerQueue()
     queue.arm(2.0, Timer.SYNC)
@@ -26,8 +26,7 @@ def test_deadline_earliest_first_and_ties_in_order_of_arming() -> None:
     ]
 
 
-def test_deadline_arming_again_replaces() -> None:
-    """Arming a timer again replaces its deadline, whether the new one is later or earlier."""
+def test_rearming_replaces_the_deadline() -> None:
     queue = TimerQueue()
     queue.arm(1.0, Timer.PROBE)
     queue.arm(3.0, Timer.PROBE)
@@ -39,7 +38,7 @@ def test_deadline_arming_again_replaces() -> None:
     assert len(queue) == 0
 
 
-def test_deadline_disarmed_is_never_due() -> None:
+def test_disarmed_timer_never_fires() -> None:
     """A disarmed timer is never due, and disarming one that is not armed does nothing."""
     queue = TimerQueue()
     queue.disarm(Timer.LEAVE)
@@ -49,7 +48,7 @@ def test_deadline_disarmed_is_never_due() -> None:
     assert queue.next_at() is None
 
 
-def test_deadline_postpone_moves_all_and_those_near_to_a_floor() -> None:
+def test_postpone_shifts_all_timers_and_enforces_a_floor() -> None:
     """Postponing moves all timers by the length of a stall, and none before a given time."""
     queue = TimerQueue()
     queue.arm(3.0, Timer.PROBE)
@@ -63,8 +62,7 @@ def test_deadline_postpone_moves_all_and_those_near_to_a_floor() -> None:
     assert queue.pop_due(6.0) == ((Timer.PROBE, None), 6.0)
 
 
-def test_deadline_memory_is_bounded_by_what_is_armed() -> None:
-    """A timer that is armed a hundred thousand times leaves a bounded heap."""
+def test_rearming_keeps_the_heap_bounded() -> None:
     queue = TimerQueue()
     for step in range(100_000):
         queue.arm(float(step), Timer.GOSSIP)
@@ -95,8 +93,7 @@ def test_deadline_queue_agrees_with_a_plain_dict(plan: list[tuple[int, int | Non
     assert dict(got) == model
 
 
-def test_deadline_memory_is_bounded_where_what_is_armed_is_disarmed() -> None:
-    """Timers that are armed far ahead and disarmed, again and again, leave a bounded heap."""
+def test_disarming_keeps_the_heap_bounded() -> None:
     queue = TimerQueue()
     for step in range(10_000):
         queue.arm(1e6 + step, Timer.SYNC)
@@ -105,8 +102,8 @@ def test_deadline_memory_is_bounded_where_what_is_armed_is_disarmed() -> None:
     assert len(queue._heap) <= 64 + 2
 
 
-def test_timers_that_wait_for_their_turn_are_no_stall(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stall moves all timers, so a long line of them must not count as one at each turn; a pause amid it does."""
+def test_timer_backlog_is_not_a_stall(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stall postpones all timers, so a backlog must not count as one. A real pause during the backlog does."""
     monkeypatch.setattr(timers_module, "DUE_AT_ONCE", 2)
     engine = started()
     advance(engine, 1.0)

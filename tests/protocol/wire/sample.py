@@ -92,7 +92,7 @@ class Author:
         return Revocation(self.sign(body, salt) + body, self.id, self.key, subject, version, revoked)
 
     def change_key(self, step: KeyStep, key: bytes, version: int = 1, *, rotates: bool = False) -> KeyChange:
-        """Sign a change of a cluster key: with the key itself for ADD, and else with its id."""
+        """Sign a change of a cluster key: with the key itself for ADD, and otherwise with its id."""
         body = encode_key_change(self.id, self.key, step, version, key, rotates=rotates)
         statement = decode_statement(self.sign(body) + body)
         assert isinstance(statement, KeyChange)

@@ -53,21 +53,18 @@ for _ in range(17):
 packets = st.builds(Packet, st.lists(messages, max_size=5).map(tuple), st.lists(claims, max_size=5).map(tuple))
 
 
-def test_codec_is_tried_with_each_message() -> None:
-    """The laws below hold for each message in datagrams: FIELDS has all of them."""
+def test_property_tests_cover_every_datagram_message() -> None:
     elsewhere = {Fragment, FragmentAck, *get_args(SegmentMessage)}  # see test_transfer and test_segment
     assert set(FIELDS) == set(get_args(Message)) - {Unknown, *elsewhere}
 
 
 @given(packets)
 def test_codec_packet_round_trips(packet: Packet) -> None:
-    """A packet's messages, claims and ages are equal after decoding."""
     assert decode_packet(encode_packet(packet), open_any) == packet
 
 
 @given(stream_messages)
 def test_codec_stream_message_round_trips(message: StreamMessage) -> None:
-    """A stream message of each kind is equal after decoding."""
     assert decode_stream_message(encode_stream_message(message), open_any) == message
 
 
@@ -79,14 +76,12 @@ def test_codec_claim_is_never_larger_than_announced(claim: Claim) -> None:
 
 
 @given(messages)
-def test_codec_control_message_is_never_larger_than_the_room_kept_for_it(message: Message) -> None:
-    """An encoded message is never larger than the room that datagrams keep for it."""
+def test_control_message_fits_its_reserved_space(message: Message) -> None:
     assert len(encode_packet(Packet((message,)))) - 1 <= MESSAGE_SIZE_MAX
 
 
 @given(st.binary(max_size=300))
-def test_codec_decoders_raise_only_malformed_on_any_bytes(data: bytes) -> None:
-    """Any bytes raise MalformedMessage or are decoded."""
+def test_codec_decoders_raise_only_malformed_on_arbitrary_bytes(data: bytes) -> None:
     for decode in (decode_packet, decode_stream_message):
         try:
             decode(data, open_any)
@@ -173,7 +168,6 @@ PACKET_WRONGS: dict[str, Any] = {
 
 @pytest.mark.parametrize("wrong", PACKET_WRONGS.values(), ids=PACKET_WRONGS)
 def test_codec_packet_out_of_bounds_is_malformed(wrong: Any) -> None:
-    """A packet that is one beyond any bound raises MalformedMessage."""
     with pytest.raises(MalformedMessage):
         decode_packet(msgpack.packb(wrong), open_any)
 
@@ -218,7 +212,6 @@ STREAM_WRONGS: dict[str, Any] = {
 
 @pytest.mark.parametrize("wrong", STREAM_WRONGS.values(), ids=STREAM_WRONGS)
 def test_codec_stream_message_out_of_bounds_is_malformed(wrong: Any) -> None:
-    """A stream message that is one beyond any bound raises MalformedMessage."""
     with pytest.raises(MalformedMessage):
         decode_stream_message(msgpack.packb(wrong), open_any)
 
@@ -238,13 +231,11 @@ def test_codec_leaves_out_unverifiable_claims() -> None:
 
 
 def test_codec_join_with_an_unverifiable_record_is_malformed() -> None:
-    """A join whose record cannot be verified raises MalformedMessage."""
     with pytest.raises(MalformedMessage):
         decode_stream_message(encode_stream_message(Join(Claim(A.record()))), lambda raw: None)
 
 
 def test_codec_does_not_catch_errors_of_the_verifier() -> None:
-    """An error of the verifier, such as a bad signature, is not caught by the codec."""
 
     class Forged(Exception):
         pass
@@ -281,7 +272,7 @@ def test_codec_claims_beyond_their_size_are_refused() -> None:
 
 
 @given(messages)
-def test_packet_of_one_message_has_the_bytes_of_any_packet(message: Message) -> None:
+def test_fast_path_encoding_matches_the_general_one(message: Message) -> None:
     """A lone message has the same bytes as in a packet that is composed piece by piece, and is read back."""
     payload = encode_packet(Packet((message,)))
     assert payload == pack([encode_message(message)])
@@ -290,7 +281,7 @@ def test_packet_of_one_message_has_the_bytes_of_any_packet(message: Message) -> 
 
 @pytest.mark.parametrize("number", [0, 1, 2**16 - 1, 2**16, 2**32 - 1])
 @pytest.mark.parametrize("view_hash", [None, 0, 2**32 - 1, 2**32, 2**64 - 1])
-def test_ping_and_ack_at_the_edges_of_their_numbers(number: int, view_hash: int | None) -> None:
+def test_ping_and_ack_at_integer_size_boundaries(number: int, view_hash: int | None) -> None:
     """Numbers at the edges of msgpack's sizes take the shortest form, and come back."""
     for message in (Ping(number), Ack(number, view_hash)):
         payload = encode_packet(Packet((message,)))

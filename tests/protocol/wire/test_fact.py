@@ -79,8 +79,7 @@ def test_fact_of_another_shape_is_malformed(fields: tuple[Any, ...]) -> None:
 
 
 @given(st.binary(max_size=300))
-def test_fact_body_of_any_bytes_raises_malformed_message_alone(body: bytes) -> None:
-    """Any bytes as the body of a fact raise MalformedMessage or are decoded."""
+def test_arbitrary_fact_body_is_decoded_or_malformed(body: bytes) -> None:
     try:
         decode_statement(SIGNATURE + bytes((KIND_FACT,)) + body)
     except MalformedMessage:
@@ -105,7 +104,7 @@ def test_only_facts_may_be_longer_than_records() -> None:
 
 
 @given(st.binary(max_size=40), st.binary(max_size=40))
-def test_fact_id_is_one_for_each_owner_and_key(one: bytes, other: bytes) -> None:
+def test_fact_id_is_unique_per_owner_and_key(one: bytes, other: bytes) -> None:
     """The id of a fact is a hash of 16 bytes over owner and key."""
     them = author(2)
     expected = blake2b(ME.id + one, digest_size=16, person=b"shoal-fact-id").digest()

@@ -26,7 +26,6 @@ def test_field_round_trips(value: object) -> None:
 
 @given(st.binary(max_size=200))
 def test_field_unpack_raises_only_malformed(data: bytes) -> None:
-    """Any bytes raise MalformedMessage or are decoded."""
     try:
         unpack(data)
     except MalformedMessage:
@@ -39,7 +38,7 @@ def test_field_unpack_raises_only_malformed(data: bytes) -> None:
      b"\xdc\xff\xff", b"\x91" * 100_000],
     ids=["nothing", "no value", "two values", "map", "extension", "timestamp", "UTF-8", "cut short", "array", "deep"],
 )  # fmt: skip
-def test_field_unpack_refuses(data: bytes) -> None:
+def test_unpack_rejects_invalid_data(data: bytes) -> None:
     """Data that is not exactly one value, or has a map or extension, raises MalformedMessage."""
     with pytest.raises(MalformedMessage):
         unpack(data)
@@ -75,7 +74,6 @@ def test_field_pack_leaves_nothing_after_an_error(wrong: object) -> None:
 
 
 def test_field_distinguishes_bools_and_numbers() -> None:
-    """A bool is refused for a number, and a number for a bool."""
     with pytest.raises(MalformedMessage):
         expect_int(True, "x", 5)
     with pytest.raises(MalformedMessage):
@@ -83,7 +81,7 @@ def test_field_distinguishes_bools_and_numbers() -> None:
 
 
 @pytest.mark.parametrize("text", ["a\x00", "a\nb", "\u202e", "\ud800", "\ufffe", "x" * 6, b"x", None])
-def test_field_text_is_bounded_in_letters_and_length(text: object) -> None:
+def test_text_rejects_forbidden_characters_and_excess_length(text: object) -> None:
     """A text with a control character, direction mark, surrogate or noncharacter, or beyond its length, is refused."""
     with pytest.raises(MalformedMessage):
         expect_text(text, "x", 5)

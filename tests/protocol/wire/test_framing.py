@@ -12,7 +12,6 @@ bodies = st.lists(st.binary(min_size=1, max_size=50), max_size=6)
 
 @given(bodies, st.lists(st.integers(1, 20), min_size=1, max_size=40))
 def test_framing_does_not_depend_on_chunks(frames: list[bytes], cuts: list[int]) -> None:
-    """Any division of a stream into chunks gives the same frames."""
     stream = b"".join(encode_frame(body) for body in frames)
     buffer, got, place = FrameBuffer(), [], 0
     for cut in cuts:
@@ -25,7 +24,6 @@ def test_framing_does_not_depend_on_chunks(frames: list[bytes], cuts: list[int])
 
 @pytest.mark.parametrize("size", [0, FRAME_SIZE_MAX + 1, 0xFFFFFFFF])
 def test_framing_refuses_a_length_out_of_bounds_at_its_fourth_byte(size: int) -> None:
-    """A length out of bounds raises MalformedMessage at its fourth byte, before the body."""
     buffer = FrameBuffer()
     assert buffer.feed(size.to_bytes(4, "big")[:3]) == []
     with pytest.raises(MalformedMessage, match=str(FRAME_SIZE_MAX)):
@@ -33,13 +31,12 @@ def test_framing_refuses_a_length_out_of_bounds_at_its_fourth_byte(size: int) ->
 
 
 def test_framing_accepts_the_largest_frame() -> None:
-    """A frame of the largest size, 64 KiB, is accepted."""
     body = bytes(FRAME_SIZE_MAX)
     assert FrameBuffer().feed(encode_frame(body)) == [body]
 
 
-def test_framing_refuses_http_at_once() -> None:
-    """HTTP raises MalformedMessage: its first letters read as a length beyond any bound."""
+def test_framing_refuses_http_immediately() -> None:
+    """HTTP raises MalformedMessage: its first characters read as a length beyond any bound."""
     with pytest.raises(MalformedMessage):
         FrameBuffer().feed(b"GET ")
 

@@ -39,8 +39,7 @@ def test_golden_stream_message(message: StreamMessage, expected: str) -> None:
     assert decode_stream_message(bytes.fromhex(expected), open_any) == message
 
 
-def test_golden_bytes_are_of_each_message() -> None:
-    """PACKETS has an example of each message in datagrams."""
+def test_golden_bytes_cover_every_datagram_message() -> None:
     assert {type(one) for packet, _ in PACKETS.values() for one in packet.messages} == set(get_args(Message)) - {
         Unknown,
         Fragment,  # the bytes of these are checked against docs/protocol.md

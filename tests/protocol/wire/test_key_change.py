@@ -1,4 +1,4 @@
-"""The change that adds a key for a rotation has the ids that the key is kept from."""
+"""The ADD change of a rotation lists the IDs that must not receive the key."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def change(step: KeyStep, key: bytes, *, rotates: bool, shut_out: list[bytes]) -
     return read
 
 
-def test_key_change_shuts_out_those_it_names() -> None:
+def test_key_change_excludes_the_listed_ids() -> None:
     """A new key is kept from the named ids, up to SHUT_OUT_MAX, and from no others."""
     named = [author(10 + number).id for number in range(SHUT_OUT_MAX)]
     added = change(KeyStep.ADD, KEY, rotates=True, shut_out=list(named))
@@ -37,7 +37,7 @@ def test_key_change_shuts_out_those_it_names() -> None:
         (KeyStep.USE, KEY_ID, True, [bytes(8)]),
     ],
 )
-def test_key_change_with_other_names_is_malformed(
+def test_key_change_with_invalid_exclusions_is_malformed(
     step: KeyStep, key: bytes, rotates: bool, shut_out: list[bytes]
 ) -> None:
     """Partial ids, too many ids, and ids in a change without a new key raise MalformedMessage."""

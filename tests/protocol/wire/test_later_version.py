@@ -58,29 +58,27 @@ statements = st.sampled_from(
 
 
 def extend(who: Author, statement: Statement, more: list[Any]) -> bytes:
-    """Return the statement as a later version would sign it, with more fields at the end of its body."""
+    """Return the statement as a later version would sign it, with extra fields at the end of its body."""
     kind, body = statement.raw[SIGNATURE_SIZE : SIGNATURE_SIZE + 1], statement.raw[SIGNATURE_SIZE + 1 :]
     text = kind + pack([*msgpack.unpackb(body), *more])
     return who.sign(text) + text
 
 
 @given(messages, more_fields)
-def test_more_fields_of_a_message_are_ignored(message: Message, more: list[Any]) -> None:
-    """A message with more fields at its end is read as the one without them."""
+def test_extra_message_fields_are_ignored(message: Message, more: list[Any]) -> None:
     assert decode_packet(pack([[*encode_message(message), *more]]), open_any) == Packet((message,))
 
 
 @given(stream_messages, more_fields)
-def test_more_fields_of_a_stream_message_are_ignored(message: StreamMessage, more: list[Any]) -> None:
-    """A stream message with more fields at its end is read as the one without them."""
+def test_extra_stream_message_fields_are_ignored(message: StreamMessage, more: list[Any]) -> None:
     data = pack([*msgpack.unpackb(encode_stream_message(message)), *more])
     assert decode_stream_message(data, open_any) == message
 
 
 @given(statements, more_fields)
 @example(ME.record(7, capabilities=CAPABILITIES), [1])
-def test_more_fields_of_a_statement_are_carried(statement: Statement, more: list[Any]) -> None:
-    """A statement with more fields has the values of the one without them, and keeps its bytes."""
+def test_extra_statement_fields_are_preserved(statement: Statement, more: list[Any]) -> None:
+    """A statement with extra fields has the values of the one without them, and keeps its bytes."""
     raw = extend(ME, statement, more)
     read = decode_statement(raw)
     assert read.raw == raw
@@ -123,7 +121,7 @@ def test_engine_counts_an_unknown_message_and_answers_the_ping_beside_it() -> No
 
 
 @given(more_fields)
-def test_record_with_more_fields_is_relayed_and_hashed_by_its_bytes(more: list[Any]) -> None:
+def test_record_with_extra_fields_is_relayed_and_hashed_by_its_bytes(more: list[Any]) -> None:
     """A node gossips an extended record unchanged, and two that hold it have equal views, in whatever order it came."""
     later = decode_statement(extend(PEER, PEER.record(9, capabilities=CAPABILITIES), more))
     nodes = [started(ME, None, PEER.record(8)), started(ME, None)]

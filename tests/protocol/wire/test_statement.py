@@ -38,7 +38,6 @@ def raw_record(**changes: Any) -> bytes:
 
 @given(statements)
 def test_statement_round_trips(statement: Statement) -> None:
-    """A statement is equal after decoding its raw bytes."""
     assert decode_statement(statement.raw) == statement
 
 
@@ -50,8 +49,7 @@ def test_statement_has_subject_and_author() -> None:
         assert statement_subject(statement) == B.id
 
 
-def test_statement_the_sample_of_the_bounds_is_itself_valid() -> None:
-    """The record from which the next test makes invalid ones is valid."""
+def test_base_record_for_the_bounds_test_is_valid() -> None:
     assert decode_statement(raw_record())
 
 
@@ -71,7 +69,6 @@ def test_statement_the_sample_of_the_bounds_is_itself_valid() -> None:
     ],
 )  # fmt: skip
 def test_statement_refuses_a_record_out_of_bounds(changes: dict[str, Any]) -> None:
-    """A record with a field of another type, or one beyond its bound, raises MalformedMessage."""
     with pytest.raises(MalformedMessage):
         decode_statement(raw_record(**changes))
 
@@ -89,22 +86,20 @@ def test_statement_refuses_a_record_out_of_bounds(changes: dict[str, Any]) -> No
         ("febf::1", "not a usable member address"),
     ],
 )
-def test_statement_refuses_an_address_that_is_not_one_hosts(host: str, error: str) -> None:
-    """A record with an address that is not that of one host raises MalformedMessage."""
+def test_record_with_a_non_unicast_address_is_rejected(host: str, error: str) -> None:
     with pytest.raises(MalformedMessage, match=error):
         decode_statement(raw_record(f3=ip_address(host).packed))
 
 
 @pytest.mark.parametrize("host", ["1.0.0.0", "127.0.0.1", "169.254.0.1", "240.0.0.1", "::1", "fd00::1", "fec0::1"])
-def test_statement_accepts_every_address_of_one_host(host: str) -> None:
+def test_record_accepts_any_unicast_address(host: str) -> None:
     """Loopback, private and reserved addresses are accepted, and shown as they were."""
     record = decode_statement(raw_record(f3=ip_address(host).packed))
     assert isinstance(record, Record)
     assert record.address.host == host
 
 
-def test_statement_error_names_found_and_allowed() -> None:
-    """The error about too many tags has their number and the allowed one."""
+def test_tag_count_error_states_the_count_and_the_limit() -> None:
     tags = tuple(part for i in range(63) for part in (f"{i:02}", ""))
     with pytest.raises(MalformedMessage, match=r"too many tags: 63 \(the limit is 32\)"):
         decode_statement(raw_record(f14=tags))
@@ -129,7 +124,7 @@ def test_statement_of_the_largest_size_is_read_and_one_byte_more_is_not() -> Non
         b"\x02\x80", b"\x02\xc7\x00\x05", b"\x02\xd6\xff\x00\x00\x00\x00", b"\x02\xa2\xff\xfe", b"\x02\x90\x90",
     ],
 )  # fmt: skip
-def test_statement_refuses_what_is_no_statement(tail: bytes) -> None:
+def test_malformed_statement_is_rejected(tail: bytes) -> None:
     """Unknown kinds, short or deeply nested bodies, false lengths, maps, extensions and trailing bytes are refused."""
     with pytest.raises(MalformedMessage):
         decode_statement(bytes(64) + tail)
@@ -140,8 +135,7 @@ def raw_revocation(*fields: Any) -> bytes:
     return bytes(64) + b"\x04" + bytes(msgpack.packb(fields, use_bin_type=True))
 
 
-def test_statement_the_sample_of_a_revocation_is_itself_valid() -> None:
-    """The revocation from which the next test makes invalid ones is valid."""
+def test_base_revocation_for_the_bounds_test_is_valid() -> None:
     assert decode_statement(raw_revocation(A.id, A.key, B.id, VERSION_MAX, True))
 
 
@@ -156,21 +150,18 @@ def test_statement_the_sample_of_a_revocation_is_itself_valid() -> None:
     ],
 )  # fmt: skip
 def test_statement_refuses_a_revocation_out_of_bounds(fields: tuple[Any, ...]) -> None:
-    """A revocation with a field of another type or size, beyond its bound, missing or added is refused."""
     with pytest.raises(MalformedMessage):
         decode_statement(raw_revocation(*fields))
 
 
 @pytest.mark.parametrize("revoked", [True, False])
 def test_statement_refuses_a_revocation_by_its_own_subject(revoked: bool) -> None:
-    """A revocation or reinstatement by its own subject raises MalformedMessage."""
     with pytest.raises(MalformedMessage, match="revocation for itself"):
         decode_statement(raw_revocation(A.id, A.key, A.id, 5, revoked))
 
 
 @given(st.binary(max_size=700))
-def test_statement_decoder_raises_only_malformed_on_any_bytes(raw: bytes) -> None:
-    """Any bytes raise MalformedMessage or are decoded."""
+def test_statement_decoder_raises_only_malformed_on_arbitrary_bytes(raw: bytes) -> None:
     try:
         decode_statement(raw)
     except MalformedMessage:
@@ -179,7 +170,6 @@ def test_statement_decoder_raises_only_malformed_on_any_bytes(raw: bytes) -> Non
 
 @given(statements, st.data())
 def test_statement_decoder_raises_only_malformed_on_mutated_bytes(statement: Statement, data: st.DataObject) -> None:
-    """A valid statement with a changed byte, cut short or extended raises MalformedMessage or is decoded."""
     raw = bytearray(statement.raw)
     raw[data.draw(st.integers(64, len(raw) - 1))] = data.draw(st.integers(0, 255))
     cut = data.draw(st.integers(0, len(raw)))

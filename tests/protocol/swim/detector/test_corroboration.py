@@ -77,7 +77,6 @@ def test_corroboration_uses_relays_and_a_stream_after_a_timeout() -> None:
 
 
 def test_corroboration_ends_with_an_ack() -> None:
-    """An ack ends the corroboration, and leaves the suspicion timeout as it was."""
     engine, effects = accused()
     deliver_message(engine, 0.1, Ack(pings(effects)[0].number, 0), sender=SUBJECT)
     later = advance(engine, SHORTEST_S - 0.1)
@@ -137,7 +136,6 @@ def test_ack_through_a_relay_ends_the_corroboration() -> None:
 
 
 def test_stream_that_opens_ends_the_corroboration() -> None:
-    """A stream that the suspect accepts is closed, and ends the corroboration."""
     engine, _ = accused()
     _, stream = dial_out(engine)
     nack_all(engine, 0.8, advance(engine, 0.8))
@@ -149,7 +147,7 @@ def test_stream_that_opens_ends_the_corroboration() -> None:
 def test_stream_of_an_ended_corroboration_is_closed() -> None:
     """The stream of a corroboration that has ended is closed.
 
-    A hostile member could else invent silent hosts, and use up the streams that syncs need.
+    A hostile member could otherwise invent silent hosts, and use up the streams that syncs need.
     """
     engine, _ = accused()
     (dial,) = only(Dial, advance(engine, 0.6))
@@ -159,7 +157,6 @@ def test_stream_of_an_ended_corroboration_is_closed() -> None:
 
 
 def test_nack_of_an_unasked_member_is_ignored() -> None:
-    """Nacks of members that were not asked are ignored."""
     engine, _ = accused()
     now, stream = dial_out(engine)
     asked = requests(engine.handle_port_refused(now, stream, "connection refused"))
@@ -177,7 +174,7 @@ def test_refutation_during_a_corroboration_counts() -> None:
     assert (status(engine), len(engine.corroborator)) == (Status.ALIVE, 0)
 
 
-def test_wait_for_a_process_that_is_gone_does_not_grow_with_the_cluster() -> None:
+def test_timeout_for_an_exited_process_is_independent_of_cluster_size() -> None:
     """The shortest suspicion grows with the cluster; that of a process seen to be gone is the same in any."""
     small, large = (Suspicion.begin(0.0, FIRST, count, Settings.lan()) for count in (5, 10_000))
     assert small.gone_s == large.gone_s == pytest.approx(2.2)
@@ -185,7 +182,6 @@ def test_wait_for_a_process_that_is_gone_does_not_grow_with_the_cluster() -> Non
 
 
 def test_corroboration_is_in_the_evidence() -> None:
-    """A failed corroboration is in the suspect's evidence, with all paths that were tried."""
     engine, _ = accused()
     run_corroboration(engine, nacks=True, refused=True)
     advance(engine, 1.2)
@@ -195,7 +191,7 @@ def test_corroboration_is_in_the_evidence() -> None:
     assert {path.result for path in entry.paths} == {PathResult.SILENCE, PathResult.NACK, PathResult.REFUSED}
 
 
-def test_corroboration_can_be_switched_off() -> None:
+def test_corroboration_can_be_disabled() -> None:
     """With `corroborate` off no ping is sent on an accusation, and a refused connection shortens nothing."""
     engine, effects = accused(corroborate=False)
     assert pings(effects) == []
@@ -218,7 +214,7 @@ def test_own_probe_with_a_refused_connection_shortens_the_suspicion() -> None:
 
 
 @pytest.mark.parametrize("refuted", [False, True])
-def test_the_others_of_a_large_cluster_ask_later_and_only_if_nobody_refutes(refuted: bool) -> None:
+def test_most_of_a_large_cluster_corroborates_later_unless_refuted(refuted: bool) -> None:
     """Each member of a large cluster asks a suspect for itself, most of them later; a refuted accusation is dropped."""
     people = [author(number) for number in range(20, 20 + 4 * CORROBORATORS)]
     asked_at = []
@@ -241,7 +237,6 @@ def test_the_others_of_a_large_cluster_ask_later_and_only_if_nobody_refutes(refu
 
 
 def test_corroborations_are_bounded() -> None:
-    """The number of corroborations at a time is bounded."""
     crowd = [author(number) for number in range(10, 10 + 2 * CORROBORATIONS_MAX)]
     engine = started(ME, Settings.lan(members_max=500), *(who.record(FIRST) for who in crowd))
     engine.prober.stop()
@@ -354,7 +349,6 @@ REFUSED = PathTried(PathKind.STREAM, PathResult.REFUSED)
     ],
 )
 def test_member_is_gone_if_its_port_refuses_and_relays_get_no_answer(paths: tuple[PathTried, ...], gone: bool) -> None:
-    """A member is gone if its port refuses connections, a relay (if there is one) sent a nack, and nothing answered."""
     assert is_gone(paths) is gone
 
 

@@ -10,7 +10,7 @@ from tests.protocol.wire.sample import Author, author
 
 
 def probed(*others: Author) -> tuple[Engine, Dial]:
-    """Return an engine whose first ping was not answered, and the stream that its probe then dialled."""
+    """Return an engine whose first ping was not answered, and the stream that its probe then dialed."""
     engine = started(ME, Settings.lan(corroborate=False, final_probe=False), *(who.record(FIRST) for who in others))
     effects: list[Effect] = []
     while not (dials := only(Dial, effects)):
@@ -48,7 +48,7 @@ def test_member_that_answers_on_streams_alone_is_reported() -> None:
 
 
 def test_one_answered_ping_ends_the_check() -> None:
-    """One ack ends the check: datagrams that are lost now and then show no firewall."""
+    """Occasional datagram loss does not indicate a firewall."""
     for answered in range(PINGS_EACH):
         engine, dial = probed(PEER)
         effects = engine.handle_stream_opened(2.0, dial.stream, PEER.id)
@@ -61,7 +61,7 @@ def test_one_answered_ping_ends_the_check() -> None:
 
 
 def test_late_ack_ends_the_check() -> None:
-    """A late ack ends the check, as of a process that was paused and then answers what is in its socket."""
+    """A paused process sends such an ack when it resumes and reads its socket."""
     engine, dial = probed(PEER)
     effects = run_check(engine, 2.0, dial)
     (last,) = only(Dial, effects)
@@ -71,7 +71,7 @@ def test_late_ack_ends_the_check() -> None:
 
 
 def test_member_that_is_gone_is_not_reported() -> None:
-    """A member whose second stream does not open is not reported: it is the failure detector's to judge."""
+    """A member whose second stream does not open is left to the failure detector."""
     engine, dial = probed(PEER)
     (last,) = only(Dial, run_check(engine, 2.0, dial))
     assert only(DatagramsBlocked, engine.handle_stream_closed(4.0, last.stream, None, "no answer")) == []
@@ -79,7 +79,6 @@ def test_member_that_is_gone_is_not_reported() -> None:
 
 
 def test_member_that_was_reported_is_not_checked_again_soon() -> None:
-    """A member that was reported is not checked again for PAUSE_S."""
     engine, dial = probed(PEER)
     (last,) = only(Dial, run_check(engine, 2.0, dial))
     engine.handle_stream_opened(4.0, last.stream, PEER.id)
@@ -92,7 +91,6 @@ def test_member_that_was_reported_is_not_checked_again_soon() -> None:
 
 
 def test_checks_are_bounded() -> None:
-    """The number of checks at a time is bounded."""
     crowd = [author(number) for number in range(10, 10 + 2 * CHECKS_MAX)]
     engine, _ = probed(*crowd)
     for who in crowd:

@@ -1,4 +1,4 @@
-"""What a node measured of each member: round trips are smoothed, and a former member's are forgotten."""
+"""Per-member measurements: round-trip times are smoothed, and dropped when the member is removed."""
 
 import pytest
 
@@ -18,7 +18,7 @@ def test_round_trip_is_smoothed() -> None:
     assert (times.rtt_s(B), times.find(B), list(times)) == (None, None, [A])
 
 
-def test_forgotten_member_is_measured_anew() -> None:
+def test_forgotten_member_starts_a_new_average() -> None:
     """A forgotten member's next round trip is taken as its first; to forget an unknown member does nothing."""
     times = TimesTable()
     times.of(A).add(0.1)

@@ -25,13 +25,11 @@ from tests.protocol.wire.sample import author
 
 
 def test_ping_is_answered_with_its_number_and_the_view_hash() -> None:
-    """A ping is answered with its number and the view hash."""
     engine = started(ME, Settings.lan(piggyback_probe=False), PEER.record(FIRST))
     assert messages_to(deliver_message(engine, 0.0, Ping(7)), PEER.id) == [Ack(7, engine.membership.hash.hint)]
 
 
 def test_ping_from_an_unknown_address_is_not_answered() -> None:
-    """A ping of a member whose address is unknown is not answered."""
     assert deliver_message(started(), 0.0, Ping(7), sender=SUBJECT) == []
 
 
@@ -45,8 +43,7 @@ def test_relay_sends_the_ack_to_the_asker() -> None:
     assert messages_to(answer, PEER.id) == [Ack(7, engine.membership.hash.hint)]
 
 
-def test_relay_accepts_the_ack_of_the_target_alone() -> None:
-    """A relay ignores an ack that does not come from the target, even with the right number."""
+def test_relay_accepts_the_ack_of_the_target_only() -> None:
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST), ACCUSER.record(FIRST))
     (ping,) = messages_to(deliver_message(engine, 0.0, PingReq(7, SUBJECT.id, 500)), SUBJECT.id)
     assert isinstance(ping, Ping)
@@ -73,7 +70,7 @@ def test_relay_answers_at_once_for_itself_and_for_an_unknown_target() -> None:
 def test_relay_serves_a_bounded_number_of_requests_of_one_asker() -> None:
     """A relay serves RELAYS_EACH_MAX requests of one asker at a time, and answers more with nacks.
 
-    An honest member has one probe under way.
+    An honest member has one probe in progress.
     """
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST), ACCUSER.record(FIRST))
     for number in range(RELAYS_EACH_MAX):
@@ -99,7 +96,7 @@ def test_relay_sends_pings_of_one_asker_at_a_limited_rate() -> None:
 
 
 def test_relay_never_waits_longer_than_a_probe_timeout() -> None:
-    """A relay holds a place for a probe timeout at most, however large the budget."""
+    """A request occupies a relay slot for at most one probe timeout, however large its budget."""
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
     deliver_message(engine, 0.0, PingReq(7, SUBJECT.id, BUDGET_MS_MAX))
     assert Nack(7) in messages_to(advance(engine, 0.5), PEER.id)

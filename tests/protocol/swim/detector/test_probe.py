@@ -76,7 +76,6 @@ class Bench:
 
 
 def test_probe_answered_in_time_lowers_awareness_and_measures_the_round_trip() -> None:
-    """An ack in time lowers the awareness score by one and measures the round trip."""
     bench = Bench()
     deliver_message(bench.engine, bench.now + 0.02, Ack(bench.probe.number, 0), sender=bench.target)
     assert bench.engine.prober.current is None
@@ -117,7 +116,7 @@ def test_probe_timeout_asks_relays_a_stream_and_the_target_again() -> None:
 
 
 @pytest.mark.parametrize("late", [True, False])
-def test_probe_answered_late_leaves_awareness_as_it_was(late: bool) -> None:
+def test_late_ack_leaves_awareness_unchanged(late: bool) -> None:
     """A late ack, or one through a relay, ends the probe; it changes no score and measures no round trip."""
     bench = Bench()
     bench.time_out()
@@ -129,8 +128,8 @@ def test_probe_answered_late_leaves_awareness_as_it_was(late: bool) -> None:
     assert bench.engine.round_trip_s(bench.target.id) is None
 
 
-def test_probe_is_not_answered_by_a_relays_number_from_the_target_or_the_other_way_round() -> None:
-    """The target learns its number at its address alone: else a relay could tell it, and prove an address for it."""
+def test_direct_and_relay_sequence_numbers_are_not_interchangeable() -> None:
+    """Otherwise a relay could leak the number to the target, which could then prove an address it does not own."""
     bench = Bench()
     bench.time_out()
     relay = next(who for who in PEOPLE if who.id in bench.probe.relays)
@@ -141,7 +140,6 @@ def test_probe_is_not_answered_by_a_relays_number_from_the_target_or_the_other_w
 
 
 def test_probe_ignores_relays_that_were_not_asked() -> None:
-    """An ack from a member that was not asked to relay does not end the probe."""
     bench = Bench(Settings.lan(indirect_probes=1))
     bench.time_out()
     idle = next(who for who in PEOPLE if who.id not in bench.probe.relays and who is not bench.target)
@@ -150,8 +148,7 @@ def test_probe_ignores_relays_that_were_not_asked() -> None:
 
 
 @pytest.mark.parametrize("nacks", [0, 1, 3])
-def test_probe_failed_feeds_awareness_by_the_nacks_it_missed(nacks: int) -> None:
-    """A failed probe raises the awareness score by the number of missing nacks, as in Lifeguard."""
+def test_failed_probe_raises_awareness_by_the_missing_nacks(nacks: int) -> None:
     bench = Bench()
     bench.time_out()
     for who in [who for who in PEOPLE if who.id in bench.probe.relays][:nacks]:
@@ -161,7 +158,7 @@ def test_probe_failed_feeds_awareness_by_the_nacks_it_missed(nacks: int) -> None
     assert status(bench.engine, bench.target) is Status.SUSPECT
 
 
-def test_probe_failed_ignores_relays_that_never_answered() -> None:
+def test_failed_probe_ignores_relays_that_never_responded() -> None:
     """Relays that never answered before do not raise the awareness score by their silence.
 
     A holder of the cluster key can invent members that answer nobody.
@@ -175,8 +172,8 @@ def test_probe_failed_ignores_relays_that_never_answered() -> None:
 
 
 @pytest.mark.parametrize("others_answer", [True, False])
-def test_probe_failed_ignores_relays_that_are_silent_themselves(others_answer: bool) -> None:
-    """A relay that did not answer this node's own probe is no witness, unless nobody answers: then it is this node."""
+def test_failed_probe_ignores_unresponsive_relays(others_answer: bool) -> None:
+    """A relay that ignored this node's own probe does not count, unless no member responds at all."""
     bench = Bench()
     bench.time_out()
     for id in bench.probe.relays:
@@ -186,14 +183,13 @@ def test_probe_failed_ignores_relays_that_are_silent_themselves(others_answer: b
     assert bench.score == (3 if others_answer else 6)
 
 
-def test_probe_failed_without_relays_feeds_awareness_by_one() -> None:
-    """A failed probe without relays, as in a cluster of two, raises the awareness score by one."""
+def test_failed_probe_without_relays_raises_awareness_by_one() -> None:
     bench = Bench(people=[PEER])
     bench.fail()
     assert bench.score == 4
 
 
-def test_probe_failed_is_an_accusation_with_its_evidence() -> None:
+def test_failed_probe_accuses_with_evidence() -> None:
     """A failed probe accuses the target at its incarnation, and its evidence has the paths that were tried."""
     bench = Bench()
     bench.time_out()
@@ -215,8 +211,7 @@ def test_probe_failed_is_an_accusation_with_its_evidence() -> None:
     assert failed.awareness == 5  # 3 before, and two relays of three sent no nack
 
 
-def test_probe_of_one_that_left_meanwhile_accuses_nobody() -> None:
-    """A probe whose target leaves meanwhile accuses nobody."""
+def test_probe_whose_target_leaves_accuses_nobody() -> None:
     bench = Bench()
     bench.time_out()
     bench.engine.handle_introduced(bench.now, bench.target.id, Packet(), bench.target.record(FIRST + 1, has_left=True))
@@ -242,8 +237,7 @@ def test_probe_starts_again_after_a_stall_of_this_node() -> None:
     assert bench.engine.counters.stalls == 1
 
 
-def test_probe_begins_anew_once() -> None:
-    """A process that stands still again and again asks the next member in the end."""
+def test_probe_restarts_only_once_despite_repeated_stalls() -> None:
     bench = Bench()
     bench.time_out()
     now = bench.now
@@ -255,10 +249,10 @@ def test_probe_begins_anew_once() -> None:
 
 
 @pytest.mark.parametrize(("stall_s", "goes_on"), [(0.12, True), (0.24, True), (0.3, False)])
-def test_probe_goes_on_after_a_brief_stall_of_this_node(stall_s: float, goes_on: bool) -> None:
-    """Only a stall that could have cost an answer begins a probe anew; lan has a probe timeout of 0.5 s.
+def test_probe_continues_after_a_brief_stall_of_this_node(stall_s: float, goes_on: bool) -> None:
+    """Only a stall that could have cost an answer begins a probe again; lan has a probe timeout of 0.5 s.
 
-    Else a process that stands still for a moment once a second would never find a member dead.
+    Otherwise a process that stalls for a moment once a second would never find a member dead.
     """
     bench = Bench()
     bench.time_out()

@@ -34,8 +34,7 @@ def anyone(id: MemberId) -> bool:
 
 
 @given(st.integers(1, 20), st.integers(0, 20), st.integers(0, 1 << 30))
-def test_ring_asks_each_member_once_per_round(size: int, counted: int, seed: int) -> None:
-    """Each member is chosen once per round, whether the ring began with it or added it."""
+def test_ring_selects_each_member_once_per_round(size: int, counted: int, seed: int) -> None:
     ring = ring_of(size, min(counted, size), seed)
     assert len(ring) == size
     for _ in range(4):
@@ -43,7 +42,7 @@ def test_ring_asks_each_member_once_per_round(size: int, counted: int, seed: int
 
 
 @given(st.integers(2, 20), st.integers(0, 20), st.integers(0, 1 << 30))
-def test_ring_waits_for_one_member_at_most_two_rounds_less_one(size: int, counted: int, seed: int) -> None:
+def test_gap_between_probes_is_under_two_rounds(size: int, counted: int, seed: int) -> None:
     """A member waits at most 2n - 1 turns: first in one round and last in the next (SWIM, section 4.3)."""
     ring = ring_of(size, min(counted, size), seed)
     turns = [ring.next(anyone) for _ in range(12 * size)]
@@ -63,8 +62,8 @@ def test_ring_member_added_within_a_round_skips_nobody(seed: int, after: int, co
 
 
 @pytest.mark.parametrize("counted", [0, 3, 5])
-def test_ring_removes_members_that_are_no_candidates(counted: int) -> None:
-    """Members that are no candidates are removed from the ring; an empty ring returns None."""
+def test_ring_removes_non_candidates(counted: int) -> None:
+    """Members that are not candidates are removed from the ring; an empty ring returns None."""
     ring = ring_of(5, counted)
     assert {ring.next(lambda id: id == IDS[2]) for _ in range(3)} == {IDS[2]}
     assert len(ring) == 1
@@ -106,7 +105,7 @@ def test_ring_reaches_a_member_in_time_while_others_come_and_go(
 
 
 @pytest.mark.parametrize("counted", [0, 2, 3])
-def test_ring_order_is_any_with_equal_chance(counted: int) -> None:
+def test_ring_orders_are_equally_likely(counted: int) -> None:
     """All six orders of three members are equally likely, in the first round and in later ones."""
     for skipped in (0, 3):
         orders = Counter[tuple[MemberId | None, ...]]()
@@ -118,7 +117,7 @@ def test_ring_order_is_any_with_equal_chance(counted: int) -> None:
         assert all(880 < count < 1_120 for count in orders.values())  # 1,000 expected, deviation 29
 
 
-def test_ring_member_added_within_a_round_has_a_random_turn() -> None:
+def test_member_added_mid_round_gets_a_random_position() -> None:
     """A member that is added within a round may get each remaining turn with the same chance.
 
     After four of nine turns it has none left in this round with a chance of two in five.

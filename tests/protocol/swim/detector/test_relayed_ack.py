@@ -1,4 +1,4 @@
-"""A probe that only a relay answers: what ends the check that follows, and what a request for a record brings about."""
+"""The check that follows a probe answered only through a relay, and the handling of record requests."""
 
 import pytest
 
@@ -46,7 +46,7 @@ def vouch_until(engine: Engine, since: float, until: float) -> list[Effect]:
 
 
 def checking(settings: Settings | None = None) -> tuple[Engine, float, list[Effect]]:
-    """Return an engine at the moment in which it begins to doubt PEER's word about SUBJECT, that time, and effects."""
+    """Return an engine that has just begun to check PEER's relayed acks for SUBJECT, with the time and effects."""
     engine = started(ME, settings or Settings.lan(), PEER.record(FIRST), SUBJECT.record(FIRST))
     effects = vouch_until(engine, 0.0, 2 * TRUSTED_INTERVALS)
     return engine, engine.context.answered_at, effects
@@ -65,7 +65,7 @@ def test_member_that_only_a_relay_vouches_for_is_accused() -> None:
 
 
 @pytest.mark.parametrize("proof", ["ack", "stream", "record"])
-def test_check_ends_with_what_only_the_member_can_send(proof: str) -> None:
+def test_check_ends_on_direct_proof_from_the_member(proof: str) -> None:
     """Its ack, its handshake on the probe's stream, or its newer record: no accusation follows."""
     engine, now, effects = checking()
     if proof == "ack":
@@ -84,13 +84,13 @@ def test_check_ends_with_what_only_the_member_can_send(proof: str) -> None:
     assert status(engine) is Status.ALIVE
 
 
-def test_relays_are_believed_where_nobody_corroborates() -> None:
+def test_relays_are_trusted_when_corroboration_is_off() -> None:
     """The configurations of the papers have no such check."""
     engine, _, _ = checking(Settings.lan(corroborate=False))
     assert not len(engine.relayed_acks)
 
 
-def test_relay_passes_a_request_on_in_as_many_bytes() -> None:
+def test_relay_forwards_a_request_without_amplification() -> None:
     """The target gets the request alone, without an introduction, as often as one asker may ask."""
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
     sends = [send for _ in range(2 * RELAYS_BURST) for send in only(Send, deliver_message(engine, 0.0, ASKED))]
@@ -105,8 +105,8 @@ def test_relay_answers_a_request_with_a_newer_record() -> None:
     assert not messages_to(effects, SUBJECT.id)
 
 
-def test_member_proves_itself_at_a_bounded_pace() -> None:
-    """It rises above the incarnation that is named, once in ten intervals; that is no refutation and no change."""
+def test_liveness_records_are_rate_limited() -> None:
+    """The member raises its incarnation at most once in ten intervals, without a refutation or a change event."""
     engine = started(SUBJECT, None)
     effects = deliver_message(engine, 0.0, RecordReq(SUBJECT.id, FIRST - 1))
     assert engine.local.incarnation == FIRST

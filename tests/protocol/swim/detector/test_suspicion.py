@@ -25,7 +25,7 @@ from tests.protocol.wire.sample import author
         (4, 0, 1.0, 4.0),
     ],
 )
-def test_suspicion_shortest(alpha: int, n: int, interval: float, expected: float) -> None:
+def test_shortest_suspicion_formula(alpha: int, n: int, interval: float, expected: float) -> None:
     """The shortest timeout is alpha * max(1, log10 n) * interval."""
     assert suspicion_shortest_s(alpha, n, interval) == pytest.approx(expected)
 
@@ -44,7 +44,7 @@ def test_suspicion_timeout_shrinks_with_confirmations(confirmations: int, expect
     assert suspicion_timeout_s(4.0, 24.0, 2, confirmations) == pytest.approx(expected)
 
 
-def test_suspicion_of_two_alive_and_ten_failed_is_the_shortest() -> None:
+def test_failed_members_do_not_lengthen_a_suspicion() -> None:
     """Failed members on the list do not lengthen a suspicion: with two alive it takes 4 s, not 26 s."""
     suspicion = Suspicion.begin(10.0, 1, 2, Settings.lan())
     suspicion.confirm(author(1).id)
@@ -79,14 +79,13 @@ def test_awareness_stays_within_its_bounds() -> None:
     assert awareness.score == 6
 
 
-def test_awareness_switched_off_never_moves() -> None:
-    """With LHA-Probe off the awareness score never changes."""
+def test_awareness_is_constant_when_disabled() -> None:
     awareness = Awareness(8, enabled=False)
     awareness.apply_delta(5)
     assert awareness.scale(1.0) == 1.0
 
 
 @pytest.mark.parametrize(("n", "factor"), [(1, 1), (32, 1), (33, 2), (64, 2), (65, 3), (1024, 6)])
-def test_sync_period_grows_with_the_logarithm(n: int, factor: int) -> None:
+def test_sync_period_grows_logarithmically(n: int, factor: int) -> None:
     """The sync period grows with the logarithm of the cluster's size, as memberlist's pushPullScale."""
     assert sync_period_s(30.0, n) == 30.0 * factor

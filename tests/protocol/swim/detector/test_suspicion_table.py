@@ -59,7 +59,6 @@ def test_suspicion_confirmed_late_ends_at_once_without_a_stall() -> None:
 
 
 def test_suspicion_ends_with_a_refutation() -> None:
-    """A refutation disarms the suspicion's timer."""
     engine = accused(0.0)
     deliver_claim(engine, 3.0, SUBJECT.record(FIRST + 1))
     assert engine.context.timers.deadline(Timer.SUSPICION, SUBJECT.id) is None
@@ -69,7 +68,7 @@ def test_suspicion_ends_with_a_refutation() -> None:
 
 
 def test_old_accusation_of_a_new_member_needs_no_confirmation() -> None:
-    """An old accusation of a member that was just learnt of needs no confirmation: it fails after the shortest time.
+    """An old accusation of a member that was just learned of needs no confirmation: it fails after the shortest time.
 
     So a newcomer that learns of a member that failed an hour ago pings it once, and does not wait for others.
     """
@@ -88,7 +87,6 @@ def test_old_accusation_of_a_new_member_needs_no_confirmation() -> None:
 
 
 def test_old_accusation_waits_for_a_ping(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An old accusation does not end in a failure before the member was pinged."""
     engine = started(ME, None, *(who.record(FIRST) for who in CROWD))
     engine.prober.stop()
     monkeypatch.setattr("shoal.protocol.swim.detector.ping.PINGS_MAX", 0)
@@ -133,7 +131,7 @@ def test_final_probe_delays_no_failure() -> None:
 
 
 def pings_to_subject(engine: Engine, to: float) -> list[Ping]:
-    """Return what the suspect is asked until a time."""
+    """Return the pings sent to the suspect up to a given time."""
     sent = (send for send in only(Send, advance(engine, to)) if send.to == SUBJECT.id)
     return [message for send in sent for message in send.packet.messages if isinstance(message, Ping)]
 
@@ -149,7 +147,7 @@ def test_final_probe_outlives_two_lost_pings() -> None:
     assert status(engine) is Status.SUSPECT
 
 
-def test_final_probe_of_an_address_that_is_not_proven_is_brief_but_for_the_last_ping() -> None:
+def test_final_probe_of_an_unproven_address_is_brief_until_the_last_ping() -> None:
     """An address that never answered may be a third party's, or a member's that does not know this node yet."""
     engine = final_probe()
     advance(engine, 3.0)

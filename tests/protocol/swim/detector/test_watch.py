@@ -207,7 +207,7 @@ def test_exited_process_fails_after_the_grace_period(others, grace_s, expected_s
     assert len(engine.corroborator) == 0
 
 
-def test_restart_within_the_grace_period_is_no_failure():
+def test_restart_within_the_grace_period_is_not_a_failure():
     engine = exited()
     advance(engine, CLOSED_AT + 2.0)
     merge(engine, CLOSED_AT + 2.0, record(SUBJECT, FIRST + 1, start=2))

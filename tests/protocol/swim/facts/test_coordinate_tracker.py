@@ -28,10 +28,10 @@ def drain_broadcasts(engine: Engine) -> None:
         engine.gossip.queue.take(DATAGRAM_SIZE_MAX, 1)
 
 
-def test_round_trips_of_a_start_do_not_count_while_there_is_news() -> None:
+def test_startup_round_trips_are_ignored_while_gossip_is_queued() -> None:
     """Round trips during a start are ignored while broadcasts are queued: they measure how busy the host is.
 
-    After PUBLISH_FIRST they count all the same, for a cluster that always has broadcasts queued.
+    After PUBLISH_FIRST they count anyway, for a cluster that always has broadcasts queued.
     """
     engine = engine_after(1)
     advance(engine, 1.0)
@@ -48,13 +48,12 @@ def test_round_trips_of_a_start_do_not_count_while_there_is_news() -> None:
 
 
 def test_node_publishes_its_coordinate_some_seconds_after_its_start() -> None:
-    """A node publishes its coordinate some seconds after its start, and not before."""
     assert engine_after(PUBLISH_FIRST).membership.facts.get(ME.id, COORDINATE_KEY) is None
     assert engine_after(PUBLISH_FIRST + 2).membership.facts.get(ME.id, COORDINATE_KEY) is not None
 
 
-def test_node_without_room_for_its_coordinate_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node whose facts fill their quota does not publish its coordinate, and goes on; a removed fact makes room."""
+def test_node_without_room_for_its_coordinate_continues(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A node whose facts fill their quota does not publish its coordinate, and continues; a removed fact makes room."""
     monkeypatch.setattr(publisher, "OWN_FACTS_MAX", 1)
     engine = engine_after(PUBLISH_FIRST + 2)
     assert engine.membership.facts.get(ME.id, COORDINATE_KEY) is None
@@ -76,7 +75,7 @@ def test_short_round_trips_enter_the_median_of_a_peer() -> None:
 
 
 @pytest.mark.parametrize(("rtt_s", "moves"), [(NEAR_S / 2, 40 // NEAR_ONE_IN), (NEAR_S, 40)])
-def test_few_round_trips_on_one_network_move_a_node(rtt_s: float, moves: int) -> None:
+def test_only_some_local_round_trips_update_the_coordinate(rtt_s: float, moves: int) -> None:
     """Of the round trips within one network only a few move the coordinate; of longer ones each does."""
     engine, moved = engine_after(0), 0
     for count in range(40):
@@ -89,7 +88,7 @@ def test_few_round_trips_on_one_network_move_a_node(rtt_s: float, moves: int) ->
 def test_peer_with_a_coordinate_moves_others_each_time() -> None:
     """A peer that published its coordinate moves others with each round trip, however short.
 
-    So a node that is wrongly placed far away is corrected by its neighbours.
+    So a node that is wrongly placed far away is corrected by its neighbors.
     """
     engine, near = engine_after(0), Coordinate((0.1,) * 8, 0.1, 0.0, 1e-5).encode()
     deliver_claim(engine, 0.0, sign_fact(PEER, COORDINATE_KEY, 5, near))
@@ -99,7 +98,7 @@ def test_peer_with_a_coordinate_moves_others_each_time() -> None:
 
 
 def test_round_trips_of_a_busy_host_move_no_coordinate() -> None:
-    """While this process's timers are served late its round trips show that, and do not count; later ones do."""
+    """Round trips are ignored while this process's timers fire late, and count again afterward."""
     engine = engine_after(0)
     for second in range(1, 9):
         due = engine.next_deadline()
@@ -113,7 +112,7 @@ def test_round_trips_of_a_busy_host_move_no_coordinate() -> None:
 
 
 def test_coordinate_waits_while_other_facts_are_gossiped() -> None:
-    """A coordinate is published once few facts are queued: all that start together would else publish at once."""
+    """A coordinate is published once few facts are queued: all that start together would otherwise publish at once."""
     engine = engine_after(PUBLISH_FIRST)
     for number in range(QUEUED_MAX + 1):
         engine.put_fact(0.0, 1, b"k%d" % number, b"v")

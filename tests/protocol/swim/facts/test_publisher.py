@@ -53,13 +53,11 @@ def test_put_publishes_and_broadcasts_a_signed_fact() -> None:
 
 
 def test_put_of_the_same_value_publishes_nothing() -> None:
-    """Setting a fact to the value that it has publishes nothing and uses no version."""
     engine = engine_with((b"web", b"80"))
     assert engine.put_fact(1.0, T + 1_000, b"web", b"80") == []
 
 
-def test_versions_grow_though_the_clock_does_not() -> None:
-    """Versions rise although the wall clock stands still or goes back."""
+def test_versions_increase_when_the_clock_stops_or_goes_backward() -> None:
     engine = engine_with()
     facts = [published(engine.put_fact(0.0, at, b"k%d" % n, b"v"))[0] for n, at in enumerate((T, T, T - 9_000, T + 50))]
     assert [fact.version for fact in facts if fact] == [T, T + 1, T + 2, T + 50]
@@ -81,7 +79,6 @@ def test_remove_leaves_a_tombstone_of_a_larger_version() -> None:
 
 
 def test_watermark_cannot_be_put_or_removed_by_hand() -> None:
-    """The watermark, whose key is empty, cannot be set or removed by a caller."""
     engine = engine_with()
     with pytest.raises(InvalidRequest, match="key of 1 to 512 bytes"):
         engine.put_fact(0.0, T, WATERMARK_KEY, b"v")
@@ -97,7 +94,7 @@ BAD: dict[str, tuple[bytes, bytes, str]] = {
 
 @pytest.mark.parametrize(("key", "value", "sentence"), BAD.values(), ids=BAD)
 def test_put_beyond_a_bound_is_refused_and_changes_nothing(key: bytes, value: bytes, sentence: str) -> None:
-    """A fact beyond a bound raises InvalidRequest; the held fact and the next version are unchanged."""
+    """A fact beyond a bound raises InvalidRequest; the stored fact and the next version are unchanged."""
     engine = engine_with((b"k", b"before"))
     with pytest.raises(InvalidRequest) as refused:
         engine.put_fact(0.0, T, key, value)
@@ -109,7 +106,6 @@ def test_put_beyond_a_bound_is_refused_and_changes_nothing(key: bytes, value: by
 
 
 def test_put_of_the_largest_fact_is_published() -> None:
-    """A fact of exactly the largest size is published."""
     engine = engine_with()
     (fact,) = published(engine.put_fact(0.0, T, b"k", bytes(3_997)))
     assert fact is not None
@@ -140,7 +136,6 @@ def test_put_beyond_the_total_size_is_refused(monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_bytes_are_counted_as_facts_come_and_go() -> None:
-    """The counted size and number of facts are those of the facts that are held."""
     engine = engine_with(*((b"%d" % n, b"v" * n) for n in range(1, 30)))
     for n in range(1, 20):
         engine.put_fact(0.0, T, b"%d" % n, None)
@@ -153,7 +148,7 @@ def test_bytes_are_counted_as_facts_come_and_go() -> None:
 
 
 def test_compaction_keeps_facts_and_bounds_tombstones() -> None:
-    """A node that sets and removes facts without end holds its facts, a few tombstones and a watermark."""
+    """A node that sets and removes facts endlessly holds its facts, a few tombstones and a watermark."""
     engine = engine_with((b"stays", b"1"))
     for n in range(400):
         engine.put_fact(10.0 * n, T + 10_000 * n, b"%d" % n, b"v")
@@ -166,7 +161,7 @@ def test_compaction_keeps_facts_and_bounds_tombstones() -> None:
 
 @settings(max_examples=examples(40), deadline=None)
 @given(st.lists(st.tuples(st.integers(0, 9), st.sampled_from((b"", b"1", b"2"))), max_size=80), st.randoms())
-def test_observer_that_missed_facts_ends_with_the_owners(faults: list[tuple[int, bytes]], random: object) -> None:
+def test_observer_that_missed_facts_converges_after_a_sync(faults: list[tuple[int, bytes]], random: object) -> None:
     """An observer that received part of the facts, in any order, ends with the owner's facts after a sync."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(publisher, "TOMBSTONES_MIN", 3)
@@ -209,7 +204,7 @@ def test_compaction_removes_no_current_fact_at_an_observer() -> None:
     assert current >= {b"stays%d" % n for n in range(20)}
 
 
-def test_put_is_held_while_tombstones_fill_the_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_put_succeeds_when_tombstones_fill_the_quota(monkeypatch: pytest.MonkeyPatch) -> None:
     """A fact that is set within the bounds is held, although long keys leave large tombstones."""
     monkeypatch.setattr(publisher, "OWN_FACTS_SIZE_MAX", 20_000)
     monkeypatch.setattr("shoal.protocol.swim.facts.store.FACTS_SIZE_MAX", 40_000)
@@ -224,8 +219,8 @@ def test_put_is_held_while_tombstones_fill_the_bound(monkeypatch: pytest.MonkeyP
 # --- facts of an earlier start ----------------------------------------------------------------------
 
 
-def test_old_fact_is_overtaken_by_the_current_value() -> None:
-    """A fact of an earlier start with another value and a later version is overtaken by the current value."""
+def test_old_fact_is_superseded_by_the_current_value() -> None:
+    """A fact of an earlier start with another value and a later version is superseded by the current value."""
     engine = engine_with((b"web", b"80"))
     (fact,) = published(deliver_claim(engine, 1.0, sign_fact(ME, b"web", T + 500, b"79")))
     assert fact is not None
@@ -235,8 +230,8 @@ def test_old_fact_is_overtaken_by_the_current_value() -> None:
     assert later.version == T + 502
 
 
-def test_old_fact_is_overtaken_by_one_of_the_largest_size() -> None:
-    """A fact of the largest size can still be overtaken, after a clock that began in 1970.
+def test_old_fact_is_superseded_by_one_of_the_largest_size() -> None:
+    """A fact of the largest size can still be superseded, after a clock that began in 1970.
 
     Its size is limited so that the larger version of an earlier start fits.
     """
@@ -268,7 +263,7 @@ def test_old_tombstone_is_adopted_and_an_outdated_one_answered() -> None:
     assert own(engine) == {b"web": b"80"}
 
 
-def test_later_tombstone_of_an_earlier_start_is_overtaken() -> None:
+def test_later_tombstone_of_an_earlier_start_is_superseded() -> None:
     """A tombstone of an earlier start with a later version does not remove the current fact: that is republished."""
     engine = engine_with((b"web", b"80"))
     (fact,) = published(deliver_claim(engine, 1.0, sign_fact(ME, b"web", T + 5)))
@@ -292,14 +287,13 @@ def test_own_watermark_of_an_earlier_start_removes_no_current_fact() -> None:
 
 
 def test_own_watermark_below_all_facts_republishes_none() -> None:
-    """A watermark below all current facts is adopted, and none of them is republished."""
     engine = engine_with(*((b"%d" % n, b"v") for n in range(20)))
     watermark = sign_watermark(ME, T - 5_000)
     assert published(deliver_claim(engine, 1.0, watermark)) == [watermark]
 
 
 def test_own_fact_wins_against_one_of_the_same_version() -> None:
-    """Of two facts of one version from different starts the current value wins at every observer."""
+    """Of two facts of the same version from different starts the current value wins at every observer."""
     for salt in (b"", b"1", b"2", b"3", b"4", b"5"):
         engine = engine_with((b"web", b"80"))
         foreign = sign_fact(ME, b"web", T, b"79", salt=salt)
@@ -314,7 +308,6 @@ def test_own_fact_wins_against_one_of_the_same_version() -> None:
 
 
 def test_own_fact_below_the_watermark_is_answered_with_it() -> None:
-    """An outdated fact below the node's watermark is answered with the watermark, not with a new tombstone."""
     engine = engine_with((b"a", b"1"))
     watermark = sign_watermark(ME, T + 900)
     deliver_claim(engine, 1.0, watermark)
@@ -334,7 +327,6 @@ def advance_from(engine: Engine, since: float, until: float) -> None:
 
 
 def test_tombstones_of_lost_facts_are_compacted() -> None:
-    """Tombstones for facts of a lost disk are compacted into a watermark like all others."""
     engine = engine_with((b"a", b"1"))
     for n in range(600):
         deliver_claim(engine, 1.0, sign_fact(ME, b"%d" % n, T - 1_000 + n, b"v"))
@@ -348,7 +340,7 @@ def test_tombstones_of_lost_facts_are_compacted() -> None:
     assert len(engine.membership.facts) <= 2 * publisher.TOMBSTONES_MIN
 
 
-def test_put_is_held_after_a_disk_was_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_put_succeeds_after_disk_loss(monkeypatch: pytest.MonkeyPatch) -> None:
     """New facts are held although others still hold the largest count of facts of an earlier start."""
     monkeypatch.setattr("shoal.protocol.swim.facts.store.FACTS_MAX", 300)
     engine = engine_with()
@@ -359,8 +351,7 @@ def test_put_is_held_after_a_disk_was_lost(monkeypatch: pytest.MonkeyPatch) -> N
     assert len(own(engine)) == 20
 
 
-def test_put_is_held_while_others_fill_the_total_bound(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node's new fact is held although other owners fill the bound of all facts."""
+def test_put_succeeds_when_other_owners_fill_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shoal.protocol.swim.facts.store.FACTS_TOTAL_MAX", 50)
     engine = engine_with()
     for n in range(60):
@@ -372,8 +363,8 @@ def test_put_is_held_while_others_fill_the_total_bound(monkeypatch: pytest.Monke
 # --- the work of one turn ---------------------------------------------------------------------------
 
 
-def test_facts_are_published_again_a_portion_a_turn(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Facts of an earlier start, which a peer replays, have no turn sign all that stands; the watermark loses none."""
+def test_facts_are_republished_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Replaying facts from an earlier run never re-signs all live facts in one step, and the watermark loses none."""
     monkeypatch.setattr(publisher, "REPUBLISHED_AT_ONCE", 4)
     entries = [(b"k%d" % number, b"v") for number in range(20)]
     engine = engine_with(*entries)
@@ -385,8 +376,7 @@ def test_facts_are_published_again_a_portion_a_turn(monkeypatch: pytest.MonkeyPa
     assert own(engine) == dict(entries[:-1])
 
 
-def test_watermarks_of_one_message_end_a_bounded_number_beside_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Facts that are kept beside the others count among those that one message may end."""
+def test_overflow_facts_count_toward_the_removal_limit_per_message(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(publisher, "FACTS_MAX", 10)
     owners = [author(number) for number in range(10, 15)]
     engine = started(ME, None, *(who.record() for who in owners))
@@ -397,8 +387,8 @@ def test_watermarks_of_one_message_end_a_bounded_number_beside_the_store(monkeyp
     assert len(only(FactDropped, effects)) == 10
 
 
-def test_watermarks_of_one_message_look_at_a_bounded_number(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Watermarks that end nothing are compared with no more facts than all members may have."""
+def test_watermark_scans_per_message_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Watermarks that remove nothing scan at most as many facts as the store can hold."""
     monkeypatch.setattr(publisher, "FACTS_TOTAL_MAX", 20)
     engine = started(ME, None, PEER.record(), *(sign_fact(PEER, b"%d" % number, T, b"v") for number in range(9)))
     claims = tuple(Claim(sign_watermark(PEER, version)) for version in range(1, 9))

@@ -1,4 +1,4 @@
-"""The merge of facts: any order and repetition, and owners that sign two facts of one version, give one result."""
+"""The merge of facts: any order and repetition, and owners that sign two facts of the same version, give one result."""
 
 from collections.abc import Sequence
 
@@ -54,7 +54,7 @@ def content(held: Facts) -> set[bytes]:
 
 
 @given(histories, st.randoms(use_true_random=False))
-def test_merge_of_facts_has_one_result_in_any_order(history: list[Fact], random: object) -> None:
+def test_fact_merge_is_order_independent(history: list[Fact], random: object) -> None:
     """The merge is commutative and associative, also with watermarks and equivocation; hash and listing agree."""
     shuffled = list(history)
     random.shuffle(shuffled)  # type: ignore[attr-defined]
@@ -65,8 +65,7 @@ def test_merge_of_facts_has_one_result_in_any_order(history: list[Fact], random:
 
 
 @given(histories, histories)
-def test_merge_of_two_stores_has_one_result_both_ways(left: list[Fact], right: list[Fact]) -> None:
-    """Merging one store into another, the reverse, and both into a third give the same facts."""
+def test_store_merge_is_commutative(left: list[Fact], right: list[Fact]) -> None:
     one, other = make(left), make(right)
     ours, theirs = list(one), list(other)
     for fact in theirs:
@@ -88,7 +87,7 @@ def test_merge_of_held_facts_changes_nothing(history: list[Fact]) -> None:
 
 
 @given(histories)
-def test_merge_never_goes_back(history: list[Fact]) -> None:
+def test_merge_is_monotonic(history: list[Fact]) -> None:
     """A key's version never falls, and a removed fact never returns."""
     held = make()
     gone: set[bytes] = set()
@@ -108,8 +107,7 @@ def test_merge_never_goes_back(history: list[Fact]) -> None:
 
 
 @given(histories)
-def test_nothing_held_lies_below_its_owners_watermark(history: list[Fact]) -> None:
-    """No held fact is older than its owner's watermark."""
+def test_no_stored_fact_is_below_its_owners_watermark(history: list[Fact]) -> None:
     held = make(history)
     for who in (ONE, OTHER):
         watermark = held.get(who.id, WATERMARK_KEY)
@@ -132,16 +130,14 @@ def test_no_fact_returns_below_a_watermark(history: list[Fact]) -> None:
 
 
 @given(histories, histories)
-def test_hashes_are_equal_where_the_content_is(left: list[Fact], right: list[Fact]) -> None:
-    """Hashes are equal exactly where the facts are, for the whole store and for each bucket."""
+def test_hashes_match_exactly_when_contents_match(left: list[Fact], right: list[Fact]) -> None:
     one, other = make(left), make(right)
     assert (one._hash.digest == other._hash.digest) == (content(one) == content(other))
     assert (one._hash.encode_buckets() == other._hash.encode_buckets()) == (content(one) == content(other))
 
 
 @given(histories)
-def test_stale_fact_has_a_held_one_that_replaces_it(history: list[Fact]) -> None:
-    """An outdated fact is answered with a held one that replaces it at its sender."""
+def test_stale_fact_has_a_stored_replacement(history: list[Fact]) -> None:
     held = make()
     for fact in history:
         better = held.beats(fact)
@@ -154,8 +150,7 @@ def test_stale_fact_has_a_held_one_that_replaces_it(history: list[Fact]) -> None
 
 
 @given(histories)
-def test_listing_and_search_agree_with_what_is_held(history: list[Fact]) -> None:
-    """The listing, the search by id, the owner's facts and the count agree."""
+def test_listing_lookup_and_count_agree(history: list[Fact]) -> None:
     held = make(history)
     listed = lines(held)
     assert len(listed) == len(held) == len(content(held))
@@ -171,7 +166,7 @@ def test_listing_and_search_agree_with_what_is_held(history: list[Fact]) -> None
 
 
 @given(histories)
-def test_drop_leaves_nothing_of_an_owner_and_all_of_others(history: list[Fact]) -> None:
+def test_drop_removes_only_that_owners_facts(history: list[Fact]) -> None:
     """Dropping an owner removes all its facts and no others; they can be merged again."""
     held = make(history)
     held.drop(ONE.id)
@@ -204,8 +199,7 @@ def test_owner_keeps_its_newest_facts_up_to_the_count(monkeypatch: pytest.Monkey
     assert held.merge(sign_fact(OTHER, b"more", 1, b"v")) is FactOutcome.NEWS
 
 
-def test_owner_that_was_at_its_bound_fills_no_memory_by_changes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The index of an owner's oldest facts stays bounded, however often a fact changes."""
+def test_eviction_index_stays_bounded_under_updates(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(facts_module, "FACTS_MAX", 5)
     held, who = make(), author(1)
     fill(held, who, 7)
@@ -256,7 +250,7 @@ def test_watermark_of_an_owner_at_its_bound_is_accepted(monkeypatch: pytest.Monk
 def test_owner_beyond_its_bound_has_one_result_in_any_order(order: list[int]) -> None:
     """Facts of an owner beyond its bound leave the same store in whatever order they arrive.
 
-    Otherwise the views of two members would differ for good.
+    Otherwise the views of two members would differ permanently.
     """
     every = [sign_fact(ONE, b"%d" % number, 1 + number, b"v") for number in range(9)]
     with pytest.MonkeyPatch.context() as patch:
@@ -290,7 +284,7 @@ def test_owners_beyond_the_total_bound_have_one_result_in_any_order(every: list[
 def test_owner_with_the_most_facts_loses_some_beyond_the_total_bound(monkeypatch: pytest.MonkeyPatch) -> None:
     """Beyond the bound of all facts the owner with the most loses some, and never this node or a newcomer.
 
-    A holder of the cluster key can invent owners without end.
+    A holder of the cluster key can invent owners endlessly.
     """
     monkeypatch.setattr(facts_module, "FACTS_TOTAL_MAX", 6)
     newcomer = author(3)
@@ -305,8 +299,8 @@ def test_owner_with_the_most_facts_loses_some_beyond_the_total_bound(monkeypatch
     assert [len(held.of(who.id)) for who in (ONE, OTHER, newcomer)] == [2, 20, 2]
 
 
-def test_facts_of_a_long_lived_peer_are_kept_beside_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Made-up owners displace what an old one publishes from the hash, and not from the node, until that ends it."""
+def test_evicted_facts_of_a_long_lived_peer_move_to_overflow(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fake owners push its facts out of the view hash, but the node keeps them until their owner removes them."""
     monkeypatch.setattr(facts_module, "FACTS_TOTAL_MAX", 6)
     held = Facts(ViewHash(), OTHER.id)
     for number in range(6):

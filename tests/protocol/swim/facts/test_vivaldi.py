@@ -43,7 +43,7 @@ class Member:
 
     @property
     def own(self) -> Coordinate:
-        """Where it stands."""
+        """The member's coordinate."""
         return self.vivaldi.own
 
     def observe(self, peer: int, rtt_s: float, theirs: Coordinate | None) -> bool:
@@ -107,17 +107,17 @@ class Cloud:
 
 
 def on_a_line(a: int, b: int) -> float:
-    """Return the round trip on a line with 10 ms between neighbours."""
+    """Return the round trip on a line with 10 ms between neighbors."""
     return 0.01 * abs(a - b)
 
 
 def on_a_grid(a: int, b: int) -> float:
-    """Return the round trip on a grid five wide, with 20 ms between neighbours."""
+    """Return the round trip on a grid five wide, with 20 ms between neighbors."""
     return 0.02 * math.dist(divmod(a, 5), divmod(b, 5))
 
 
 def in_two_centres(a: int, b: int) -> float:
-    """Return the round trip between two data centres 80 ms apart, members 0 to 9 in the first.
+    """Return the round trip between two data centers 80 ms apart, members 0 to 9 in the first.
 
     Each member adds 1 to 3 ms of its access link.
     """
@@ -142,15 +142,15 @@ def test_coordinates_converge(count: int, round_trip: RoundTrip, seed: int) -> N
 
 
 @PLACES
-def test_coordinates_converge_by_published_ones_alone(count: int, round_trip: RoundTrip) -> None:
+def test_coordinates_converge_by_published_ones_only(count: int, round_trip: RoundTrip) -> None:
     """Coordinates converge also where members know only the published coordinates of others."""
     cloud = Cloud(count, round_trip, 5, knows_all=False)
     cloud.run(400)
     assert cloud.median_error(cloud.published_points) < 0.25
 
 
-def test_published_coordinates_separate_two_data_centres() -> None:
-    """By published coordinates each member is nearer to all of its data centre than to any of the other."""
+def test_published_coordinates_separate_two_data_centers() -> None:
+    """By published coordinates each member is nearer to all of its data center than to any of the other."""
     cloud = Cloud(20, in_two_centres, 7, knows_all=False)
     cloud.run(300)
     points = cloud.published_points
@@ -178,7 +178,6 @@ def test_local_network_publishes_no_coordinates() -> None:
 
 
 def test_coordinate_is_published_after_a_move() -> None:
-    """A member whose round trips change for good publishes its new coordinate after a few steps."""
     member = Member(Random(1))
     far = Coordinate((0.5,) + (0.0,) * 7, error=0.1)
     assert not member.is_worth_publishing(), "a member at the origin has nothing to publish"
@@ -228,7 +227,7 @@ def test_coordinate_out_of_bounds_restarts_at_the_origin() -> None:
 
 @pytest.mark.parametrize("rtt_s", [0.0, -0.0, -0.1, math.nextafter(RTT_MAX_S, 11), math.inf, -math.inf, math.nan])
 def test_absurd_round_trip_changes_nothing(rtt_s: float) -> None:
-    """A round trip that is not above 0, exceeds 10 s or is no number changes nothing."""
+    """A round trip that is not above 0, exceeds 10 s or is NaN changes nothing."""
     member = Member(Random(4))
     member.observe(PEER, 0.02, Coordinate((0.1,) * 8))
     before = member.own
@@ -263,7 +262,6 @@ def test_unsound_coordinate_changes_nothing_and_is_not_decoded(theirs: Coordinat
 
 
 def test_median_ignores_one_long_round_trip() -> None:
-    """One round trip of a second among those of 20 ms does not move a coordinate."""
     steady, blipped = Member(Random(5)), Member(Random(5))
     there = Coordinate((0.3,) + (0.0,) * 7, error=0.1)
     for index in range(60):
@@ -317,7 +315,6 @@ def test_two_members_at_one_point_are_pushed_apart() -> None:
 
 
 def test_gravity_pulls_towards_the_origin() -> None:
-    """Gravity draws a member that is far from the origin slowly towards it."""
     member = Member(Random(10))
     out = Coordinate((9.0,) + (0.0,) * 7, error=0.01)
     for _ in range(200):
@@ -330,8 +327,7 @@ def test_gravity_pulls_towards_the_origin() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(0, 5), any_floats, st.none() | any_coordinates), max_size=60), st.integers())
-def test_own_coordinate_stays_sound(measurements: list[tuple[int, float, Coordinate | None]], seed: int) -> None:
-    """The own coordinate is valid after any measurements and peers' coordinates."""
+def test_own_coordinate_stays_valid(measurements: list[tuple[int, float, Coordinate | None]], seed: int) -> None:
     member = Member(Random(seed))
     for peer, rtt_s, theirs in measurements:
         before = member.own
@@ -343,8 +339,7 @@ def test_own_coordinate_stays_sound(measurements: list[tuple[int, float, Coordin
 
 
 @given(coordinates)
-def test_coordinate_decodes_to_itself(coordinate: Coordinate) -> None:
-    """An encoded coordinate decodes to itself."""
+def test_coordinate_round_trips(coordinate: Coordinate) -> None:
     raw = coordinate.encode()
     assert len(raw) == COORDINATE_SIZE
     assert Coordinate.decode(raw) == coordinate
@@ -358,14 +353,12 @@ def test_coordinate_bytes_are_an_array_of_doubles() -> None:
 
 
 @given(st.binary(max_size=120) | st.binary(min_size=COORDINATE_SIZE, max_size=COORDINATE_SIZE))
-def test_coordinate_decode_raises_malformed_alone(raw: bytes) -> None:
-    """Any bytes decode to a valid coordinate or raise MalformedMessage."""
+def test_decoding_a_coordinate_raises_only_malformed(raw: bytes) -> None:
     _check_decode(raw)
 
 
 @given(coordinates, st.integers(0, COORDINATE_SIZE - 1), st.integers(0, 255))
-def test_coordinate_with_one_byte_changed(coordinate: Coordinate, position: int, byte: int) -> None:
-    """A coordinate with one changed byte decodes to a valid one or raises MalformedMessage."""
+def test_mutated_coordinate_is_valid_or_malformed(coordinate: Coordinate, position: int, byte: int) -> None:
     raw = bytearray(coordinate.encode())
     raw[position] = byte
     _check_decode(bytes(raw))

@@ -16,13 +16,12 @@ ROOM = 10_000
 @pytest.mark.parametrize(
     ("mult", "n", "expected"), [(4, 1, 6), (4, 9, 6), (4, 10, 8), (4, 99, 8), (4, 100, 12), (2, 5, 6), (2, 1000, 8)]
 )
-def test_broadcast_limit_grows_with_the_logarithm(mult: int, n: int, expected: int) -> None:
+def test_broadcast_limit_grows_logarithmically(mult: int, n: int, expected: int) -> None:
     """The transmit limit is mult * ceil(log10(n + 1)), and at least six."""
     assert retransmit_limit(mult, n) == expected
 
 
-def test_broadcast_sent_least_goes_first() -> None:
-    """A claim that was transmitted less often is taken first."""
+def test_least_transmitted_broadcast_goes_first() -> None:
     queue = BroadcastQueue()
     first, second = Claim(A.record()), Claim(B.record())
     queue.add(first)
@@ -34,7 +33,6 @@ def test_broadcast_sent_least_goes_first() -> None:
 
 
 def test_broadcast_ends_after_its_limit() -> None:
-    """A claim leaves the queue after its transmit limit."""
     queue = BroadcastQueue()
     queue.add(Claim(A.record()))
     assert [len(queue.take(ROOM, 3)) for _ in range(4)] == [1, 1, 1, 0]
@@ -51,8 +49,8 @@ def test_broadcast_that_comes_back_is_sent_less_often() -> None:
 
 
 @pytest.mark.parametrize(("limit", "spare"), [(2, 0), (6, 0), (7, 1), (12, 6)])
-def test_reserve_of_a_broadcast_is_kept_for_who_may_take_it(limit: int, spare: int) -> None:
-    """Takers that must leave six get the rest, and the claim is sent as often in all as without them."""
+def test_reserved_transmissions_are_kept(limit: int, spare: int) -> None:
+    """Callers with a reserve leave the last six transmissions, and the total stays the same."""
     queue = BroadcastQueue()
     queue.add(Claim(A.record()))
     assert sum(len(queue.take(ROOM, limit, reserve=6)) for _ in range(20)) == spare
@@ -122,7 +120,6 @@ def test_broadcast_of_a_key_change_is_sent_twice_as_often() -> None:
 
 
 def test_broadcasts_about_one_member_can_be_dropped() -> None:
-    """Dropping a member removes all claims about it, and no others."""
     queue = BroadcastQueue()
     for claim in (Claim(A.record()), Claim(B.accuse(A.id)), Claim(C.record())):
         queue.add(claim)
@@ -131,7 +128,6 @@ def test_broadcasts_about_one_member_can_be_dropped() -> None:
 
 
 def test_broadcast_queue_is_bounded_and_drops_the_most_sent() -> None:
-    """A full queue drops the claim that was transmitted most."""
     queue = BroadcastQueue()
     sent = Claim(A.record())
     queue.add(sent)

@@ -15,8 +15,8 @@ QUIET_AT = 0.9
 
 @pytest.mark.parametrize("mult", [4, 12])
 @pytest.mark.parametrize("question", [Ping(7), PingReq(7, ME.id, 500), PingReq(7, PEER.id, 500)])
-def test_member_that_asks_without_end_takes_no_news_from_others(question: Ping | PingReq, mult: int) -> None:
-    """Answers to it carry a new record, which a round of gossip still brings to the others."""
+def test_constant_pinger_cannot_drain_broadcasts(question: Ping | PingReq, mult: int) -> None:
+    """Responses to the pinger carry a new record, and a gossip round still delivers it to the other members."""
     settings = Settings.lan(piggyback_probe=False, retransmit_mult=mult)
     engine = started(ME, settings, *(who.record(FIRST) for who in (PEER, SUBJECT, ACCUSER)))
     advance(engine, QUIET_AT)
@@ -28,16 +28,15 @@ def test_member_that_asks_without_end_takes_no_news_from_others(question: Ping |
 
 
 @pytest.mark.parametrize(("mult", "expected"), [(4, PIGGYBACKS_BURST), (12, 12 - RETRANSMITS_MIN)])
-def test_claim_goes_with_no_answer_that_is_not_counted(mult: int, expected: int) -> None:
-    """Of many pings at once a few get the claim, or all that leave it its last six transmissions."""
+def test_claims_are_piggybacked_only_on_counted_responses(mult: int, expected: int) -> None:
+    """In a burst of pings, only a few responses may use one of the claim's last six transmissions."""
     engine = started(ME, Settings.lan(piggyback_probe=False, retransmit_mult=mult), PEER.record(FIRST))
     sends = [send for _ in range(40) for send in only(Send, deliver_message(engine, 0.0, Ping(7)))]
     assert sum(Claim(engine.local.record) in send.packet.claims for send in sends) == expected
     assert engine.gossip.has_broadcasts
 
 
-def test_answers_count_as_transmissions_at_the_pace_of_rounds() -> None:
-    """Where a member asks seldom, the queue runs empty by the answers alone."""
+def test_infrequent_responses_drain_the_queue() -> None:
     engine = started(ME, Settings.lan(piggyback_probe=False), PEER.record(FIRST))
     for _ in range(PIGGYBACKS_BURST):
         deliver_message(engine, 0.0, Ping(7))

@@ -1,4 +1,4 @@
-"""Key files: they read back as written, and each error has its sentence."""
+"""Key files: they read back as written, and each error has its message."""
 
 import pytest
 from hypothesis import given
@@ -26,22 +26,19 @@ def rewritten(text: str, old: str, new: str) -> str:
 
 
 def test_key_file_round_trips() -> None:
-    """A key file reads back as its keyring."""
     keyring = two_keys()
     again = parse_key_file(encode_key_file(keyring))
     assert (again.digest, again.listing()) == (keyring.digest, keyring.listing())
 
 
-def test_key_file_survives_what_editors_and_mail_do() -> None:
-    """Comments, blank lines, trailing blanks and CRLF change nothing."""
+def test_key_file_ignores_comments_whitespace_and_crlf() -> None:
     text = encode_key_file(two_keys())
     noisy = "# by mail\r\n\r\n" + text.replace("\n", "  \r\n") + "\r\n# end\r\n"
     assert parse_key_file(noisy).digest == two_keys().digest
 
 
 @given(st.data())
-def test_key_file_damage_shows(data: st.DataObject) -> None:
-    """Any changed letter outside comments raises InvalidRequest."""
+def test_key_file_corruption_is_detected(data: st.DataObject) -> None:
     text = encode_key_file(two_keys())
     at = data.draw(st.integers(text.index("shoal-key-file"), len(text) - 2))
     letter = data.draw(st.characters(codec="ascii", exclude_characters=text[at] + " \t\r\n\x0b\x0c\x1c\x1d\x1e\x1f#"))
@@ -51,7 +48,6 @@ def test_key_file_damage_shows(data: st.DataObject) -> None:
 
 @given(st.text(max_size=200))
 def test_key_file_refuses_arbitrary_text(text: str) -> None:
-    """Any text raises InvalidRequest."""
     with pytest.raises(InvalidRequest):
         parse_key_file(text)
     with pytest.raises(InvalidRequest):
@@ -74,7 +70,7 @@ def test_key_file_refuses_arbitrary_text(text: str) -> None:
     ],
 )
 def test_key_file_error_names_the_invalid_line(old: str, new: str, sentence: str) -> None:
-    """Each invalid line has its sentence, also under a valid check."""
+    """Each invalid line has its message, also under a valid check."""
     with pytest.raises(InvalidRequest, match=sentence):
         parse_key_file(rewritten(encode_key_file(two_keys()), old, new))
 
@@ -92,6 +88,5 @@ def test_key_file_needs_all_its_parts() -> None:
 
 
 def test_key_file_is_bounded() -> None:
-    """A text beyond the size limit is refused."""
     with pytest.raises(InvalidRequest, match="too large"):
         parse_key_file("#" * (KEY_FILE_SIZE_MAX + 1))

@@ -88,7 +88,7 @@ def test_keyring_always_holds_a_key_in_use(history: list[KeyChange]) -> None:
 
 
 @given(st.lists(st.sampled_from(CHANGES), max_size=20))
-def test_keyring_is_stored_whole(history: list[KeyChange]) -> None:
+def test_keyring_round_trips_through_storage(history: list[KeyChange]) -> None:
     """A stored keyring reads back as the same, and each change in it is known."""
     keyring = make_keyring()
     for change in history:
@@ -100,8 +100,7 @@ def test_keyring_is_stored_whole(history: list[KeyChange]) -> None:
         assert not change_keys(again, change)
 
 
-def test_two_keys_retired_at_once_leave_the_one_put_in_use_last() -> None:
-    """Two operators that retire different keys at the same time leave the key that was put in use last."""
+def test_concurrent_retirements_keep_the_most_recently_used_key() -> None:
     other = sign_change(make_keyring(), KeyStep.USE, id_of(1), NOW_MS + 5)
     changes = [other, *(sign_change(make_keyring(), KeyStep.RETIRE, id, NOW_MS + 9) for id in (id_of(1), OLDEST))]
     for order in permutations(changes):
@@ -116,7 +115,6 @@ def test_two_keys_retired_at_once_leave_the_one_put_in_use_last() -> None:
 
 
 def test_keyring_rotates() -> None:
-    """A rotation adds a key, puts it in use, and retires the old one."""
     keyring = make_keyring()
     old = keyring.primary
     new = add_key(keyring, key_of(1), NOW_MS + 1)
@@ -178,7 +176,7 @@ def known_for(id: MemberId) -> float:
 
 @pytest.mark.parametrize("names", [["mallory"] * 50, [f"mallory-{number}" for number in range(50)]])
 def test_keyring_cannot_be_filled_by_recent_members(names: list[str]) -> None:
-    """Keys added without end, by one recent member or by many, neither block nor displace an old member's key."""
+    """Keys added endlessly, by one recent member or by many, neither block nor displace an old member's key."""
     keyring = make_keyring()
     flood(keyring, names)
     assert len(keyring.key_ids) == KEY_COUNT_MAX
@@ -201,8 +199,8 @@ def test_member_that_fills_the_keyring_loses_its_newest_keys() -> None:
     assert keyring.key_ids == held
 
 
-def test_key_with_the_id_of_a_held_one_changes_nothing() -> None:
-    """A key with the same id as a held one changes nothing: ids have 4 bytes, so such a key is found in an hour."""
+def test_key_with_a_colliding_id_is_ignored() -> None:
+    """A key with the same id as a stored one changes nothing: ids have 4 bytes, so such a key is found in an hour."""
     keyring = make_keyring()
     change = sign_change(keyring, KeyStep.ADD, key_of(1), NOW_MS)
     forged = KeyChange(
@@ -218,7 +216,7 @@ def test_key_with_the_id_of_a_held_one_changes_nothing() -> None:
 ALICE, BOB = make_identity("alice").id, make_identity("bob").id
 
 
-def test_retired_key_is_accepted_from_former_members_alone() -> None:
+def test_retired_key_is_accepted_from_former_members_only() -> None:
     """A retired key is accepted from former members alone, so that they can get the new one; after a restart, too."""
     keyring = make_keyring()
     old, secret = keyring.primary, keyring.key_for(keyring.primary)
@@ -235,7 +233,6 @@ def test_retired_key_is_accepted_from_former_members_alone() -> None:
 
 
 def test_retired_keys_are_bounded() -> None:
-    """The last few retired keys are remembered."""
     keyring = make_keyring()
     for number in range(1, 40):
         former = keyring.primary
@@ -260,7 +257,6 @@ REQUESTS: list[tuple[str, Callable[[Keyring], object]]] = [
 
 @pytest.mark.parametrize(("sentence", "request_"), REQUESTS)
 def test_keyring_refuses_impossible_requests(sentence: str, request_: Callable[[Keyring], object]) -> None:
-    """Each impossible request raises InvalidRequest with its sentence."""
     keyring = make_keyring()
     add_key(keyring, key_of(1), NOW_MS)
     add_key(keyring, key_of(2), NOW_MS)
@@ -300,7 +296,6 @@ HELD = ((key_of(1), 1, 1, b""),)
     ],
 )
 def test_keyring_out_of_bounds_is_malformed(value: object) -> None:
-    """Stored bytes out of any bound, as from a damaged disk, raise MalformedMessage."""
     with pytest.raises(MalformedMessage):
         Keyring.decode(pack(value))
 
@@ -312,7 +307,7 @@ def test_keyring_of_version_3_is_read() -> None:
     assert keyring.key_for(id_of(2), ALICE) == key_of(2)
 
 
-def test_rotation_under_way_is_stored() -> None:
+def test_rotation_in_progress_is_stored() -> None:
     """A node that starts again between the steps of a rotation still ends the keys that came before."""
     keyring = make_keyring()
     add_key(keyring, key_of(1), NOW_MS)
@@ -328,13 +323,12 @@ def test_rotation_under_way_is_stored() -> None:
 
 @given(st.binary(max_size=1_300))
 def test_keyring_survives_arbitrary_bytes(blob: bytes) -> None:
-    """Any bytes raise MalformedMessage."""
     with pytest.raises(MalformedMessage):
         Keyring.decode(blob)
 
 
 def test_former_key_is_not_added_again() -> None:
-    """Its id is forgotten among the retired ones. Held and former at once, it took its own place and left no key."""
+    """Its ID is no longer in the retired list. A key that is both installed and former could empty the keyring."""
     keyring = make_keyring()
     key_file = keyring.copy()
     first = keyring.key_for(OLDEST) or b""
@@ -358,7 +352,7 @@ def test_rotation_ends_no_later_key_of_the_key_file() -> None:
     assert keyring.primary == id_of(2)
 
 
-def test_new_key_file_is_taken_whole() -> None:
+def test_new_key_file_is_adopted_in_full() -> None:
     """It was copied between `keys use` and `keys retire`, and so still has the key of the former file."""
     keyring, cluster = make_keyring(), make_keyring()
     add_key(cluster, key_of(1), NOW_MS + 1)

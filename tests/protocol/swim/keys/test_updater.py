@@ -28,7 +28,7 @@ def change_of(node: Node, identity: Identity, step: KeyStep, key: bytes, version
     return KeyChangeReceived(identity.id, change)
 
 
-async def test_changes_of_one_member_are_merged_at_a_bounded_pace(tmp_path: Path) -> None:
+async def test_key_changes_are_rate_limited_per_member(tmp_path: Path) -> None:
     """From one member 16 changes are merged at once, and then one a second, as each costs an fsync and gossip."""
     async with open_node(Config.local(name="a", bind="127.0.0.1:0", data_dir=tmp_path / "a")) as node:
         driver, mallory = node.driver, make_identity("mallory")
@@ -67,8 +67,8 @@ async def test_changes_of_non_members_are_ignored(tmp_path: Path) -> None:
     assert not keys.accepts(began + 120.0, id, id)
 
 
-async def test_keys_of_a_revoked_member_go_unless_nothing_replaces_them() -> None:
-    """Keys that a revoked member added are retired, as its owner knows them, but for the only one that was in use."""
+async def test_revoked_members_keys_are_retired_if_replaceable() -> None:
+    """The revoked member knows the keys that it added, but the only key that was ever in use must stay."""
     a, b = NodeHarness("a", 1), NodeHarness("b", 2)
     mallory = b.identity.id
     for number in (1, 2):
@@ -90,7 +90,7 @@ async def test_keys_of_a_revoked_member_go_unless_nothing_replaces_them() -> Non
     assert not a.driver.keys.drop_keys_of(0.0, mallory)
 
 
-async def test_key_that_comes_sealed_with_an_ended_one_is_ignored() -> None:
+async def test_key_sent_under_an_ended_key_is_ignored() -> None:
     """A member that missed a rotation still gets through with the old key, and adds no key with it."""
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
@@ -125,7 +125,7 @@ async def test_change_without_effect_is_refused() -> None:
     only = sign_change(a.keyring, KeyStep.RETIRE, a.keyring.primary, 1)
     before = a.keyring.encode()
     assert ninth is not None
-    for change, sentence in ((ninth, "8 keys are held"), (late, "no use follows it"), (only, "the only one")):
+    for change, sentence in ((ninth, r"is full \(8 keys\)"), (late, "cannot be superseded"), (only, "the only key")):
         with pytest.raises(InvalidRequest, match=sentence):
             a.driver.keys.check(0.0, change)
     assert a.keyring.encode() == before

@@ -1,4 +1,4 @@
-"""The address book: contacts are retried for ever, ever less often, and their number is bounded."""
+"""The address book: contacts are retried forever, ever less often, and their number is bounded."""
 
 from dataclasses import replace
 
@@ -37,7 +37,7 @@ def gaps(*, on_list: bool) -> list[float]:
     return waits
 
 
-def test_address_book_retries_decay_and_never_end() -> None:
+def test_retries_back_off_and_never_stop() -> None:
     """The waits between retries grow to 60 intervals, and to 10 while the member is listed."""
     assert gaps(on_list=False) == [2, 4, 8, 16, 32, *[60] * 8]
     assert gaps(on_list=True) == [2, 4, 8, *[10] * 10]
@@ -55,7 +55,6 @@ def test_address_book_does_not_retry_a_live_contact() -> None:
 
 
 def test_address_book_gossips_to_the_failed_for_a_while_only() -> None:
-    """A failed contact counts as a target of gossip only for a while."""
     book = AddressBook()
     for number, held in enumerate((ONE, TWO)):
         book.put(held)
@@ -65,7 +64,6 @@ def test_address_book_gossips_to_the_failed_for_a_while_only() -> None:
 
 
 def test_address_book_does_not_retry_a_removed_contact() -> None:
-    """A removed contact is not retried."""
     book = AddressBook()
     book.put(ONE)
     book.try_from(ONE.id, 0.0)
@@ -74,7 +72,7 @@ def test_address_book_does_not_retry_a_removed_contact() -> None:
     assert book.pop_due(100.0) is None
 
 
-def test_address_book_is_not_filled_by_those_that_come_and_go(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_churn_does_not_displace_established_contacts(monkeypatch: pytest.MonkeyPatch) -> None:
     """Contacts that come and go do not displace a live member, one long known, or one from the disk."""
     monkeypatch.setattr(address_book, "CONTACTS_MAX", 8)
     live, failed, stored = (contact(author(number).id) for number in (1, 2, 3))
@@ -99,8 +97,8 @@ def test_address_book_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     assert len(book) == 2
 
 
-def test_address_book_tries_in_turn_who_waits_longest_and_who_failed_last() -> None:
-    """A member that a short partition took away does not wait behind hundreds that crashed for good."""
+def test_retries_alternate_between_longest_wait_and_latest_failure() -> None:
+    """A member lost in a short partition does not wait behind hundreds of permanently dead ones."""
     book, old = AddressBook(), [contact(author(number).id) for number in range(10, 60)]
     for held in (*old, ONE):
         book.put(held)
@@ -119,8 +117,8 @@ def test_address_book_tries_in_turn_who_waits_longest_and_who_failed_last() -> N
     assert book.next_due_at() is None
 
 
-def test_contacts_that_are_due_at_once_line_up_in_portions(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An attempt costs no more where all of a large book are due, and each still gets its turn."""
+def test_due_contacts_are_queued_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An attempt stays cheap when a whole large book is due, and every contact is still retried."""
     monkeypatch.setattr(address_book, "ENQUEUE_BATCH", 4)
     book = AddressBook()
     contacts = [contact(author(number).id) for number in range(200)]

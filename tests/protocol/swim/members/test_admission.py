@@ -118,7 +118,6 @@ def test_merge_admits_while_there_are_seats() -> None:
 
 
 def test_merge_never_admits_the_revoked_or_another_license() -> None:
-    """A merge never accepts revoked members or another license, not even while a partition heals."""
     rules = Rules(taken=0)
     rules.barred.add(X.id)
     rules.admission.record_heal(LATE)
@@ -138,14 +137,14 @@ def test_merge_admits_beyond_the_limit_while_a_partition_heals(after_s: float, a
     ("rival", "after_s", "admitted"),
     [(Z, 0.0, True), (Z, RACE_S, True), (Z, RACE_S + 0.1, False), (X, 0.0, False), (Y, 0.0, False)],
 )
-def test_merge_admits_beside_a_rival_of_a_larger_id(rival: Author, after_s: float, admitted: bool) -> None:
+def test_merge_admits_a_rival_with_a_smaller_id(rival: Author, after_s: float, admitted: bool) -> None:
     """A merge accepts a newcomer beyond the seats for 10 probe intervals after one of a larger id took the last."""
     rules = Rules(taken=3)
     rules.admission.record_newcomer(LATE, rival.id)
     assert rules.admission.admits(LATE + after_s, Y.id, "") == admitted
 
 
-def test_merge_admits_a_bounded_number_beside_rivals() -> None:
+def test_merge_admits_a_bounded_number_of_rivals() -> None:
     """A merge accepts at most eight members beyond the seats, whatever their ids."""
     rules = Rules(seats=3, taken=3 + RACE_EXCESS_MAX - 1)
     rules.admission.record_newcomer(LATE, Z.id)
@@ -235,8 +234,7 @@ def test_seat_count_follows_a_failed_member_that_returns() -> None:
     assert engine.membership.seats_taken == 3
 
 
-def test_seats_of_a_node_alone_are_its_own() -> None:
-    """A node alone holds one seat, and none after it left."""
+def test_lone_node_takes_one_seat_until_it_leaves() -> None:
     engine = licensed(1)
     assert engine.membership.seats_taken == 1
     assert refusal_of_join(engine, X) is Refusal.NODE_LIMIT
@@ -260,8 +258,7 @@ def test_changed_terms_apply_to_the_next_join() -> None:
     assert engine.membership.admission.excess == 1
 
 
-def test_expired_terms_refuse_joins_alone() -> None:
-    """An expired license refuses joins; members still sync and return, and others' newcomers are accepted."""
+def test_expired_terms_refuse_joins_only() -> None:
     engine = licensed(5, PEER.record(FIRST), SUBJECT.record(FIRST))
     engine.change_terms(Terms("", 5, expired=True))
     assert refusal_of_join(engine, X) is Refusal.LICENSE_EXPIRED
@@ -309,7 +306,6 @@ def test_record_of_another_license_from_a_known_member_is_refused(happens) -> No
 
 
 def test_left_record_under_another_license_is_accepted() -> None:
-    """A left record is accepted under any license."""
     engine = licensed(9, PEER.record(FIRST), SUBJECT.record(FIRST))
     deliver_claim(engine, LATE, SUBJECT.record(FIRST + 1, has_left=True, license_id="other"))
     assert status(engine) is Status.LEFT

@@ -19,7 +19,7 @@ def over(base: list[MemberId]) -> LiveSet:
 
 
 @given(st.lists(people, unique=True), st.lists(people, max_size=60), st.integers(0, 1 << 30))
-def test_live_list_agrees_with_a_plain_list(base: list[MemberId], turned: list[MemberId], seed: int) -> None:
+def test_live_set_matches_a_plain_list(base: list[MemberId], turned: list[MemberId], seed: int) -> None:
     """After any additions and removals the set has the members of a list, each once, and samples only those."""
     live, model = over(base), list(base)
     for id in turned:
@@ -39,7 +39,7 @@ def test_live_list_agrees_with_a_plain_list(base: list[MemberId], turned: list[M
 
 
 @given(st.lists(people, max_size=60))
-def test_live_list_of_its_own_is_ordered_as_by_swapping_with_the_last(turned: list[MemberId]) -> None:
+def test_removal_swaps_in_the_last_member(turned: list[MemberId]) -> None:
     """Without a base the order depends only on the operations: a removed member is replaced by the last."""
     live, model = over([]), list[MemberId]()
     for id in turned:
@@ -54,7 +54,7 @@ def test_live_list_of_its_own_is_ordered_as_by_swapping_with_the_last(turned: li
         assert list(live) == model
 
 
-def test_live_list_draws_each_as_often_as_any_other() -> None:
+def test_live_set_samples_uniformly() -> None:
     """Each member is drawn equally often, from the base or added, and however many of the base are absent."""
     live, rng = over(IDS[:20]), Random(1)
     for id in IDS[:5]:
@@ -68,7 +68,7 @@ def test_live_list_draws_each_as_often_as_any_other() -> None:
     assert all(850 < count < 1_150 for count in drawn.values())  # 1,000 expected, deviation 31
 
 
-def test_live_list_parts_with_a_base_of_which_most_are_absent() -> None:
+def test_mostly_absent_base_is_copied() -> None:
     """A base most of which is absent is copied, so that samples need few tries; no member is lost."""
     live = over(IDS[:20])
     for id in IDS[:15]:

@@ -1,4 +1,4 @@
-"""LongLivedPeers: members known before a crowd of newcomers are still probed and get gossip."""
+"""Long-lived peers are still probed and still get gossip during a Sybil attack."""
 
 from collections import Counter
 from random import Random
@@ -25,8 +25,7 @@ def crowded() -> Engine:
     return engine
 
 
-def test_small_cluster_has_no_turns_for_long_lived_peers() -> None:
-    """In a cluster of up to 64 members long-lived peers get no turns of their own."""
+def test_small_cluster_does_not_prefer_long_lived_peers() -> None:
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
     engine.context.long_lived_peers.refresh(LATE)
     assert len(engine.context.long_lived_peers) == 2
@@ -36,11 +35,8 @@ def test_small_cluster_has_no_turns_for_long_lived_peers() -> None:
     )
 
 
-def test_node_that_starts_in_a_crowd_finds_its_long_lived_peers_at_once() -> None:
-    """A node that starts in a crowd finds the members that it knew by its disk at once.
-
-    Drawing eight members at random each time took hours.
-    """
+def test_restart_during_a_sybil_attack_finds_long_lived_peers_immediately() -> None:
+    """The node finds them among its stored contacts. Sampling eight members at a time would take hours."""
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
     for who in CROWD:
         deliver_claim(engine, LATE, who.record(FIRST))
@@ -48,7 +44,7 @@ def test_node_that_starts_in_a_crowd_finds_its_long_lived_peers_at_once() -> Non
     assert len(engine.context.long_lived_peers) == 2
 
 
-def test_each_second_probe_is_for_those_known_before_the_crowd() -> None:
+def test_every_second_probe_targets_a_long_lived_peer() -> None:
     """Each second probe is for a long-lived peer, in round robin; the others are for all members."""
     known = crowded().context.long_lived_peers
     assert len(known) == 2
@@ -56,8 +52,7 @@ def test_each_second_probe_is_for_those_known_before_the_crowd() -> None:
     assert Counter(turns) == {None: 20, PEER.id: 10, SUBJECT.id: 10}
 
 
-def test_failed_long_lived_peer_keeps_its_place_without_turns() -> None:
-    """An acquaintance that failed keeps its place without turns; a revoked one loses it."""
+def test_failed_long_lived_peer_is_skipped_and_a_revoked_one_is_dropped() -> None:
     engine = crowded()
     known = engine.context.long_lived_peers
     member = engine.membership.get(SUBJECT.id)
@@ -72,7 +67,6 @@ def test_failed_long_lived_peer_keeps_its_place_without_turns() -> None:
 
 
 def test_gossip_has_a_long_lived_peer_among_its_targets() -> None:
-    """Each round of gossip has a long-lived peer among its targets."""
     engine = crowded()
     rounds = [engine.gossip._choose_targets(LATE) for _ in range(50)]
     assert all({PEER.id, SUBJECT.id} & set(targets) for targets in rounds)
@@ -80,8 +74,7 @@ def test_gossip_has_a_long_lived_peer_among_its_targets() -> None:
 
 
 @pytest.mark.parametrize("size", [500, 1_000])
-def test_load_is_even_where_everybody_is_old(size: int) -> None:
-    """Where all members are old, each is the acquaintance of about as many others."""
+def test_load_is_even_when_all_members_are_long_lived(size: int) -> None:
     engine = started(ME, None, *(author(2_000 + number).record(FIRST) for number in range(size)))
     drawn: Counter[MemberId] = Counter()
     for seed in range(size):

@@ -119,8 +119,7 @@ def test_membership_hash_and_live_list_follow_every_claim(
     assert members.live_count == len(members.live_ids())
 
 
-def test_membership_larger_age_wins() -> None:
-    """Of several ages of one accusation the largest counts."""
+def test_largest_accusation_age_wins() -> None:
     members = make(A.record(5), B.accuse(A.id, 5))
     for age_s, expected in ((100, 100), (50, 100), (3_000, 3_000)):
         members.apply(0.0, Claim(B.accuse(A.id, 5), age_s))
@@ -129,8 +128,7 @@ def test_membership_larger_age_wins() -> None:
         assert member.age_s(0.0) == expected
 
 
-def test_membership_age_begins_anew_with_a_new_incarnation() -> None:
-    """A new incarnation starts a new age: an old accusation does not count against it."""
+def test_new_incarnation_resets_the_age() -> None:
     members = make(A.record(5))
     members.apply(0.0, Claim(B.accuse(A.id, 5), 3_000))
     members.apply(0.0, Claim(A.record(6)))
@@ -165,8 +163,7 @@ def test_membership_left_members_take_no_seat_but_are_bounded() -> None:
     assert outcomes == [NEWS] * 4 + [REFUSED] * 2
 
 
-def test_membership_remembers_a_bounded_number_of_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A bounded number of removed members is remembered; the oldest is dropped first."""
+def test_tombstones_are_bounded_and_the_oldest_is_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(membership_module, "FORGOTTEN_MAX", 2)
     members = make(A.record(5), B.record(5), C.record(5))
     for who in (A, B, C):
@@ -187,7 +184,6 @@ def test_membership_samples_different_live_members() -> None:
         assert not {ME.id, author(10).id, A.id} & set(chosen)
 
 
-def test_membership_buckets_list_by_the_last_byte_in_order() -> None:
-    """A bucket has the members whose ids end in its byte, in order of ids."""
+def test_buckets_group_by_last_id_byte_in_sorted_order() -> None:
     members = make(A.record(5), B.record(5), author(257).record(5))
     assert [member.id for member in members.in_buckets(bytes((A.id[-1],)))] == [A.id, author(257).id]

@@ -49,25 +49,22 @@ entries = st.builds(
 
 @given(entries, entries)
 def test_merge_is_commutative(one: MemberState, other: MemberState) -> None:
-    """The merge is commutative: the direction of a sync does not matter."""
     assert merge(one, other) == merge(other, one)
 
 
 @given(entries, entries, entries)
 def test_merge_is_associative(one: MemberState, two: MemberState, three: MemberState) -> None:
-    """The merge is associative: the path of a statement does not matter."""
     assert merge(merge(one, two), three) == merge(one, merge(two, three))
 
 
 @given(entries, entries)
 def test_merge_is_idempotent(one: MemberState, other: MemberState) -> None:
-    """The merge is idempotent: repetitions do not matter."""
     assert merge(one, one) == one
     assert merge(merge(one, other), other) == merge(one, other)
 
 
 @given(entries, entries)
-def test_merge_never_moves_down(one: MemberState, other: MemberState) -> None:
+def test_merge_is_monotonic(one: MemberState, other: MemberState) -> None:
     """A merge never lowers the record's rank, and loses no accusation or eviction of the same incarnation."""
     merged = merge(one, other)
     assert record_rank(merged.record) >= max(record_rank(one.record), record_rank(other.record))
@@ -77,7 +74,7 @@ def test_merge_never_moves_down(one: MemberState, other: MemberState) -> None:
 
 
 @given(entries, statements)
-def test_add_statement_never_moves_down_and_is_idempotent(entry: MemberState, statement: MemberStatement) -> None:
+def test_add_statement_is_monotonic_and_idempotent(entry: MemberState, statement: MemberStatement) -> None:
     """Adding a statement never lowers the record's rank; a repeated one returns the same object."""
     once = add_statement(entry, statement)
     assert record_rank(once.record) >= record_rank(entry.record)
@@ -90,8 +87,7 @@ def statements_of(entry: MemberState) -> list[MemberStatement]:
 
 
 @given(entries, entries)
-def test_statements_one_by_one_have_the_result_of_a_merge(one: MemberState, other: MemberState) -> None:
-    """Statements that are added one by one, the record first, give the result of `merge`."""
+def test_adding_statements_individually_equals_a_merge(one: MemberState, other: MemberState) -> None:
     assert add_all(one, statements_of(other)) == merge(one, other)
 
 
@@ -99,7 +95,6 @@ def test_statements_one_by_one_have_the_result_of_a_merge(one: MemberState, othe
 def test_accusations_in_any_order_have_one_result(
     held: list[Record], accusations_against: list[MemberStatement], rng: Random
 ) -> None:
-    """Accusations and evictions that follow the record give one result in any order."""
     top = MemberState(max(held, key=record_rank))
     shuffled = list(accusations_against)
     rng.shuffle(shuffled)
@@ -137,7 +132,6 @@ def test_entry_has_one_accusation_per_accuser() -> None:
 
 
 def test_entry_left_wins_against_alive_of_the_same_incarnation() -> None:
-    """A left record wins against an alive one of the same incarnation, in both orders."""
     alive, has_left = SUBJECT.record(2), SUBJECT.record(2, has_left=True)
     for order in permutations((alive, has_left)):
         assert add_all(MemberState(SUBJECT.record(1)), list(order)).record == has_left
@@ -164,7 +158,6 @@ def test_entry_accusation_by_its_subject_changes_nothing() -> None:
 
 
 def test_entry_prune_beats_plain_eviction() -> None:
-    """An eviction that prunes wins against a plain one, in both orders."""
     plain, prune = ACCUSERS[0].evict(SUBJECT.id), ACCUSERS[1].evict(SUBJECT.id, prune=True)
     for order in permutations((plain, prune)):
         assert add_all(MemberState(SUBJECT.record(1)), list(order)).eviction == prune

@@ -58,14 +58,13 @@ SUFFIXED = f"twin~{format_ulid(YOUNGER.id)[-4:]}"
         ("é" * 26, None),
     ],
 )
-def test_name_index_finds(text: str, expected: Author | None) -> None:
-    """A member is found by name, name.region, name~suffix and id."""
+def test_lookup_by_name_region_suffix_and_id(text: str, expected: Author | None) -> None:
     found = members().find(text)
     assert (found.id if found else None) == (expected.id if expected else None)
 
 
 def test_name_index_shows_the_older_member_under_the_plain_name() -> None:
-    """Of two members with one name the older is shown under it, the other with the last four letters of its id."""
+    """Of two members with one name the older is shown under it, the other with the last four characters of its id."""
     held = members()
     assert held.shown_name(get(held, OLDER)) == "twin"
     assert held.shown_name(get(held, YOUNGER)) == SUFFIXED
@@ -80,16 +79,14 @@ def test_name_index_live_member_keeps_the_name_of_one_that_left() -> None:
     assert held.name_holder("twin") is get(held, YOUNGER)
 
 
-def test_name_index_follows_a_member_that_takes_another_name() -> None:
-    """A member that changes its name frees the old one."""
+def test_rename_frees_the_old_name() -> None:
     held = members()
     held.apply(0.0, Claim(OLDER.record(6, name="single")))
     assert held.shown_name(get(held, YOUNGER)) == "twin"
     assert held.find("single") is get(held, OLDER)
 
 
-def test_name_index_forgets() -> None:
-    """A member that is removed from the list frees its name."""
+def test_removal_frees_the_name() -> None:
     held = members()
     held.apply(0.0, Claim(ME.accuse(OLDER.id, 5)))
     member = get(held, OLDER)
@@ -113,7 +110,7 @@ def test_name_index_forgets() -> None:
         ("", None),
     ],
 )
-def test_name_index_finds_in_any_case(text: str, expected: Author | None) -> None:
+def test_case_insensitive_lookup(text: str, expected: Author | None) -> None:
     """A search in any case finds a member; the exact search, which changes use, does not."""
     held = members()
     found = held.find_in_any_case(text)
@@ -122,7 +119,7 @@ def test_name_index_finds_in_any_case(text: str, expected: Author | None) -> Non
         assert held.find(text) is None
 
 
-def test_name_index_finds_by_suffix_without_writing_all_ids(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_suffix_lookup_does_not_format_every_id(monkeypatch: pytest.MonkeyPatch) -> None:
     """A search by suffix formats only the id that it finds, even if thousands of members have one name."""
     written: list[bytes] = []
 
@@ -154,8 +151,7 @@ NAMES = ("a", "A", "ab", "aB", "AB")
 
 
 @given(st.lists(st.tuples(st.sampled_from((OLDER, YOUNGER, author(4))), st.sampled_from(NAMES), st.booleans())))
-def test_name_index_finds_in_any_case_whatever_came_before(acts: list[tuple[Author, str, bool]]) -> None:
-    """After any joins, leaves and renames a search in any case finds what a scan of all names would."""
+def test_case_insensitive_lookup_matches_a_scan_after_any_changes(acts: list[tuple[Author, str, bool]]) -> None:
     held = Membership(ME.id, Settings.lan())
     for incarnation, (who, name, has_left) in enumerate(acts, 1):
         held.apply(0.0, Claim(who.record(incarnation, name=name, has_left=has_left)))

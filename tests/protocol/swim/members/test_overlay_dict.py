@@ -1,4 +1,4 @@
-"""A dict over a shared one: changes are its own, and the shared one stays."""
+"""A copy-on-write dict never modifies its shared base."""
 
 import pytest
 from hypothesis import given
@@ -11,7 +11,7 @@ steps = st.lists(st.tuples(st.sampled_from(["set", "pop"]), keys, st.integers())
 
 
 @given(st.dictionaries(keys, st.integers()), steps)
-def test_layered_dict_agrees_with_a_plain_one(base: dict[int, int], plan: list[tuple[str, int, int]]) -> None:
+def test_overlay_dict_matches_a_plain_dict(base: dict[int, int], plan: list[tuple[str, int, int]]) -> None:
     """It has the content and order of a plain dict; a key of the base moves to the end when it is first written."""
     layered, model, untouched, before = OverlayDict(base), dict(base), set(base), dict(base)
     for fault, key, value in plan:
@@ -33,8 +33,7 @@ def test_layered_dict_agrees_with_a_plain_one(base: dict[int, int], plan: list[t
 
 
 @pytest.mark.parametrize("key", ["removed", "absent"])
-def test_layered_dict_key_that_is_not_there_is_an_error(key: str) -> None:
-    """Reading or deleting a missing key raises KeyError, whether the base has it or not."""
+def test_missing_key_raises_key_error(key: str) -> None:
     layered = OverlayDict({"removed": 1, "held": 2})
     del layered["removed"]
     with pytest.raises(KeyError):

@@ -53,7 +53,6 @@ def join(one: list[Revocation], other: list[Revocation]) -> list[Revocation]:
 
 @given(histories, st.randoms(use_true_random=False))
 def test_revocations_order_does_not_matter(history: list[Revocation], rng: Random) -> None:
-    """The order and repetition of revocations do not matter."""
     shuffled = history + history[: len(history) // 2]
     rng.shuffle(shuffled)
     assert store_of(shuffled).listing() == store_of(history).listing()
@@ -62,7 +61,6 @@ def test_revocations_order_does_not_matter(history: list[Revocation], rng: Rando
 
 @given(histories, histories)
 def test_revocations_merge_is_commutative(one: list[Revocation], other: list[Revocation]) -> None:
-    """The merge is commutative."""
     here, there = store_of(one).listing(), store_of(other).listing()
     assert join(here, there) == join(there, here)
 
@@ -71,14 +69,12 @@ def test_revocations_merge_is_commutative(one: list[Revocation], other: list[Rev
 def test_revocations_merge_is_associative(
     one: list[Revocation], two: list[Revocation], three: list[Revocation]
 ) -> None:
-    """The merge is associative."""
     held = [store_of(history).listing() for history in (one, two, three)]
     assert join(join(held[0], held[1]), held[2]) == join(held[0], join(held[1], held[2]))
 
 
 @given(histories)
 def test_revocations_merge_is_idempotent(history: list[Revocation]) -> None:
-    """The merge is idempotent: what is held is no news."""
     held = store_of(history)
     before = root(held)
     assert not any(held.merge(decision) for decision in history)
@@ -86,7 +82,7 @@ def test_revocations_merge_is_idempotent(history: list[Revocation]) -> None:
 
 
 @given(histories, decisions)
-def test_revocations_never_move_down(history: list[Revocation], decision: Revocation) -> None:
+def test_revocation_merge_is_monotonic(history: list[Revocation], decision: Revocation) -> None:
     """A merge never lowers the rank of an id's revocation, and returns whether it changed anything."""
     held = store_of(history)
     before, listing = held.get(decision.subject), held.listing()
@@ -99,8 +95,7 @@ def test_revocations_never_move_down(history: list[Revocation], decision: Revoca
 
 
 @given(histories, histories)
-def test_revocations_hash_is_equal_exactly_when_they_are(one: list[Revocation], other: list[Revocation]) -> None:
-    """Digests and buckets are equal exactly where the revocations are."""
+def test_hashes_match_exactly_when_revocations_match(one: list[Revocation], other: list[Revocation]) -> None:
     here, there = store_of(one), store_of(other)
     assert (root(here) == root(there)) == (here.listing() == there.listing())
     again = store_of(here.listing())
@@ -119,14 +114,12 @@ def test_revocations_newest_decision_counts() -> None:
 
 
 @pytest.mark.parametrize("order", list(permutations((True, False))))
-def test_revocation_wins_against_a_reinstatement_of_one_version(order: tuple[bool, ...]) -> None:
-    """Of two operators' decisions of one version the revocation wins."""
+def test_revocation_beats_a_reinstatement_of_the_same_version(order: tuple[bool, ...]) -> None:
     held = store_of([ISSUERS[0].revoke(SUBJECT.id, 5, revoked=revoked) for revoked in order])
     assert held.is_revoked(SUBJECT.id)
 
 
-def test_revocations_concern_their_subject_alone() -> None:
-    """A revocation concerns its subject alone."""
+def test_revocations_concern_their_subject_only() -> None:
     held = store_of([ISSUERS[0].revoke(SUBJECT.id, 5)])
     assert not held.is_revoked(SUBJECTS[1].id)
     assert held.get(SUBJECTS[1].id) is None
@@ -134,7 +127,7 @@ def test_revocations_concern_their_subject_alone() -> None:
 
 
 def test_revocations_next_version_follows_what_it_replaces() -> None:
-    """The next version is the time, or one more than the held version if that is ahead of the clock."""
+    """The next version is the time, or one more than the stored version if that is ahead of the clock."""
     held = store_of([ISSUERS[0].revoke(SUBJECT.id, 1_000)])
     assert held.next_version(SUBJECTS[1].id, 500) == 500
     assert [held.next_version(SUBJECT.id, now) for now in (500, 1_000, 1_001, 2_000)] == [1_001, 1_001, 1_001, 2_000]
@@ -222,8 +215,7 @@ def flood(held: Revocations, issuers: int, each: int) -> None:
             held.merge(author(100 + issuer).revoke(made_up, 4_000_000_000_000 + number))
 
 
-def test_revocations_of_one_issuer_displace_its_own_alone() -> None:
-    """A flood of revocations by one issuer drops its own, and none of the other issuers'."""
+def test_revocation_flood_evicts_only_its_issuers_entries() -> None:
     honest = [ISSUERS[index % 2].revoke(author(50 + index).id, 10 + index) for index in range(10)]
     held = store_of(honest)
     flood(held, 1, REVOCATIONS_MAX + 100)
@@ -255,7 +247,7 @@ def test_revocation_of_a_former_member_survives_a_flood() -> None:
     assert again.get(SUBJECT.id) is newer
 
 
-def test_revocations_of_the_shortest_members_are_dropped_first(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_revocations_of_short_lived_members_are_dropped_first(monkeypatch: pytest.MonkeyPatch) -> None:
     """Revocations of former members are dropped in order of how long their subjects were members, the shortest first.
 
     So an operator that invents members and revokes them displaces those alone.
@@ -269,8 +261,8 @@ def test_revocations_of_the_shortest_members_are_dropped_first(monkeypatch: pyte
     assert sorted(held.pop_dropped()) == [SUBJECTS[1].id, SUBJECTS[2].id, SUBJECTS[4].id]
 
 
-def test_revocation_that_is_not_kept_is_no_news(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A revocation that is not kept is no news, and its subject is returned to be deleted from disk."""
+def test_discarded_revocation_is_not_reported_as_new(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A revocation that is not kept is not new, and its subject is returned to be deleted from disk."""
     monkeypatch.setattr(revocations_module, "REVOCATIONS_MAX", 1)
     held = store_of([ISSUERS[0].revoke(SUBJECT.id, 5)])
     assert not held.merge(ISSUERS[0].revoke(SUBJECTS[1].id, 4))

@@ -1,4 +1,4 @@
-"""A shared view of a cluster to start engines with: equal to one learnt by gossip, and never changed by them."""
+"""A shared view of a cluster to start engines with: equal to one learned by gossip, and never changed by them."""
 
 import pytest
 from hypothesis import given, settings
@@ -73,7 +73,7 @@ def crash(engine: Engine, who: Author, until: float) -> None:
 # --- its content --------------------------------------------------------------------------------
 
 
-def test_shared_view_equals_a_view_learnt_by_records() -> None:
+def test_shared_view_equals_a_view_learned_by_records() -> None:
     """An engine with a shared view has the view hash, statuses, names and contacts of one that merged each record."""
     learned = make_engine(ME, LAN)
     learned.start(0.0)
@@ -93,7 +93,7 @@ def test_shared_view_equals_a_view_learnt_by_records() -> None:
         assert engine.own_member.record is engine.local.record
 
 
-def test_shared_view_is_no_news() -> None:
+def test_shared_view_causes_no_events_or_broadcasts() -> None:
     """A shared view publishes and broadcasts nothing, and starts the timers for probes and syncs."""
     engine = begun(ME, shared_view_of(*MANY))
     assert len(engine.gossip.queue) == 0
@@ -105,7 +105,6 @@ def test_shared_view_is_no_news() -> None:
 
 
 def test_shared_view_without_the_node_itself_makes_the_node_broadcast_its_record() -> None:
-    """A node that its shared view does not list broadcasts its record."""
     engine = begun(ME, shared_view_of(*MANY[1:]))
     assert engine.membership.live_count == len(MANY)
     assert statements_to(advance(engine, 0.1), PEER.id) or len(engine.gossip.queue) == 1
@@ -174,7 +173,7 @@ def test_shared_view_members_on_disk_are_not_contacted() -> None:
 # --- sharing ------------------------------------------------------------------------------------
 
 
-def test_shared_view_is_shared_until_something_is_written() -> None:
+def test_shared_view_is_copy_on_write() -> None:
     """An engine copies a member's entry when it first changes it; the shared view and other engines keep theirs."""
     shared_view = shared_view_of(*MANY)
     one, other = begun(ME, shared_view), begun(PEER, shared_view)
@@ -194,7 +193,6 @@ def test_shared_view_is_shared_until_something_is_written() -> None:
 
 
 def test_shared_view_member_is_suspected_with_its_first_failed_probe() -> None:
-    """A member of a shared view is suspected after its first failed probe."""
     engine = begun(ME, shared_view_of(ME, SUBJECT))
     effects = []
     while not engine.counters.probe_failures:
@@ -205,8 +203,7 @@ def test_shared_view_member_is_suspected_with_its_first_failed_probe() -> None:
     assert status(engine) is Status.SUSPECT
 
 
-def test_shared_view_has_no_notes_of_an_engine() -> None:
-    """Evidence about a member is noted in the engine's copy, and not in the shared view."""
+def test_evidence_is_not_written_to_the_shared_view() -> None:
     shared_view = shared_view_of(*MANY)
     one, other = begun(ME, shared_view), begun(PEER, shared_view)
     one.context.record_evidence(1.0, shared_view.rows[SUBJECT.id], "first")
@@ -350,30 +347,27 @@ def test_shared_view_and_records_lead_to_the_same_events(plan: list[tuple[tuple[
     ],
     ids=["twice", "left", "license", "licenses", "too many"],
 )
-def test_shared_view_has_admissible_members_alone(records: list[Record]) -> None:
+def test_shared_view_has_admissible_members_only(records: list[Record]) -> None:
     """A shared view refuses duplicates, members that left, different licenses, and more members than the limit."""
     with pytest.raises(InvalidRequest):
         SharedView.of(records, Settings.lan(members_max=3))
 
 
 def test_shared_view_made_for_other_settings_is_refused() -> None:
-    """An engine refuses a shared view that was made for another license or a larger limit."""
     with pytest.raises(InvalidRequest):
         make_engine(ME, Settings.lan(license_id="other"), shared_view=shared_view_of(PEER))
     with pytest.raises(InvalidRequest):
         make_engine(ME, Settings.lan(members_max=1), shared_view=shared_view_of(PEER, SUBJECT))
 
 
-def test_shared_view_of_nobody_is_the_empty_one() -> None:
-    """A shared view of nobody equals the empty one, and fits every license."""
+def test_empty_shared_view_fits_every_license() -> None:
     assert repr(SharedView.of([], LAN)) == repr(EMPTY_VIEW)
     engine = make_engine(ME, Settings.lan(license_id="other"), shared_view=SharedView.of([], LAN))
     engine.start(0.0)
     assert engine.membership.live_count == 1
 
 
-def test_shared_view_has_since_when_its_members_are_known() -> None:
-    """The members of a shared view are known since the given time of the engines' clock."""
+def test_shared_view_records_when_its_members_became_known() -> None:
     shared_view = SharedView.of([PEER.record(1)], LAN, since=5_000.0)
     row = shared_view.rows[PEER.id]
     assert (row.since, row.gone_at, row.first_seen) == (5_000.0, 5_000.0, 5_000.0)

@@ -26,7 +26,6 @@ def hash_of(view: dict[MemberId, bytes]) -> ViewHash:
 
 @given(marks, st.randoms())
 def test_view_hash_does_not_depend_on_order(view: dict[MemberId, bytes], rng: Random) -> None:
-    """The order in which members are learnt of does not matter."""
     items = list(view.items())
     rng.shuffle(items)
     one, other = hash_of(view), hash_of(dict(items))
@@ -35,7 +34,7 @@ def test_view_hash_does_not_depend_on_order(view: dict[MemberId, bytes], rng: Ra
 
 
 @given(marks, marks, st.booleans())
-def test_view_hash_changed_step_by_step_equals_one_from_scratch(
+def test_incremental_view_hash_matches_a_rebuild(
     before: dict[MemberId, bytes], after: dict[MemberId, bytes], is_asked: bool
 ) -> None:
     """A hash that is updated by each change equals one from scratch, also if its digest is read in between."""
@@ -51,7 +50,6 @@ def test_view_hash_changed_step_by_step_equals_one_from_scratch(
 
 @given(marks, marks)
 def test_view_hash_leaves_its_shared_base_unchanged(shared: dict[MemberId, bytes], more: dict[MemberId, bytes]) -> None:
-    """A hash that starts from a shared one leaves that as it is."""
     base = hash_of(shared).share()
     one, other = ViewHash(base), ViewHash(base)
     for id, mark in more.items():
@@ -64,7 +62,6 @@ def test_view_hash_leaves_its_shared_base_unchanged(shared: dict[MemberId, bytes
 def test_view_hash_finds_exactly_the_buckets_that_differ(
     one: dict[MemberId, bytes], other: dict[MemberId, bytes]
 ) -> None:
-    """Exactly the buckets of differing members are found."""
     for view in (one, other):  # as real marks are: those of two ids are never equal
         view.update({id: blake2b(id + mark, digest_size=16).digest() for id, mark in view.items()})
     expected = {id[-1] for id in one.keys() | other.keys() if one.get(id) != other.get(id)}
@@ -84,7 +81,7 @@ def test_view_hash_changes_do_not_cancel_out() -> None:
         assert view.digest != empty
 
 
-def test_entry_mark_differs_with_all_that_views_must_agree_on() -> None:
+def test_fingerprint_covers_exactly_the_replicated_state() -> None:
     """A member's digest differs by incarnation, record, accused and left, but not by who accused it, or how many."""
     entries = [
         MemberState(A.record(1)),

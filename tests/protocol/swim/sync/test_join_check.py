@@ -54,14 +54,13 @@ def test_candidate_that_is_a_live_member_needs_no_seat() -> None:
 
 
 @pytest.mark.parametrize(("purpose", "dialled"), [(Purpose.SYNC, False), (Purpose.PING, False), (Purpose.JOIN, True)])
-def test_candidate_name_is_checked_by_the_responder_of_a_join_alone(purpose: Purpose, dialled: bool) -> None:
+def test_candidate_name_is_checked_by_the_responder_of_a_join_only(purpose: Purpose, dialled: bool) -> None:
     """Only the responder of a join checks the candidate's name; a sync between members is never refused for one."""
     engine = started(ME, None, PEER.record(FIRST))
     assert verdict(engine, candidate("n2", purpose=purpose), dialled=dialled) == [StreamVerdict(7, None)]
 
 
-def test_candidate_with_the_responders_own_name_is_refused_at_once() -> None:
-    """A candidate with the responder's own name is refused at once."""
+def test_candidate_with_the_responders_own_name_is_refused_immediately() -> None:
     assert verdict(started(), candidate("n1")) == [StreamVerdict(7, Refusal.NAME_IN_USE)]
 
 

@@ -48,7 +48,7 @@ def crowd(count: int) -> list[Statement]:
     return [author(1_000 + index).record(1_700_000_000_000, tags=tags) for index in range(count)]
 
 
-def test_sync_of_equal_views_ends_at_once_and_small() -> None:
+def test_sync_of_equal_views_is_short() -> None:
     """A sync of two equal views of 1,000 members takes two messages and 64 bytes at most."""
     one, other = pair(*crowd(1_000))
     conversation = sync(one, other)
@@ -87,7 +87,6 @@ def test_sync_removes_every_kind_of_difference(forward: bool) -> None:
 
 
 def test_sync_of_two_thousand_unknown_members_has_bounded_frames() -> None:
-    """A sync of 2,000 unknown members is cut into messages that the decoder accepts."""
     one, other = pair()
     one.handle_packet(0.0, PEER.id, packet(*crowd(2_000)))
     sync(one, other)
@@ -96,7 +95,6 @@ def test_sync_of_two_thousand_unknown_members_has_bounded_frames() -> None:
 
 
 def test_sync_spreads_a_reap() -> None:
-    """A member that one side has reaped is reaped by the other after a sync."""
     one, other = pair(SUBJECT.record(5))
     for engine in (one, other):
         engine.handle_packet(0.0, ACCUSER.id, packet(ACCUSER.accuse(SUBJECT.id, 5)))
@@ -125,7 +123,7 @@ def test_sync_exchanges_keyrings_that_differ() -> None:
 def test_sync_sends_revocations_before_it_offers_keys(forward: bool) -> None:
     """A sync sends revocations before it offers keys, and facts after them.
 
-    No member holds a new key that has not learnt from whom it is to be kept.
+    No member holds a new key that has not learned from whom it is to be kept.
     """
     one, other = pair(SUBJECT.record(5))
     added = ME.add_key(b"k" * 32)
@@ -231,11 +229,8 @@ STRETCHES = {
 
 
 @pytest.mark.parametrize("stretch", STRETCHES.values(), ids=STRETCHES)
-def test_sync_stretch_follows_the_last_with_its_lines_in_order(stretch: SyncSummaries) -> None:
-    """A stretch that does not follow the last one, or has summaries out of order, raises MalformedMessage.
-
-    So no peer has one list compared over and over, or more than one stretch held.
-    """
+def test_sync_pages_must_be_consecutive_and_sorted(stretch: SyncSummaries) -> None:
+    """This keeps a peer from forcing repeated comparisons, or tying up more than one page of memory."""
     one, other = pair()
     side = waiting(one, other, SyncStage.PAGE)
     if stretch.after == START and stretch.until == END:

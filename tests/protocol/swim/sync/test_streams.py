@@ -103,7 +103,7 @@ def probing() -> tuple[Engine, int]:
 
 
 def dialling() -> tuple[Engine, int]:
-    """Return the stream that a probe is dialling."""
+    """Return the stream that a probe is dialing."""
     engine = started(ME, None, PEER.record(5))
     dials: list[Dial] = []
     while not dials and (due := engine.next_deadline()) is not None:
@@ -140,13 +140,11 @@ def test_stream_message_out_of_turn_is_malformed(situation, name: str) -> None: 
 
 
 def test_stream_message_on_a_closed_stream_is_ignored() -> None:
-    """A message on a stream that was just closed is ignored."""
     engine = started(ME)
     assert engine.handle_stream_message(0.0, 77, SyncEnd()) == []
 
 
-def test_stream_join_with_anothers_record_is_malformed() -> None:
-    """A Join or its answer with another member's record raises MalformedMessage."""
+def test_stream_join_with_another_members_record_is_malformed() -> None:
     engine, stream = accepted_to_join()
     with pytest.raises(MalformedMessage, match="another member's"):
         engine.handle_stream_message(0.0, stream, Join(Claim(SUBJECT.record(5))))
@@ -194,7 +192,6 @@ def test_stream_opened_after_its_probe_was_over_is_closed() -> None:
 
 
 def test_stream_that_failed_is_forgotten() -> None:
-    """The prober forgets a stream that could not be opened."""
     engine, stream = dialling()
     engine.handle_stream_closed(NOW, stream, None, "refused")
     assert engine.prober._dialled == {}
@@ -211,8 +208,7 @@ def test_streams_are_bounded() -> None:
     assert len(engine.streams) == STREAMS_MAX
 
 
-def test_join_answer_has_whether_datagrams_reach() -> None:
-    """The answer to a join has whether datagrams reach the newcomer at its advertised address."""
+def test_join_response_reports_udp_reachability() -> None:
     engine, stream = join_checked()
     (silent,) = only(StreamSend, advance(engine, 0.5))
     assert isinstance(silent.message, JoinAnswer)
@@ -248,7 +244,6 @@ def test_join_checks_again_whether_datagrams_pass() -> None:
 
 
 def test_join_refused_or_interrupted_ends_with_its_reason() -> None:
-    """A join that is refused or interrupted ends once, with its reason."""
     for refusal, reason in ((Refusal.NAME_IN_USE, ""), (None, "timed out")):
         engine = started(ME)
         stream, effects = engine.join(0.0, PEER.record(5).address)
@@ -268,8 +263,7 @@ def test_join_beyond_the_limit_is_interrupted() -> None:
     assert len(engine.streams) == 0
 
 
-def test_sync_one_in_flight_with_each_peer_and_one_a_second() -> None:
-    """One sync is in flight with each peer, and one starts per second at most."""
+def test_syncs_are_limited_to_one_per_peer_and_one_start_per_second() -> None:
     engine = started(ME, None, PEER.record(5), SUBJECT.record(5))
     engine.gossip.queue.drop(PEER.id)
     engine.gossip.queue.drop(SUBJECT.id)
@@ -318,7 +312,7 @@ def test_sync_that_fails_delays_the_next_with_that_peer() -> None:
 
 
 def test_stream_that_was_abandoned_does_not_count_as_the_peers() -> None:
-    """A dialled stream that was abandoned and opens all the same is closed, and does not count as the peer's."""
+    """A dialed stream that was abandoned and opens anyway is closed, and does not count as the peer's."""
     engine = started(ME, None, PEER.record(5))
     for _ in range(2 * PEER_STREAMS_MAX):
         stream, _ = engine.join(0.0, PEER.record(5).address)
@@ -393,7 +387,7 @@ def test_periodic_sync_does_not_replace_an_interrupted_one() -> None:
 
 
 def slow_syncs(agree: Callable[[float], int], periods: int) -> list[int]:
-    """Return the periods in which a periodic sync was dialled.
+    """Return the periods in which a periodic sync was dialed.
 
     `agree` returns, by period, by which bits the peer's view hash differs from the engine's; an ack a second shows it.
     """
@@ -425,7 +419,6 @@ def test_periodic_sync_is_skipped_nine_times_of_ten_while_all_agree() -> None:
 
 
 def test_periodic_sync_that_is_interrupted_is_repeated_next_period() -> None:
-    """A periodic sync that is interrupted is repeated in the next period, and not ten periods later."""
     engine = quiet_pair()
     dialled = []
     for period in range(22):
@@ -439,7 +432,6 @@ def test_periodic_sync_that_is_interrupted_is_repeated_next_period() -> None:
 
 
 def test_periodic_sync_is_made_while_a_view_differs() -> None:
-    """A periodic sync is made in each period in which a view hash differed."""
     assert slow_syncs(lambda period: int(period) % 2, 6) == [1, 3, 5]
 
 

@@ -1,4 +1,4 @@
-"""When a sync is begun, though others hold places for syncs, or change their records without end."""
+"""Syncs still start when other members occupy the sync slots or update their records constantly."""
 
 from shoal.protocol.swim.effects import Dial
 from shoal.protocol.swim.engine import Engine
@@ -19,7 +19,7 @@ def quiet_engine() -> Engine:
 
 
 def test_sync_that_took_long_delays_the_next_with_that_peer() -> None:
-    """A peer that holds a sync for 5 s is no reason for another in 40 s; others are."""
+    """A peer that drags a sync out for 5 s triggers no other for 40 s. Other peers are unaffected."""
     engine, began = quiet_engine(), []
     for now in (2.0, 10.0, 46.0, 48.0):
         engine.streams.consider_hash(now, PEER.id, int(now * 10))
@@ -32,8 +32,7 @@ def test_sync_that_took_long_delays_the_next_with_that_peer() -> None:
     assert [dial.to for dial in only(Dial, engine.context.drain())] == [SUBJECT.id]
 
 
-def test_periodic_sync_has_a_place_while_others_are_held() -> None:
-    """Peers that hold all places for syncs do not stop the periodic one."""
+def test_periodic_sync_runs_when_all_slots_are_taken() -> None:
     engine = quiet_engine()
     holders = [author(number) for number in range(20, 20 + SYNCS_MAX)]
     for who in holders:
@@ -52,8 +51,7 @@ def test_periodic_sync_has_a_place_while_others_are_held() -> None:
     assert len(only(Dial, engine.context.drain())) == 1
 
 
-def test_sync_waits_for_news_without_end_ten_seconds_at_most() -> None:
-    """A differing view begins a sync after 10 s, though a member changes its record all the time."""
+def test_constant_gossip_delays_a_sync_by_at_most_ten_seconds() -> None:
     engine = quiet_engine()
     for tenth in range(150):
         engine.gossip.broadcast(tenth / 10, Claim(SUBJECT.record(6 + tenth)))
@@ -63,8 +61,7 @@ def test_sync_waits_for_news_without_end_ten_seconds_at_most() -> None:
     assert tenth == 100
 
 
-def test_view_hash_that_nobody_asked_for_begins_no_sync() -> None:
-    """A member that shows its keys unasked, with a hash that differs, costs nothing."""
+def test_unsolicited_view_hash_starts_no_sync() -> None:
     engine = quiet_engine()
     assert not only(Dial, deliver_message(engine, 3.0, KeysShown((), 1)))
     engine.keys.send_to(3.0, PEER.id)

@@ -1,4 +1,4 @@
-"""Facts beside the store: who gives way beyond the room of all, and what it costs to find that one."""
+"""The overflow store: which owner is evicted when it is full, and the cost of finding that owner."""
 
 import pytest
 
@@ -11,8 +11,7 @@ from tests.protocol.wire.sample import author
 COUNT = 200
 
 
-def test_youngest_owner_is_found_without_a_look_at_all(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The owner that is known for the shortest time goes, in whatever order they came; few are compared for it."""
+def test_newest_owner_is_evicted_without_a_full_scan(monkeypatch: pytest.MonkeyPatch) -> None:
     facts = [sign_fact(author(1 + number * 7 % COUNT), b"k", 1, b"v") for number in range(COUNT)]
     monkeypatch.setattr(beside, "OVERFLOW_TOTAL_MAX", COUNT * len(facts[0].raw))
     asked: list[MemberId] = []
