@@ -6,6 +6,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from shoal.api.http.responses import INTERNAL_ERROR
 from tests.api.http_client import ADMIN, HttpResponse, fetch_consul
 from tests.api.memory_node import MemoryNode, remote_service
 from tests.api.observe import snapshot
@@ -101,7 +102,7 @@ _methods = st.sampled_from(["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "
 
 
 def _check(answer: HttpResponse) -> None:
-    assert "this node failed to answer" not in answer.text
+    assert INTERNAL_ERROR not in answer.text
     assert answer.status < 500 or answer.status in (500, 503)
     if answer.status >= 400 and answer.status != 404:
         assert "\n" not in answer.text

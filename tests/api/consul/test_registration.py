@@ -268,7 +268,7 @@ BODIES: list[Any] = [
     ("service", b'{"Name":"s","Name":"t"}', 200, ""),
     ("service", b'{"Name":"s","Check":{"TTL":"1s","Notes":"\xe9"}}', 200, ""),
 ]
-ABSENT_KIND = "Invalid check: {} checks are not run here: use TTL, HTTP, TCP, GRPC or Args"
+ABSENT_KIND = "Invalid check: {} checks are not supported: use TTL, HTTP, TCP, GRPC or Args"
 DIFFERENT: list[Any] = [
     ("check", {"Name": "c", "Script": "a", "Interval": "1h"}, 200, ""),
     ("check", {"Name": "c", "TTL": "1s", "Interval": "1s"}, 200, ""),
@@ -282,7 +282,7 @@ DIFFERENT: list[Any] = [
     ("service", {"Name": "s", "Check": {"OSService": "ssh", "Interval": "1s"}}, 400, ABSENT_KIND.format("OSService")),
     ("service", {"Name": "s", "Checks": [{"h2ping": "h:1", "Interval": "1s"}]}, 400, ABSENT_KIND.format("H2PING")),
     ("service", {"Name": "s", "Port": 80.0}, 200, ""),
-    ("service", {"Name": "s", "Port": -1}, 400, "Invalid service port -1: give 0 to 65535"),
+    ("service", {"Name": "s", "Port": -1}, 400, "Invalid service port -1: must be 0 to 65535"),
     ("service", {"Name": "s", "Check": {"TTL": "1s", "ID": "mine"}}, 200, ""),
     (
         "service",

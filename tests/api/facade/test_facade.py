@@ -118,7 +118,7 @@ async def test_token_has_only_its_own_scopes(node: Node, scope: Scope) -> None:
 
 async def test_unknown_scope_is_rejected_with_a_suggestion(node: Node) -> None:
     tokens = Facade(node).tokens
-    with pytest.raises(InvalidRequest, match=r"unknown scope 'node:raed'; did you mean 'node:read'\? \(there are"):
+    with pytest.raises(InvalidRequest, match=r"unknown scope 'node:raed'; did you mean 'node:read'\? \(valid scopes"):
         await tokens.create("ci", ["admin", "node:raed"], None)
     assert len(tokens.list()) == 1
 
@@ -181,7 +181,7 @@ async def test_lost_data_directory_makes_the_node_unready(node: Node, tmp_path: 
     assert node.tags() == {"role": "db"}
     health = view.health()
     assert not health.ok
-    assert health.reason.startswith("state cannot be stored: ")
+    assert health.reason.startswith("cannot save state: ")
     metrics = {metric.name: metric.samples for metric in view.metrics()}
     assert metrics["shoal_state_stored"] == (Sample(0.0),)
     assert metrics["shoal_state_failures_total"] == (Sample(1.0),)

@@ -44,7 +44,7 @@ def store(tmp_path: Path) -> Store:
 def test_warnings_follow_the_current_time_and_seat_count(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(time, "time", lambda: EXPIRY_S - 3 * DAY_S)
     over, expiry = licensing_of(make_license(), store).warnings()[::-1]
-    assert over.startswith("7 members on license acme for 5")
+    assert over.startswith("the cluster has 7 members, but license acme allows 5")
     assert expiry == "license acme expires in 3 days, on 2026-12-30"
 
 
@@ -52,7 +52,7 @@ async def test_renewal_takes_effect_immediately(store: Store) -> None:
     """A malformed license is rejected, and a failed disk write is an error."""
     licensing = licensing_of(make_license(), store)
     assert (await licensing.apply(make_license(1, max_nodes=9).text)).max_nodes == 9
-    with pytest.raises(InvalidRequest, match="not later"):
+    with pytest.raises(InvalidRequest, match="not newer"):
         await licensing.apply(make_license().text)
     store.close()
     with pytest.raises(StoreError, match="closed"):

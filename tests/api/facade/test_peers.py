@@ -27,7 +27,7 @@ async def test_older_revocation_is_rejected(node: Node) -> None:
     peers = Peers(node)
     older = await node.revoker.revoke(SOMEBODY, revoked=False)
     held = await node.revoker.revoke(SOMEBODY, revoked=True)
-    with pytest.raises(InvalidRequest, match=f"older than what is held about {format_ulid(SOMEBODY)}"):
+    with pytest.raises(InvalidRequest, match=f"older than the stored record for {format_ulid(SOMEBODY)}"):
         await peers.apply_statement(older.raw)
     assert (await peers.apply_statement(held.raw)).version == held.version
     assert node._state.store.load_revocations() == [held.raw]

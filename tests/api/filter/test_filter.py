@@ -68,10 +68,10 @@ def test_empty_filter_keeps_all(schema: Schema) -> None:
     [
         (
             "Node == " + "x" * FILTER_LENGTH_MAX,
-            f"it has {FILTER_LENGTH_MAX + 8} characters, at most {FILTER_LENGTH_MAX}",
+            f"the filter is too long: {FILTER_LENGTH_MAX + 8} characters (the limit is {FILTER_LENGTH_MAX})",
         ),
-        ("(" * (DEPTH_MAX + 1) + "Node == x", f"it has brackets more than {DEPTH_MAX} deep"),
-        ("Node == x or " + "(" * (DEPTH_MAX + 1), f"it has brackets more than {DEPTH_MAX} deep"),
+        ("(" * (DEPTH_MAX + 1) + "Node == x", f"parentheses are nested more than {DEPTH_MAX} deep"),
+        ("Node == x or " + "(" * (DEPTH_MAX + 1), f"parentheses are nested more than {DEPTH_MAX} deep"),
     ],
 )
 def test_too_long_or_too_deep_filter_is_rejected(text: str, sentence: str) -> None:

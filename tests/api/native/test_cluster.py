@@ -93,11 +93,11 @@ async def test_members_are_filtered(query: str, shown: list[str]) -> None:
 @pytest.mark.parametrize(
     ("query", "sentence"),
     [
-        ("stauts=failed", "'stauts' is no filter: there are status, name and tag"),
-        ("status=dead", "'dead' is no status: there are alive, suspect, failed, left"),
-        ("status=", "'' is no status: there are alive, suspect, failed, left"),
-        ("&".join(["name=n1"] * 9 + ["tag=a"] * 8), "17 names and tags to filter by, at most 16"),
-        ("name=" + "[" * 161, "a name of 161 characters to filter by, at most 160"),
+        ("stauts=failed", "unknown filter 'stauts': use status, name or tag"),
+        ("status=dead", "unknown status 'dead': use one of alive, suspect, failed, left"),
+        ("status=", "unknown status '': use one of alive, suspect, failed, left"),
+        ("&".join(["name=n1"] * 9 + ["tag=a"] * 8), "too many name and tag filters: 17 (the limit is 16)"),
+        ("name=" + "[" * 161, "the name filter is too long: 161 characters (the limit is 160)"),
         ("name=%zz", "the query has a % that is no escape in name"),
     ],
 )

@@ -134,7 +134,7 @@ async def test_history_rejects_an_invalid_time(since: str) -> None:
     """`since` must be a duration or a timestamp with a time zone."""
     answer = await fetch(MemoryNode(1), "GET", f"/v1/cluster/history?since={since}")
     assert answer.status == 400
-    assert "is no time" in answer.json["error"]
+    assert "invalid time" in answer.json["error"]
 
 
 async def test_stream_reports_a_gap_before_the_retained_events(monkeypatch) -> None:
@@ -197,7 +197,7 @@ async def test_stream_ends_when_access_is_lost(autojump_clock: trio.testing.Mock
     rights = [True, False, False]
     *_, last = [text async for text in follow(EventBus(RING_START), RING_START, trio.Event(), lambda: rights.pop(0))]
     assert last == END_TEXT
-    assert json.loads(_parse(last)["data"]) == {"reason": "the right to follow has ended"}
+    assert json.loads(_parse(last)["data"]) == {"reason": "the token no longer grants access to this stream"}
 
 
 async def test_stream_ends_on_shutdown() -> None:

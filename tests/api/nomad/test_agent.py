@@ -11,6 +11,7 @@ from shoal.api.facade.cluster import JoinReport
 from shoal.api.facade.facade import Health
 from shoal.api.facade.metrics import Histogram, Metric, Sample
 from shoal.api.facade.tokens import Scope
+from shoal.api.http.responses import INTERNAL_ERROR
 from shoal.node.version import VERSION
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
@@ -184,7 +185,7 @@ async def test_join_counts(query: str, joined: int, error: str) -> None:
                 "num_joined": 1,
                 "error": "",
                 "num_self": 1,
-                "warning": "127.0.0.1:4647 is this node itself, and nobody else was joined; "
+                "warning": "127.0.0.1:4647 is this node itself, and no other node was joined; "
                 "127.0.0.1:1: connection refused",
             },
         ),
@@ -205,7 +206,7 @@ async def test_join_without_an_address_returns_400() -> None:
 
 async def test_join_rejects_too_many_addresses() -> None:
     answer = await fetch(MemoryNode(), "POST", "/v1/agent/join?" + "&".join(["address=a"] * 65))
-    assert (answer.status, answer.text) == (400, "65 addresses, at most 64")
+    assert (answer.status, answer.text) == (400, "too many addresses: 65 (the limit is 64)")
 
 
 @pytest.mark.parametrize(
@@ -244,7 +245,7 @@ async def test_failed_join_always_reports_an_error(monkeypatch: pytest.MonkeyPat
 
     monkeypatch.setattr(view.cluster, "join", silent)
     answer = await fetch(view, "POST", "/v1/agent/join?address=127.0.0.1:4648")
-    assert answer.json == {"num_joined": 0, "error": "no address answered"}
+    assert answer.json == {"num_joined": 0, "error": "no address responded"}
 
 
 @pytest.mark.parametrize(
@@ -392,5 +393,5 @@ async def test_internal_error_exposes_no_code_or_paths(monkeypatch: pytest.Monke
     monkeypatch.setattr(view.node.seeds.__class__, "seeds", property(broken), raising=False)
     answer = await fetch(view, "GET", "/v1/agent/servers")
     assert answer.status == 500
-    assert answer.text == "this node failed to answer: its log has the reason"
+    assert answer.text == INTERNAL_ERROR
     assert str(Path.cwd()) not in answer.text

@@ -115,7 +115,7 @@ async def test_trailing_slash_returns_404_with_a_hint(method: str) -> None:
     view = MemoryNode()
     answer = await fetch(view, method, f"{PEERS}/{member_id(2)}/", ADMIN, _body(name="x"))
     assert _code(answer) == (404, "NOT_FOUND")
-    assert "leave out the slash" in answer.json["error"]
+    assert "remove the trailing slash" in answer.json["error"]
 
 
 # --- adding -----------------------------------------------------------------------------------------

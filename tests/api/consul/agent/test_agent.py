@@ -243,7 +243,7 @@ async def test_agent_token_update_is_rejected() -> None:
     assert (answer.status, answer.text) == (401, "ACL support disabled")
     answer = await fetch_consul(MemoryNode(), "PUT", "/v1/agent/token/default", {"Token": "x"}, ADMIN, acl=True)
     assert answer.status == 404
-    assert answer.text.startswith('Token "default" is unknown: an agent here asks nobody')
+    assert answer.text.startswith('Token "default" is unknown: Shoal agents do not call servers')
 
 
 async def test_root_and_unknown_paths() -> None:

@@ -148,7 +148,7 @@ async def test_register_kinds(kind: dict[str, object], wanted: CheckDefinition) 
         ),
         (
             {"Name": "c", "TTL": "1s", "Header": {"A": "b"}},
-            "Request decode failed: header must be an object of lists of text, not text",
+            "Request decode failed: header must be a map of string lists, not a string",
         ),
     ],
 )
@@ -298,7 +298,7 @@ async def test_names_and_ids_must_be_valid_unicode(key: str, raw: bytes) -> None
     body = b"{" + b",".join(b'"%s":"%s"' % (name.encode(), value) for name, value in fields.items()) + b"}"
     answer = await fetch_consul(view, "PUT", REGISTER, body)
     assert (answer.status, snapshot(view)) == (400, before)
-    assert answer.text == f"Request decode failed: {key.lower()} is not UTF-8, and names and ids must be"
+    assert answer.text == f"Request decode failed: {key.lower()} must be valid UTF-8"
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])

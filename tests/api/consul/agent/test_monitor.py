@@ -83,7 +83,9 @@ async def test_monitor_reports_dropped_lines_to_a_slow_client() -> None:
     await trio.testing.wait_all_tasks_blocked()
     text = lines.pop()
     assert text.count("\n") == LINES_MAX + 1
-    assert text.endswith("[WARN]  shoal.http: lines were lost: they came faster than they were read: count=3\n")
+    assert text.endswith(
+        "[WARN]  shoal.http: log lines were dropped because the client read them too slowly: count=3\n"
+    )
 
 
 JOIN = {

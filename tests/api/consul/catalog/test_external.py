@@ -56,7 +56,7 @@ async def test_objects_are_counted_before_they_are_parsed(path: str) -> None:
         before = snapshot(view)
         answer = await fetch_consul(view, "PUT", path, {**DB, "Name": "pg", **more})
         assert (answer.status, snapshot(view)) == (400, before)
-        assert answer.text.endswith(f"has {PARTS_MAX + 1} objects, at most {PARTS_MAX}")
+        assert answer.text.endswith(f"has too many objects: {PARTS_MAX + 1} (the limit is {PARTS_MAX})")
 
 
 async def test_local_datacenter_needs_no_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -107,7 +107,7 @@ async def test_write_for_a_member_is_rejected_with_an_alternative() -> None:
     for path, verb in ((REGISTER, "register"), (DEREGISTER, "deregister")):
         answer = await fetch_consul(view, "PUT", path, {"Node": "n2", "Address": "10.0.0.2", "ServiceID": "web"})
         assert (answer.status, snapshot(view)) == (400, before)
-        assert "a member signs what the catalog says of it" in answer.text
+        assert "each member signs its own catalog entries" in answer.text
         assert f"PUT /v1/agent/service/{verb}" in answer.text
         assert "\n" not in answer.text
         assert (await fetch_consul(view, "GET", path)).status == 405
